@@ -16,8 +16,8 @@ class LongestPause(Observer):
 
 
 crash = {"kind": "crash", "target": "replica/0", "window_s": [2, 4]}
+changes = {"duration_s": 10, "network.model": "full", "committee.0.count": 7, "fault": [crash]}
 for protocol in ("pbft", "simplex", "hotstuff"):
     pause = LongestPause()
-    changes = {"duration_s": 10, "committee.0.count": 7, "consensus.protocol": protocol, "fault": [crash]}
-    simulate(load_scenario("smoke", set=changes), observers=[pause])
+    simulate(load_scenario("smoke", set=changes | {"consensus.protocol": protocol}), observers=[pause])
     print(f"{protocol:8} {pause.pause_ns / 1e6:5.0f} ms")

@@ -46,7 +46,11 @@ ours_within_percent = 1
 
 
 STARLINK = ("starlink_jul_2025", "starlink_nov_2026", "starlink_nov_2026_flown")
-CHAINS_PAGE = Path(__file__).parents[2] / "docs/real-chains.md"
+VALIDATION_PAGE = Path(__file__).parents[2] / "docs/trust.md"
+
+
+def presets_section():
+    return VALIDATION_PAGE.read_text("utf-8").partition("## How close the presets come")[2]
 
 
 def measured_on_starlink(name):
@@ -156,7 +160,7 @@ def test_a_rate_is_judged_by_a_factor_and_a_time_without_its_fixed_part():
 
 @pytest.mark.parametrize("name", example_menu.published_names())
 def test_the_page_shows_the_errors_of_real_chains_and_marks_the_fits(name):
-    experiment, page = Experiment.named(name), CHAINS_PAGE.read_text("utf-8")
+    experiment, page = Experiment.named(name), presets_section()
     published = experiment.published
     if load_scenario(Path(experiment.study.scenario), experiment.study.settings).real_chain and published.target:
         (row,) = re.findall(rf"^\| `{name}` \|.*$", page, re.MULTILINE)
@@ -168,7 +172,7 @@ def test_the_page_shows_the_errors_of_real_chains_and_marks_the_fits(name):
 
 
 def test_the_page_counts_its_hits_fits_and_misses():
-    page = CHAINS_PAGE.read_text("utf-8")
+    page = presets_section()
     shown = [Experiment.named(name).published for name in example_menu.published_names() if f"| `{name}` |" in page]
     targets = [each for each in shown if each.target]
     hits = [each for each in targets if each.is_hit(each.ours)]
@@ -266,7 +270,7 @@ def test_the_page_has_starlinks_round_trips_as_this_release_computes_them(name, 
     monkeypatch.chdir(tmp_path)
     assert main(["reproduce", name, "--json"]) == 0
     errors = json.loads(capsys.readouterr().out)[0]["case_errors_percent"]
-    page = (Path(__file__).parents[2] / "docs/trust.md").read_text("utf-8").replace("−", "-")
+    page = VALIDATION_PAGE.read_text("utf-8").replace("−", "-")
     measured_at, error_at = {"starlink_jul_2025": (5, 6), "starlink_nov_2026": (2, 3)}.get(name, (2, 4))
     for case, error in zip(Experiment.named(name).published.cases, errors, strict=True):
         path = " to ".join(end.removeprefix("gs/").removesuffix(" exchange") for end in case.between)

@@ -29,7 +29,7 @@ from quorbit.starter import my_protocol
 from quorbit.virtual.simulation import simulate
 from tests.launch.test_launch_fold import folded, gathered, in_virtual_time
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "results.md"
+DOCUMENT = Path(__file__).parents[2] / "docs" / "traces.md"
 LABORATORY: dict[str, Any] = {
     "duration_s": 4,
     "consensus": {"protocol": "hotstuff", "delta_ms": 20},

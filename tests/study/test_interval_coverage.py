@@ -41,7 +41,7 @@ def coverage(truth, draw):
         (lambda rng, n: rng.exponential(1, n), True, math.exp(-np.euler_gamma), 0.91),
         (lambda rng, n: rng.normal(0, 1, n), False, 0, 0.92),
         (lambda rng, n: rng.poisson(3, n).astype(float), False, 3, 0.91),
-        (lambda rng, n: rng.exponential(1, n), False, 1, 0.86),  # docs/studies.md names this exception
+        (lambda rng, n: rng.exponential(1, n), False, 1, 0.86),  # statistics.md names this exception
     ],
 )
 def test_means(draw, geometric, truth, least, n):
