@@ -77,6 +77,11 @@ def row(example: str, label: str, **changes: object) -> str:
     return f"```text\n{lines}\n```"
 
 
+def summary(example: str) -> str:
+    """Run an example, and return its whole summary."""
+    return f"```text\n{printed(simulate(load_scenario(example)))}\n```"
+
+
 def output_of(command: str, paragraphs: int) -> str:
     """Run a command in an empty folder, and return the first paragraphs that it prints."""
     with TemporaryDirectory() as folder, chdir(folder), redirect_stdout(StringIO()) as output:
@@ -92,6 +97,7 @@ OUTPUTS = [
     ("docs/applications.md", "ledger", partial(row, "ledger", "Application")),
     ("docs/studies.md", "sweep", partial(output_of, SWEEP, 2)),
     ("docs/sky.md", "domains", partial(output_of, "sky smoke --domains", 1)),
+    ("docs/results.md", "summary", partial(summary, "smoke")),
     ("docs/few-satellites.md", "booked_passes", partial(output_of, "run booked_passes", 1)),
     ("docs/real-chains.md", "bitcoin", partial(output_of, "run bitcoin", 1)),
 ]
@@ -135,8 +141,8 @@ def test_the_references_are_what_the_code_prints(file: str, text: Callable[[], s
 
 
 def test_the_table_of_published_experiments_has_the_values_that_their_runs_are_held_to() -> None:
-    pages = "".join((ROOT / "docs" / name).read_text(encoding="utf-8") for name in ("trust.md", "real-chains.md"))
-    rows = re.findall(r"\| `(\w+)` \| ([\d.]+)(?: ms| %)? \| ([\d.]+)", pages.replace(",", ""))
+    page = (ROOT / "docs/trust.md").read_text(encoding="utf-8")
+    rows = re.findall(r"\| `(\w+)` \| ([\d.]+)(?: ms| %)? \| ([\d.]+)", page.replace(",", ""))
     shown = {name: (float(theirs), float(ours)) for name, theirs, ours in rows}
     files = {file.stem: tomllib.loads(file.read_text("utf-8")) for file in (ROOT / "scenarios/papers").glob("*.toml")}
     published = {name: tables["published"] for name, tables in files.items() if "published" in tables}

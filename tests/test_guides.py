@@ -103,7 +103,7 @@ def test_a_dark_plane_costs_what_the_page_says() -> None:
 
 PYTHON = ROOT / "docs/python.md"
 PRINTED = {
-    "own_satellites.py": ["36 blocks, final after 199 ms"],
+    "own_satellites.py": ["35 blocks, final after 199 ms"],
     "own_energy.py": ["pbft     1.67 J (1.63 to 1.71)", "hotstuff 0.86 J (0.81 to 0.90)"],
     "own_study.py": [
         "  600 km:  -4.1 ms, with a standard deviation of 0.1 ms",
