@@ -33,6 +33,17 @@ VARIANT_FILES = {
 """The same for `--from`. These files are in the subfolder `variant`, and are written for HotStuff."""
 _FOR_RAFT = {"my_variant.py": "raft_variant.py", "test_my_variant.py": "test_raft_variant.py"}
 """The sources that differ for Raft, whose leaders are elected, so that `choose_leaders` decides only the first."""
+_LONGER_RUNS = {
+    # Votes that a crash has lost are sent again only after a standstill of 40Δ.
+    "alpenglow": {'"duration_s": 15': '"duration_s": 30'},
+    # The first block is final only after several epochs.
+    "gasper": {
+        "duration_s = 10": "duration_s = 120",
+        '"duration_s": 4': '"duration_s": 120',
+        '"duration_s": 15': '"duration_s": 120',
+    },
+}
+"""The replacements for protocols for which the runs of the variant's scenario and tests are too short."""
 _SHARED = {"scenario.toml": "a run of it in orbit", "README.md": "how to run, fuzz and compare it"}
 LANGUAGES = {
     "python": FILES,
@@ -73,7 +84,7 @@ def init(
     starter, names, page = files("quorbit.starter"), LANGUAGES[language], "writing-a-protocol"
     test = command_line("pytest", folder)
     if base is not None:
-        starter, names = starter / "variant", VARIANT_FILES
+        starter, names, page = starter / "variant", VARIANT_FILES, "variants"
         test += f", {command_line('quorbit', 'sweep', folder / 'study.toml')}"
     elif application:
         starter, names, page = starter / "application", APPLICATION_FILES, "applications"
@@ -109,4 +120,4 @@ def _changes_for(base: str) -> dict[str, str]:
         raise typer.BadParameter(f"{base} {why}; use one of {', '.join(led)}", param_hint="--from")
     module, _, name = BUILT_IN[base].partition(":")
     changes = {"HotStuff": name, "quorbit.consensus.protocols.hotstuff": module, "=hotstuff,": f"={base},"}
-    return changes | {"RaftVariant": "MyVariant"}
+    return changes | {"RaftVariant": "MyVariant"} | _LONGER_RUNS.get(base, {})

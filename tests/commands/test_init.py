@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import run_study
+from quorbit import load_scenario, run_study, simulate
 from quorbit.cli import main
 from quorbit.commands.init import FILES, VARIANT_FILES
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
@@ -78,6 +78,16 @@ def test_a_variant_passes_its_tests_and_its_study_runs(variant_of, base):
     assert [test() for test in tests] == [None, None]
     study = run_study(folder / "study.toml", set={"duration_s": 2}, repeat=2, out=folder / "out")
     assert [mean is not None for mean in study.table()["mean"].to_pylist()] == [True, True]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("base", ["alpenglow", "gasper"])
+@pytest.mark.ci_cases("alpenglow")
+def test_a_variant_of_a_slow_protocol_runs_for_long_enough(variant_of, base):
+    folder = variant_of(base)
+    tests = [test for name, test in runpy.run_path(folder / "test_my_variant.py").items() if name.startswith("test_")]
+    assert [test() for test in tests] == [None, None]
+    assert simulate(load_scenario(folder / "scenario.toml")).ok
 
 
 @pytest.mark.parametrize(
