@@ -10,7 +10,7 @@ from quorbit.protocol import Committee, Forecast, ReplicaId
 
 
 class MyVariant(HotStuff):
-    # The interval asks for a forecast of the network. Timeouts and waits have hooks too: see writing-a-protocol.md.
+    # The interval asks for a forecast of the network. Timeouts and waits have hooks too: see docs/variants.md.
     facts = replace(HotStuff.facts, name="my_variant", forecast_interval_s=60)
 
     @classmethod

@@ -9,7 +9,7 @@ from quorbit.protocol import Message, Recovered, ReplicaId, Seat, SetTimer
 
 
 class RaftVariant(Raft):
-    # The interval asks for a forecast of the network. For positions and sunlight, see writing-a-protocol.md.
+    # The interval asks for a forecast of the network. For positions and sunlight, see docs/variants.md.
     facts = replace(Raft.facts, name="my_variant", forecast_interval_s=60)
 
     def __init__(self, seat: Seat) -> None:
