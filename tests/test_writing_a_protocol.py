@@ -23,15 +23,14 @@ from quorbit.protocol import GENESIS, Broadcast, Effect, Message, QuorumCertific
 from tests.consensus.stage import seat, vote
 
 ROOT = Path(__file__).parent.parent
-WALK = (ROOT / "docs/writing-a-protocol.md").read_text(encoding="utf-8")
+WALK, VARIANTS, DECLARATIONS = "writing-a-protocol.md", "variants.md", "reference/declarations.md"
 STARTER = ROOT / "quorbit/starter"
 
 
-def blocks(language: str) -> list[str]:
-    """The code blocks of the walk in one language; without one it is what a command prints."""
-    return [
-        text for kind, text in re.findall(r"^```(\w*)\n(.*?)^```$", WALK, re.DOTALL | re.MULTILINE) if kind == language
-    ]
+def blocks(language: str, page: str = WALK) -> list[str]:
+    """The code blocks of a page in one language; without one it is an error that a command prints."""
+    found = re.findall(r"^```(\w*)\n(.*?)^```$", (ROOT / "docs" / page).read_text("utf-8"), re.DOTALL | re.MULTILINE)
+    return [text for kind, text in found if kind == language]
 
 
 def run(command: str, folder: Path) -> subprocess.CompletedProcess[str]:
@@ -46,8 +45,9 @@ def run(command: str, folder: Path) -> subprocess.CompletedProcess[str]:
 
 
 def test_the_code_that_is_shown_is_the_starters() -> None:
-    (method,) = blocks("python")
-    assert textwrap.indent(method, "    ") in (STARTER / "my_protocol.py").read_text(encoding="utf-8")
+    method, declarations = blocks("python")
+    for shown in (textwrap.indent(method, "    "), declarations):
+        assert shown in (STARTER / "my_protocol.py").read_text(encoding="utf-8")
 
 
 def test_the_starter_is_under_a_hundred_lines() -> None:
@@ -69,16 +69,22 @@ def test_that_import_is_quick_and_its_docstring_names_all_it_has() -> None:
 
 
 def test_the_entry_point_is_the_starters() -> None:
-    (shown,) = blocks("toml")
+    (shown,) = blocks("toml", DECLARATIONS)
     starters = tomllib.loads((STARTER / "pyproject.toml").read_text(encoding="utf-8"))
     assert tomllib.loads(shown)["project"]["entry-points"] == starters["project"]["entry-points"]
 
 
 @pytest.mark.validate
 def test_the_commands_run_and_a_mistake_is_the_sentence_that_is_shown(tmp_path: Path) -> None:
-    for command in "".join(blocks("sh")).splitlines():
+    *commands, fuzz = "".join(blocks("sh")).splitlines()
+    assert fuzz.startswith("quorbit fuzz "), "only this command, which takes a minute, is left out"
+    printed = ""
+    for command in commands:
         done = run(command, tmp_path)
         assert done.returncode == 0, done.stdout + done.stderr
+        printed += done.stdout
+    (answer,) = blocks("text")
+    assert " ".join(answer.split()) in " ".join(printed.split())
     protocol = tmp_path / "my/my_protocol.py"
     text = protocol.read_text(encoding="utf-8")
     (change,) = blocks("diff")
@@ -91,7 +97,7 @@ def test_the_commands_run_and_a_mistake_is_the_sentence_that_is_shown(tmp_path: 
 
 
 def test_a_message_of_ones_own_is_as_short_as_shown() -> None:
-    shown, *_ = blocks("py")
+    (shown,) = blocks("py", DECLARATIONS)
     names: dict[str, Any] = {"Message": Message, "QuorumCertificate": QuorumCertificate, "Iterator": Iterator}
     exec(compile(shown, "shown", "exec", dont_inherit=True), names)
     echo = names["Echo"](genesis_certificate("certify"))
@@ -101,7 +107,7 @@ def test_a_message_of_ones_own_is_as_short_as_shown() -> None:
 
 def test_a_group_is_made_as_shown() -> None:
     """Replica 7 starts, and hears a vote of replica 3."""
-    *_, shown = blocks("py")
+    *_, shown = blocks("py", VARIANTS)
     said: list[Effect] = []
     names: dict[str, Any] = vars(protocol) | {
         "HotStuff": HotStuff,
@@ -122,7 +128,7 @@ def test_a_group_is_made_as_shown() -> None:
 @pytest.mark.validate
 def test_a_protocol_is_changed_as_shown(tmp_path: Path) -> None:
     """HotStuff takes seven delays, and three later leaders wait before a block is final."""
-    _, shown, *_ = blocks("py")
+    shown, *_ = blocks("py", VARIANTS)
     (tmp_path / "patient.py").write_text(shown, encoding="utf-8")
     tables = {
         "duration_s": 2,
@@ -141,6 +147,15 @@ def test_the_scenario_opens_with_its_question() -> None:
     first, second, *_ = (STARTER / "scenario.toml").read_text(encoding="utf-8").splitlines()
     assert first.startswith("question = ")
     assert second.startswith("expectation = ")
+
+
+def test_the_starters_have_the_full_network_model_except_the_one_that_is_served() -> None:
+    models = {
+        file.parent.name: tomllib.loads(file.read_text(encoding="utf-8"))["network"]["model"]
+        for file in STARTER.rglob("scenario.toml")
+    }
+    assert models.pop("application") == "latency"
+    assert set(models.values()) == {"full"}
 
 
 def test_init_copies_all_that_the_starter_has() -> None:

@@ -280,14 +280,13 @@ def test_a_worker_with_a_full_disk_gives_rows_that_are_repeated(monkeypatch):
     assert (row.outside, row.error) == (True, "on a worker: OSError: [Errno 28] No space left on device")
 
 
-def manuals_commands(page):
-    text = (Path(__file__).parents[2] / "docs" / page).read_text(encoding="utf-8")
+def manuals_commands():
+    text = (Path(__file__).parents[2] / "docs/clusters.md").read_text(encoding="utf-8")
     return [line.split() for line in re.findall(r"^dask [^#\n]*", text, re.MULTILINE)]
 
 
-@pytest.mark.parametrize("page", ["studies.md", "real-nodes.md"])
-def test_the_manual_starts_workers_as_the_warnings_advise(page):
-    assert manuals_commands(page) == [["dask", "scheduler"], worker_command("tcp://host:8786").split()]
+def test_the_manual_starts_workers_as_the_warnings_advise():
+    assert manuals_commands() == [["dask", "scheduler"], worker_command("tcp://host:8786").split()]
 
 
 @pytest.mark.validate
@@ -301,7 +300,7 @@ def test_the_manuals_cluster_and_a_worker_with_threads_give_the_rows_of_this_mac
     write_study("mine", "time.sleep(0.02)")
     here, _ = study("here", "--workers=1")
     assert sum(row.ok and not row.cross_check for row in here.values()) == 6
-    (_, *scheduler), (_, worker, _, *options) = manuals_commands("studies.md")
+    (_, *scheduler), (_, worker, _, *options) = manuals_commands()
     ports = "--port=0", "--dashboard-address=127.0.0.1:0"
     with (
         dask_process(*scheduler, *ports, "--scheduler-file=s.json", folder=tmp_path),
