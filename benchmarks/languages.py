@@ -10,7 +10,7 @@ from quorbit import load_scenario, simulate
 from quorbit.node.external.process import stop_programs
 from quorbit.world.build import build_world
 
-_SETTINGS = {"committee.count": 64}
+_SETTINGS = {"committee.count": 64, "network.model": "latency", "workload.transactions_per_s": 100}
 _PASSES = 2
 
 

@@ -55,11 +55,11 @@ def test_satellites_from_a_file_fly_as_shown(tmp_path: Path) -> None:
 
 def test_programs_are_found_beside_their_scenario(tmp_path: Path) -> None:
     page = (ROOT / "docs/real-software.md").read_text("utf-8")
-    client, events = re.findall(r"^```toml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
-    (tmp_path / "client.toml").write_text(client + events, encoding="utf-8")
+    (client,) = re.findall(r"^```toml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
+    (tmp_path / "client.toml").write_text(client, encoding="utf-8")
     (program,) = load_scenario(tmp_path / "client.toml").program
     assert program.command[1] == f"{tmp_path}/client.py"
-    assert [event.name for event in program.event] == ["made", "heard", "proposed", "received", "final"]
+    assert [event.name for event in program.event] == ["made", "heard"]
     (tmp_path / "kept").mkdir()
     (tmp_path / "kept/scenario.toml").write_text(load_scenario(tmp_path / "client.toml").toml(), encoding="utf-8")
     assert load_scenario(tmp_path / "kept/scenario.toml").program == (program,), "a stored run repeats it"
