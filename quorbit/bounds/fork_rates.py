@@ -74,7 +74,9 @@ def why_no_theory(setup: Setup) -> str:
     parameters = protocol_parameters(setup.scenario, setup.protocol)
     timed = any(getattr(parameters, key, 0) for key in ("build_ms", "slot_ms"))
     if timed or has_own_parameters(setup.scenario):
-        return "the formula leaves out build_ms, slots and a table's own parameters; quorbit run predicts with them"
+        return (
+            "the formula leaves out build_ms, slots and a host group's own parameters; quorbit run predicts with them"
+        )
     if any(fault.of_dish for fault in setup.scenario.fault):
         return "the formula leaves out the pauses of dishes"
     return ""

@@ -22,7 +22,7 @@ PROPAGATION_TO_50: Final = "propagation.t50_ms.p50"
 PROPAGATION_TO_90: Final = "propagation.t90_ms.p50"
 MEAN_DELAY: Final = "propagation.mean_weighted_ms"
 MOST_LOSSES: Final = 3
-"""Number of committee tables whose changed losses a sentence gives."""
+"""Number of host groups whose changed losses a sentence gives."""
 _EVENTS: Final = {
     FINALITY: "a block is final",
     CONFIRMATION: "a client has its confirmation",
@@ -61,10 +61,10 @@ class ScaledTime(ReportPart, frozen=True, kw_only=True):
 
 
 class ScaledLoss(ReportPart, frozen=True, kw_only=True):
-    """The change of one committee table's predicted stale rate under a fuller model."""
+    """The change of one host group's predicted stale rate under a fuller model."""
 
     table: str
-    """The table's key in `consensus.by_committee`."""
+    """The host group's key in `consensus.by_committee`."""
     ratio: float
     """Its rate under the fuller model, divided by that under the scenario's own, from a few sample blocks."""
     estimate: float
@@ -78,7 +78,7 @@ class ScaledLoss(ReportPart, frozen=True, kw_only=True):
     def finding(self) -> str:
         after = f"about {format_factor(100 * self.estimate)}" if self.in_range else f"over {100 * MOST_STALE:g}"
         before = format_factor(100 * self.estimate / self.ratio)
-        return f'committee table "{self.table}" loses {after} % of its blocks instead of {before} %'
+        return f'host group "{self.table}" loses {after} % of its blocks instead of {before} %'
 
 
 class Rerun(ReportPart, frozen=True, kw_only=True):
@@ -98,8 +98,8 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
     """The factor on `propagation.mean_weighted_ms`; only for mining and Gasper. Forks also depend on the blocks of a
     slow minority, which a median hides."""
     losses: Sequence[ScaledLoss] = ()
-    """Each table's stale rate, first the one that changes by the most percentage points. Empty unless the run predicts
-    those of several, and has no faults or gaps in contact."""
+    """Each host group's stale rate, first the one that changes by the most percentage points. Empty unless the run
+    predicts those of several, and has no faults or gaps in contact."""
     varied: str | None = None
     """A key of `settings` in which a study's variants differ, so that no whole run can take them. Only in such a
     study."""
@@ -181,7 +181,7 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
                 kind, cause = "no_transport", "the lack of a transport changes"
             elif rerun is self.full:
                 kind, cause = "overloaded_link", "the lack of queues changes"
-            changed = "times" if rerun.moves_delays else "a committee table's losses"
+            changed = "times" if rerun.moves_delays else "a host group's losses"
             summary = f"{cause} {changed} by over a quarter"
             yield RunCaveat(kind=kind, summary=summary, detail=rerun.describe(), remedy=rerun.remedy)
 

@@ -122,7 +122,7 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     """How many replicas were down, and for how long the others lacked a quorum. A replica that an outage only
     disconnects does not count as down."""
     by_committee: Mapping[str, CommitteeShare] | None = None
-    """The stake and the losses of each `[[committee]]` table, by its name or else its number from 0. Runs that
+    """The stake and the losses of each host group, by its name or else its number from 0. Runs that
     were stored by 1.0.0 or earlier do not have it."""
     byzantine_revenue_total: Annotated[Rate | None, EYAL14, LESS] = None
     """Share of the final chain that all Byzantine miners mined together; only for longest chains that have some."""

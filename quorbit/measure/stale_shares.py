@@ -1,4 +1,4 @@
-"""Measures whose blocks go stale: the shares of each `[[committee]]` table, and who loses far more than the others."""
+"""Measures whose blocks go stale: the shares of each host group, and who loses far more than the others."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FALSE_ALARM: Final = 0.001
 
 
 class CommitteeShare(ReportPart, frozen=True, kw_only=True):
-    """What became of the blocks and the votes of the replicas of one `[[committee]]` table."""
+    """What became of the blocks and the votes of the replicas of one host group."""
 
     power_share: Annotated[float, NEITHER]
     """Their share of all stake or hash power."""
@@ -36,11 +36,11 @@ class CommitteeShare(ReportPart, frozen=True, kw_only=True):
     """Share of the sample blocks behind the predicted stale rate that had to wait for a contact; only if some did."""
     heads: HeadMetrics | None = None
     """Their wrong votes for the head, reorganisations and commits; only with `consensus.main_chain`, which then takes
-    the place of the final chain in this table."""
+    the place of the final chain in these shares."""
     missed_signatures: Annotated[Rate | None, LESS] = None
     """Share of the final blocks whose certificate lacks a validator's vote, over all pairs of a block and one of their
-    validators. Only with several tables, without epochs, and if the protocol has a `certificate_rule`. The interval
-    takes the validators of a table to miss the same blocks."""
+    validators. Only with several host groups, without epochs, and if the protocol has a `certificate_rule`. The
+    interval takes the validators of a group to miss the same blocks."""
 
 
 class BlockCounts(NamedTuple):

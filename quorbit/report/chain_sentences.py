@@ -1,4 +1,4 @@
-"""The sentences of an answer on the tables' stale rates, and on the real chain that a scenario stands for."""
+"""The sentences of an answer on the host groups' stale rates, and on the real chain that a scenario stands for."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 MOST_TABLES: Final = 3
-"""Number of tables whose losses are put beside those of the others."""
+"""Number of host groups whose losses are put beside those of the others."""
 NOTABLY_MORE: Final = 0.02
 """The table with the most power is named only if its stale rate exceeds that of a named one by this much."""
 MOST_CHANGES: Final = 3
@@ -51,7 +51,7 @@ def describe_predicted_losses(consensus: ConsensusMetrics) -> list[tuple[str, st
         waits = "" if contact is None else f" {format_percent(round(contact, 2))} of its blocks wait for a contact."
         sentences.append(
             (
-                f'Committee table "{name}" loses a predicted ',
+                f'Host group "{name}" loses a predicted ',
                 own,
                 f" of its blocks, and the others {others}{interval}.{waits}",
             )
@@ -94,12 +94,12 @@ def describe_counted_losses(result: Result) -> Iterator[tuple[str, str, str]]:
             advice = f"--set duration_blocks={blocks} gives it about {ADVISED_COUNTED}"
             if any(fault.end_s is not None and not fault.recurs for fault in result.scenario.active_faults):
                 advice += ", but a fault that ends weighs less in a longer run, unless its every_s repeats it"
-            yield "This run is ", "too short to tell", f' what committee table "{name}" loses: {why}; {advice}.'
+            yield "This run is ", "too short to tell", f' what host group "{name}" loses: {why}; {advice}.'
         elif rate.of:
             figure, *evidence = rate_parts(rate, "blocks")
-            yield f'Committee table "{name}" lost ', figure, f" of its blocks ({'; '.join(filter(None, evidence))})."
+            yield f'Host group "{name}" lost ', figure, f" of its blocks ({'; '.join(filter(None, evidence))})."
         else:
-            yield f'Committee table "{name}" has ', "no block", " that became final or stale."
+            yield f'Host group "{name}" has ', "no block", " that became final or stale."
 
 
 def _mean_rate(shares: list[CommitteeShare]) -> float:

@@ -1,4 +1,4 @@
-"""The table that says who loses: a row for each `[[committee]]` table, with its stake and its losses."""
+"""The table that says who loses: a row for each host group, with its stake and its losses."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from quorbit.scenario import Scenario
 
 MOST_ROWS: Final = 12
-"""The summary shows at most this many tables: those that lose most."""
+"""The summary shows at most this many host groups: those that lose most."""
 _NOTHING: Final = "–"
 
 
@@ -37,7 +37,7 @@ def committee_table(consensus: ConsensusMetrics, *, verbose: bool = False) -> Ta
         for name in shown
     ]
     headings = [heading for heading in rows[0] if any(row[heading] != _NOTHING for row in rows)]
-    for heading in ("Committee table", *headings):
+    for heading in ("Host group", *headings):
         table.add_column(heading, overflow="fold")
     for name, row in zip(shown, rows, strict=True):
         table.add_row(Text(name), *(row[heading] for heading in headings))
@@ -45,9 +45,9 @@ def committee_table(consensus: ConsensusMetrics, *, verbose: bool = False) -> Ta
     if any(rate.count for name in shown for rate in losses[name].values()):
         notes.append("In brackets: 95 % intervals.")
     if "Reorganisations" in headings:
-        notes.append("Reorganisations are summed over a table's hosts.")
+        notes.append("Reorganisations are summed over the hosts of a group.")
     if len(shown) < len(shares):
-        notes.append(f"--verbose shows all {len(shares):,} tables.")
+        notes.append(f"--verbose shows all {len(shares):,} host groups.")
     table.caption = " ".join(notes) or None
     return table
 
@@ -58,18 +58,18 @@ def weight_heading(consensus: ConsensusMetrics) -> str:
 
 
 def describe_missed_signatures(consensus: ConsensusMetrics, scenario: Scenario) -> str:
-    """Name the table that misses most signatures, if it clearly misses more than another that is not its equal."""
+    """Name the host group that misses most signatures, if it clearly misses more than one that is not its equal."""
     rates = {name: rate for name, share in (consensus.by_committee or {}).items() if (rate := share.missed_signatures)}
     rates = {name: rate for name, rate in rates.items() if rate.of}
     worst = max(rates, key=lambda name: rates[name].low or 0.0, default="")
     better = [name for name, rate in rates.items() if (rates[worst].low or 0.0) > (rate.high or 0.0)]
     if all(_are_equal(worst, name, scenario) for name in better):
         return ""
-    return f'Committee table "{worst}" missed {rates[worst].count:,} of {counted(rates[worst].of, "signature")}.'
+    return f'Host group "{worst}" missed {rates[worst].count:,} of {counted(rates[worst].of, "signature")}.'
 
 
 def _are_equal(one: str, other: str, scenario: Scenario) -> bool:
-    """Return True if only their replicas' numbers tell two tables apart: they have the same settings and one site.
+    """Return True if only their replicas' numbers tell two host groups apart: they have equal settings and one site.
 
     They can still miss unequally, because the copies of a block enter an uplink's queue in the order of those numbers.
     """

@@ -41,7 +41,7 @@ def describe_heads(result: Result) -> Iterator[str]:
     worse_by = {name: _worse_by(*own, consensus.stale_rate, heads) for name, own in tables.items()}
     for name in sorted(tables, key=worse_by.__getitem__, reverse=True)[:MOST_TABLES]:
         if worse_by[name] > NOTABLY_WORSE:
-            yield f'In committee table "{name}", {_losses(*tables[name])}.'
+            yield f'In host group "{name}", {_losses(*tables[name])}.'
 
 
 def _describe_late_publishing(result: Result) -> Iterator[str]:

@@ -79,7 +79,7 @@ def _describe_tables(scenario: Scenario, preset: str) -> Iterator[str]:
     for number, table in enumerate(scenario.committee):
         name = table.name or str(number)
         if (old := before.pop(name, None)) is None:
-            yield f'new committee table "{name}"'
+            yield f'new host group "{name}"'
             continue
         hosts = station_hosts(scenario, number)
         # A station's value wins over that of its table, which then says nothing about the hosts.
@@ -90,7 +90,7 @@ def _describe_tables(scenario: Scenario, preset: str) -> Iterator[str]:
         yield from (f'own {_OF_STATIONS[key]} of "{name}"' for key in own)
         if not _are_in_cities(hosts, cities[name]):
             yield f'other locations of "{name}"'
-    yield from (f'no committee table "{name}"' for name in before)
+    yield from (f'no host group "{name}"' for name in before)
 
 
 def _are_in_cities(hosts: Sequence[StationHost], shares: Mapping[str, float]) -> bool:

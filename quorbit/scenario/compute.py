@@ -100,7 +100,7 @@ else:
         },
         "GroupCompute",
         __name__,
-        "Processing time of the replicas of one `[[committee]]` table. The kind of signatures and the method of"
+        "Processing time of the replicas of one host group. The kind of signatures and the method of"
         " verification decide what is sent, so all replicas take them from `[compute]`.",
     )
 

@@ -80,7 +80,7 @@ class Sources:
     inherited: frozenset[KeyPath] = frozenset()
     """The keys whose values come from the preset or example `base`."""
     dropped_tables: tuple[int, ...] = ()
-    """The numbers of the committee tables that `count = 0` has dropped, in ascending order."""
+    """The numbers of the host groups that `count = 0` has dropped, in ascending order."""
 
     def error(self, mistakes: Iterable[Mistake], sentences: Iterable[str] = ()) -> ScenarioError:
         """Build a ScenarioError that lists the `mistakes` in file order, and then the extra messages `sentences`."""

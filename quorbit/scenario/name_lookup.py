@@ -284,7 +284,7 @@ class Places:
                 return self._link_mistake(rest)
             case "committee":
                 names = [table.name or str(number) for number, table in enumerate(self.draft.committee)]
-                return unknown_name_message(rest, "committee table", names) if rest not in names else None
+                return unknown_name_message(rest, "host group", names) if rest not in names else None
             case "city":
                 cities = {city_key(each.city_name): each.city_name for each in self.draft.ground_station}
                 known = city_key(rest) in cities

@@ -50,9 +50,7 @@ def test_a_miner_that_found_no_block_has_the_rate_of_the_closed_form(tmp_path):
     window_s = 0.85 * (1.1 + 0.5 - 0.15) + (0.35**2 + 0.25**2 + 0.15**2 + 0.1**2) / 0.85 * 0.15
     expected = -math.expm1(-0.85 * window_s / 15)
     assert result.consensus.by_committee["mine"].stale_rate.predicted == pytest.approx(expected, rel=0.01)
-    assert answer(result).headline.startswith(
-        'Committee table "mine" loses a predicted 6.9 % of its blocks, and the oth'
-    )
+    assert answer(result).headline.startswith('Host group "mine" loses a predicted 6.9 % of its blocks, and the oth')
 
 
 def test_a_delay_within_the_slot_costs_nothing(tmp_path):

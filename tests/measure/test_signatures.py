@@ -300,7 +300,7 @@ def test_what_has_no_missed_signatures():
 def test_the_metric_has_a_label_and_a_direction():
     key = "consensus.by_committee.*.missed_signatures"
     label = label_metric(f"{key.replace('*', 'far')}.value", "")
-    assert (label.noun, label.unit) == ("missed signatures of committee table far", "%")
+    assert (label.noun, label.unit) == ("missed signatures of host group far", "%")
     assert [each.better for each in all_keys() if each.key == key] == ["less"]
 
 

@@ -24,7 +24,7 @@ IN_ONE_ZONE_MS = 0.25
 
 
 def run(blocks: int, duration_s: float, *overrides: str) -> Result:
-    """As many validators in each zone as there are committee tables."""
+    """As many validators in each zone as there are host groups."""
     tables: dict[str, Any] = tomllib.loads(SCENARIO.read_text(encoding="utf-8"))
     everywhere = [block for block in tables["committee"] if "select" not in block]
     tables["committee"] = everywhere[:blocks]

@@ -1,4 +1,4 @@
-"""The rows of the committee tables in the summary and on the page, and the tables that an answer names."""
+"""The rows of the host groups in the summary and on the page, and those that an answer names."""
 
 from functools import cache
 from io import StringIO
@@ -45,13 +45,13 @@ def printed(result, width=120, **options):
 
 def test_each_table_has_a_row_with_what_applies():
     table = committee_table(sample().consensus)
-    assert head(table) == ["Committee table", "Stake", "Stale blocks", "Missed signatures"]
+    assert head(table) == ["Host group", "Stake", "Stale blocks", "Missed signatures"]
     assert cells(table) == [["near", "100 %", "0 of 10", "0 of 36"], ["far", "0.025 %", "–", "9 of 9 (70 to 100 %)"]]
     assert all("9 of 9" in printed(sample(), verbose=verbose) for verbose in (False, True))
 
 
 def test_the_answer_names_a_table_that_clearly_misses_more_signatures():
-    assert 'Committee table "far" missed 9 of 9 signatures.' in answer(sample()).text
+    assert 'Host group "far" missed 9 of 9 signatures.' in answer(sample()).text
     close = {name: share(0.5, missed_signatures=proportion(count, 20)) for name, count in (("a", 1), ("b", 3))}
     assert "signatures" not in answer(with_tables(close)).text
 
@@ -79,7 +79,7 @@ def test_a_table_is_not_blamed_for_its_numbers(first, second, faults, is_named):
 
 @pytest.mark.parametrize("tables", [None, {"all": share(1.0, 1, 2)}], ids=["stored by 1.0.0", "one table"])
 def test_without_several_tables_there_are_no_rows(tables):
-    assert "Committee table" not in printed(with_tables(tables), verbose=True)
+    assert "Host group" not in printed(with_tables(tables), verbose=True)
 
 
 def test_wrong_votes_are_counts_with_an_interval_over_slots():
@@ -94,13 +94,13 @@ def test_wrong_votes_are_counts_with_an_interval_over_slots():
 def test_of_many_tables_the_summary_keeps_those_that_lose():
     result = with_tables({f"t{number}": share(1 / 30, 3 * (number == 29), 15) for number in range(30)})
     assert [row[0] for row in cells(committee_table(result.consensus))] == [*(f"t{each}" for each in range(11)), "t29"]
-    assert "--verbose shows all 30 tables." in " ".join(printed(result).split())
+    assert "--verbose shows all 30 host groups." in " ".join(printed(result).split())
     assert committee_table(result.consensus, verbose=True).row_count == 30
 
 
 def test_a_narrow_terminal_cuts_off_no_name_and_no_count():
     text = printed(with_tables({"Q" * 90: share(0.5, 1234, 56789), "b": share(0.5, 0, 1)}), width=40)
-    rows = text[text.index("Committee") :]
+    rows = text[text.rindex("Host") :]
     assert (rows.count("Q"), "1,234" in rows, "56,789" in rows, "…" in rows) == (90, True, True, False)
 
 
@@ -144,4 +144,4 @@ def test_a_table_with_right_votes_is_named_for_its_orphans():
     right = heads(0, 100)
     tables = {"old": share(0.5, 0, 20, heads=right), "new": share(0.5, 3, 15, heads=right)}
     result = with_tables(tables, heads=right, main_chain=MainChain(head="", height=32), stale_rate=proportion(3, 35))
-    assert list(describe_heads(result))[1].startswith('In committee table "new", 3 of 15 blocks were orphaned')
+    assert list(describe_heads(result))[1].startswith('In host group "new", 3 of 15 blocks were orphaned')

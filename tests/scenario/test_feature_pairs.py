@@ -105,7 +105,7 @@ def examples(place):
 
 ALL = [each for each in (*Feature, *Trait) if each is not Feature.UNCLASSIFIED]
 OWN_PARAMETERS = {"mysticeti": {"round_interval_ms": 20}, "longest_chain": {"build_ms": 5}, "gasper": {"publish_ms": 5}}
-"""What a committee table sets in the protocols that have no `block_interval_ms`."""
+"""What a host group sets in the protocols that have no `block_interval_ms`."""
 
 
 def settings_for(*features):

@@ -148,7 +148,7 @@ def test_an_override_of_a_dropped_table_is_reported():
     dropped = ["committee.relays.count=0"]
     assert not load_scenario("miner_with_relay", dropped)._sources.warnings
     (warning,) = load_scenario("miner_with_relay", [*dropped, "committee.1.weight=50"])._sources.warnings
-    assert "committee[1].weight is not used: count = 0 drops that table" in warning
+    assert "committee[1].weight is not used: count = 0 drops that host group" in warning
 
 
 def test_advice_works_after_a_table_was_dropped():
@@ -167,7 +167,7 @@ def test_advice_works_after_a_table_was_dropped():
 def test_an_override_that_loses_to_a_column_is_reported(tmp_path, key, value):
     text, setting = "lat,lon,stake,uplink_mbps\n1,2,5,50\n3,4,6,50", {f"committee.producers.{key}": value}
     (warning,) = world_of(tmp_path, text, **setting).warnings
-    assert warning.startswith(f"committee[0].{key} has no effect while each of the table's stations has")
+    assert warning.startswith(f"committee[0].{key} has no effect while each of the group's stations has")
     assert not any("no effect" in each for each in world_of(tmp_path, f"{text}\n5,6,,", **setting).warnings)
 
 

@@ -80,7 +80,7 @@ def test_only_aggregators_pass_votes_on_while_they_are_heard():
 
 def test_votes_that_never_arrive_are_reported():
     text = answer(run(fault=[{"kind": "one_way_partition", "target": "replica/3"}])).text
-    assert "100 % of the votes that were due did not reach the chain" in text.partition('table "b"')[2]
+    assert "100 % of the votes that were due did not reach the chain" in text.partition('host group "b"')[2]
 
 
 def with_small_hosts(count):
@@ -142,7 +142,7 @@ def test_the_answer_names_each_table_with_many_wrong_votes():
     committee = [{"name": name, "on": "laboratory", "count": 4 if name == "a" else 1} for name in "abc"]
     fault = [{"kind": "slow", "target": f"replica/{each}", "delay_ms": 120} for each in (4, 5)]
     text = answer(run(4, committee=committee, fault=fault)).text
-    assert [f'In committee table "{name}"' in text for name in "abc"] == [False, True, True]
+    assert [f'In host group "{name}"' in text for name in "abc"] == [False, True, True]
 
 
 def test_a_minority_reorganises_when_its_partition_ends():

@@ -84,7 +84,7 @@ def test_a_table_is_named_if_all_repetitions_drew_its_leaders(second, is_named):
     rows = [Row(key="", variant="pbft", repetition=number, ok=True, numbers=each) for number, each in runs]
     assert analyse(rows, CONFIRMATION, ("start",)).footnotes() == []  # the user chose the leader
     found = analyse(rows, CONFIRMATION, ("leader",)).footnotes()
-    assert ['Only committee table "sats" led' in each for each in found] == [True] * is_named
+    assert ['Only host group "sats" led' in each for each in found] == [True] * is_named
 
 
 @pytest.mark.parametrize(("fast_ms", "changes"), [(919, False), (2290, True)])
@@ -193,7 +193,7 @@ def test_a_footnote_names_the_mean_if_only_that_moves_and_names_unchecked_varian
         (
             1,
             [(name, ratio, 0.02) for ratio, name in enumerate("abcd", 2)],
-            'the losses of "a", "b", "c" and 1 other table are 2 to 5 times as high',
+            'the losses of "a", "b", "c" and 1 other host group are 2 to 5 times as high',
         ),
     ],
 )

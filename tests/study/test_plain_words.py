@@ -55,7 +55,12 @@ CLIENT = {"at": "lab/0", "transactions_per_s": 5}
     ("tables", "varied", "heading", "phrase"),
     [
         ({}, "committee.0.count=4,7", "Committee size", "4 replicas"),
-        ({"committee": [LAB_TABLE] * 2}, "committee.0.count=4,7", "Committee size of table 0", "4 replicas in table 0"),
+        (
+            {"committee": [LAB_TABLE] * 2},
+            "committee.0.count=4,7",
+            "Committee size of host group 0",
+            "4 replicas in host group 0",
+        ),
         (
             {"committee": [LAB_TABLE | {"count": 0}, LAB_TABLE | {"name": "a"}, LAB_TABLE | {"name": "b"}]},
             "committee.1.count=4,7",

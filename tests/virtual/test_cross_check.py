@@ -144,7 +144,7 @@ def test_a_small_table_is_judged_by_its_own_loss(rate_mbps, moves):
     assert (rerun.moves_delays, rerun.moves, after > 2 * before) == (False, moves, moves)
     (small,) = (each for each in rerun.losses if each.table == "small")
     assert (small.ratio, small.estimate) == pytest.approx((after / before, after), rel=0.2)
-    assert ('queues, committee table "small" loses about' in " ".join(answer(result).details)) == moves
+    assert ('queues, host group "small" loses about' in " ".join(answer(result).details)) == moves
 
 
 def test_the_first_table_has_the_largest_change_in_points_and_not_the_largest_factor():
@@ -171,7 +171,7 @@ def two_small_miners():
 
 def test_a_small_loss_that_multiplies_is_named_beside_a_large_one_that_stays():
     _, loss, own, *_ = with_losses(("small", 1.1, 0.011), ("other", 4, 0.0008))
-    assert loss == 'With queues, committee table "other" loses about 0.08 % of its blocks instead of 0.02 %.'
+    assert loss == 'With queues, host group "other" loses about 0.08 % of its blocks instead of 0.02 %.'
     assert own == "The remaining figures are this run's own."
 
 
@@ -181,12 +181,14 @@ def test_a_loss_beyond_the_range_of_the_formula_gets_no_figure():
 
 def test_only_three_changed_losses_are_given():
     loss = with_losses(*((name, 2, 0.02) for name in "abcde"))[1]
-    assert loss.endswith('"c" loses about 2 % of its blocks instead of 1 %; the losses of 2 other tables change too.')
+    assert loss.endswith(
+        '"c" loses about 2 % of its blocks instead of 1 %; the losses of 2 other host groups change too.'
+    )
 
 
 def test_a_loss_that_stays_is_not_mentioned():
     """A few blocks cannot show that nothing changes."""
-    assert "With queues, committee table" not in " ".join(with_losses(("small", 1, 0.02), mean_delay_ratio=5))
+    assert "With queues, host group" not in " ".join(with_losses(("small", 1, 0.02), mean_delay_ratio=5))
 
 
 @pytest.mark.parametrize("slow", [0, 1])
@@ -316,7 +318,7 @@ def test_a_guess_stays_if_the_tables_losses_were_not_compared():
         False,
         QUEUED_COPIES,
     )
-    assert struck.warnings[-1].endswith("could not compare the committee tables' losses")
+    assert struck.warnings[-1].endswith("could not compare the host groups' losses")
 
 
 def test_an_overloaded_link_is_a_part_of_the_measured_note(command):

@@ -33,7 +33,9 @@ def hosts(scenario: Scenario) -> Assumption | None:
     if scenario.network.dissemination == "gossip":
         gossip, power = scenario.network.rules(GossipRules), log(total + added) / log(total)
         settings += [f"network.gossip.{key}={round(getattr(gossip, key) ** power)}" for key in ("peers", "push")]
-    more = Alternative("more hosts", settings, "Half as many again in the largest table, and the peers that fit them.")
+    more = Alternative(
+        "more hosts", settings, "Half as many again in the largest host group, and the peers that fit them."
+    )
     text = f"The hosts stand for the {real.nodes:,} nodes of {real.name}."
     return Assumption(text, "committee.count", [more]) if total < real.nodes else None
 
@@ -52,7 +54,7 @@ def stakes(scenario: Scenario) -> Assumption | None:
     first = weights[0] * count / sum_in_order(1 / rank for rank in range(1, count + 1))
     setting = f"{key}=[{', '.join(f'{first / rank:.2g}' for rank in range(1, count + 1))}]"
     unequal = Alternative("unequal stakes", [setting], "The nth host has 1/n of the first one's stake (Zipf's law).")
-    return Assumption("The hosts of a table have equal stakes.", "committee.weight", [unequal])
+    return Assumption("The hosts of a group have equal stakes.", "committee.weight", [unequal])
 
 
 def host_cities(scenario: Scenario) -> Assumption | None:
@@ -91,7 +93,7 @@ def gateways(scenario: Scenario) -> Assumption | None:
 
 
 def _stand_ins(scenario: Scenario) -> Mapping[int, int]:
-    """Return the size of each table whose hosts stand for a real chain's nodes, and are not a user's own list."""
+    """Return the size of each host group whose hosts stand for a real chain's nodes, and are not a user's own list."""
     if scenario.real_chain is None:
         return {}
     return {

@@ -120,7 +120,7 @@ def check_own_parameters(places: Places, table: CommitteeTable, path: KeyPath) -
     allowed = () if isinstance(facts.shape, Lockstep) else getattr(model, "per_replica", ())
     shared = [key for key in table.parameters if key in model.__struct_fields__ and key not in allowed]
     for key in shared:
-        others = f"; a table may set {', '.join(allowed)}" if allowed else ""
+        others = f"; a host group may set {', '.join(allowed)}" if allowed else ""
         text = f"must be the same for all replicas, so set it in consensus.parameters{others}"
         yield Mistake((*path, key), text, table.parameters[key])
     if not shared and _conversion_error(consensus.parameters, model) is None:

@@ -57,7 +57,9 @@ def advise_on_relays(layers: Layers, mistake: Mistake) -> Mistake:
     if len(tables_at(layers.tables, "committee")) == 1:  # the last table cannot be dropped
         return mistake
     name = table["name"]
-    return replace(mistake, remedy=f'to run without the preset\'s table "{name}", add --set committee.{name}.count=0')
+    return replace(
+        mistake, remedy=f'to run without the preset\'s host group "{name}", add --set committee.{name}.count=0'
+    )
 
 
 def _settle_duration(layers: Layers) -> None:

@@ -48,7 +48,7 @@ class Layers:
     unadapted: dict[KeyPath, Any] = field(default_factory=dict)
     """The values that inherited keys had before `adapt`."""
     dropped_tables: list[int] = field(default_factory=list)
-    """The numbers of the committee tables with count = 0, in ascending order."""
+    """The numbers of the host groups with count = 0, in ascending order."""
     consensus_by_rank: list[dict[str, Any]] = field(default_factory=list)
     """The `[consensus]` table after each layer. It tells for which protocol a parameter was meant."""
     problems: list[str] = field(default_factory=list)
@@ -164,7 +164,7 @@ class Layers:
         return {path: line for path, line in own.items() if self.get(path) is not None}
 
     def _drop_empty_tables(self) -> None:
-        """Drop each committee table with count = 0, unless none would be left. Later tables keep their origins."""
+        """Drop each host group with count = 0, unless none would be left. Later tables keep their origins."""
         counts = [self.get(("committee", index, "count")) for index in range(len(tables_at(self.tables, "committee")))]
         empty = [index for index, count in enumerate(counts) if count == 0 and count is not False]
         if len(empty) == len(counts):
@@ -173,7 +173,7 @@ class Layers:
             # Messages number the remaining tables, so a number copied from one may address this table by mistake.
             inside = [path for path in self.overrides if path[:2] == ("committee", index) and path[2:]]
             unused = [path for path in inside if path[2] != "count"]
-            self.report(unused, "count = 0 drops that table; overrides still count it when they number tables")
+            self.report(unused, "count = 0 drops that host group; overrides still count it when they number the groups")
             del self.tables["committee"][index]
             self.dropped_tables.insert(0, index)
             self.lines = _without_table(self.lines, index)

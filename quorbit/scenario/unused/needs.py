@@ -143,7 +143,7 @@ def host_without(key: str) -> Needs:
     """Return the condition that a replica of a `[[committee]]` table gets its `key` from there, and not its station."""
     return Needs(
         lambda table, used: not used.stations_give(key, table),
-        f"while each of the table's stations has its own; change ground_station.{key}, or remove that column",
+        f"while each of the group's stations has its own; change ground_station.{key}, or remove that column",
         outranked=True,
     )
 

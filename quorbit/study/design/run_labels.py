@@ -33,8 +33,8 @@ _INCIDENTAL: Final = ("seed", "start", "duration_s", "mqtt", "real_chain")
 _ARRAYS: Final = {
     "shell": ("satellites", "shell"),
     "ground_station": ("ground stations", "ground station"),
-    "committee": ("hosts", "committee table"),
-    "follower": ("followers", "follower table"),
+    "committee": ("hosts", "host group"),
+    "follower": ("followers", "follower group"),
     "client": ("clients", "client"),
     "fault": ("faults", "fault"),
 }

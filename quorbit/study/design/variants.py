@@ -25,7 +25,13 @@ NamedVariants = Mapping[str, Mapping[str, Sequence[str]]]
 """Sets of named variants, as {heading: {variant name: settings}}. Settings are written as after `--set`."""
 _IDENTIFIERS: Final = ("seed", "first_leader", "offset")
 """Keys whose numeric values are identifiers, and are therefore treated as unordered categories."""
-_TABLE_NOUNS: Final = {"committee": "table", "follower": "table"} | {key: key for key in ("client", "shell", "fault")}
+_TABLE_NOUNS: Final = {
+    "committee": "host group",
+    "follower": "follower group",
+    "client": "client",
+    "shell": "shell",
+    "fault": "fault",
+}
 
 
 class Variant(NamedTuple):

@@ -203,7 +203,7 @@ class Metric:
 
     @property
     def is_of_one_table(self) -> bool:
-        """True if the metric covers the hosts of one committee table."""
+        """True if the metric covers the hosts of one host group."""
         return self.key.startswith("consensus.by_committee.")
 
     @property

@@ -52,7 +52,7 @@ FILLED: Final = 0.5
 """In a study that varies the block size limit, blocks count as unfilled if their mean size is below this
 share of it."""
 MOST_STAKE: Final = 0.9
-"""If a committee table has more than this share of the stake, it is no surprise that only its replicas led."""
+"""If a host group has more than this share of the stake, it is no surprise that only its replicas led."""
 MOST_UNDECIDED: Final = 0.1
 """With a larger share of undecided runs, the success rate of the decided ones is too biased to be compared."""
 OPTIMISTIC: Final = ("no_transport", "no_access_delay", "unlimited_antennas")
@@ -312,7 +312,7 @@ def _find_reversals(runs: Runs) -> Iterator[Caveat]:
 
 
 def _find_undrawn_leaders(runs: Runs) -> Iterator[Caveat]:
-    """Yield a caveat if a leader makes all blocks of a run, and every repetition drew it from one committee table.
+    """Yield a caveat if a leader makes all blocks of a run, and every repetition drew it from one host group.
 
     The runs may then agree closely, so that the interval does not show what is missing.
     """
@@ -324,7 +324,7 @@ def _find_undrawn_leaders(runs: Runs) -> Iterator[Caveat]:
         if len(led) == 1 and _by_table(rows[0], "power_share")[table := led.pop()] <= MOST_STAKE:
             found.setdefault(table, []).append(name)
     for table, names in found.items():
-        clause = f'only committee table "{table}" led'
+        clause = f'only host group "{table}" led'
         text = f"O{clause[1:]}, so times and intervals hold only for its leaders; raise --repeat."
         yield Caveat("leaders", names, clause, text, comparable=True)
 
@@ -415,7 +415,7 @@ def _describe_lack(metric: Metric) -> str:
     if metric.measured_name is not None:
         return "no honest replica measured a value of this name"
     if ".missed_signatures." in metric.key:
-        return "only some protocols count missed signatures, and only with several committee tables"
+        return "only some protocols count missed signatures, and only with several host groups"
     return f"the run has no {metric.label.noun}"
 
 

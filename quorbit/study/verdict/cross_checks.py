@@ -97,7 +97,7 @@ def _measured_notes(checks: CrossChecks, doubts: Doubts, design: Design) -> dict
 
 
 def _describe_changes(reruns: Sequence[Rerun]) -> Iterator[str]:
-    """Yield a clause for each kind of figure that moves. A table's losses say more than the mean delay behind them."""
+    """Yield a clause for each kind of figure that moves. A host group's losses say more than their mean delay."""
     delayed = [each for each in reruns if each.moves_median or not each.moved_losses]
     if not all(rerun.moves_median for rerun in delayed):
         yield f"mean delays, which forks depend on, {_change_by([_delay_ratio(each) for each in delayed])}"
@@ -117,10 +117,10 @@ def _change_by(ratios: Sequence[float]) -> str:
 
 
 def _losses_of(losses: Sequence[ScaledLoss]) -> str:
-    """Name the tables, because the footnote also stands under the figures of the others."""
+    """Name the host groups, because the footnote also stands under the figures of the others."""
     tables = list(dict.fromkeys(f'"{each.table}"' for each in losses))
     if others := tables[MOST_LOSSES:]:
-        tables = [*tables[:MOST_LOSSES], counted(len(others), "other table")]
+        tables = [*tables[:MOST_LOSSES], counted(len(others), "other host group")]
     return f"the losses of {join_words(tables)}"
 
 

@@ -90,7 +90,7 @@ class _Sample(NamedTuple):
             return dict(flat_numbers(self.run.result(warm_up_s).to_dict())).get(metric)
 
     def stale_rates(self) -> dict[str, float]:
-        """Predict each committee table's stale rate. A small table has no block of its own among the first ones."""
+        """Predict each host group's stale rate. A small table has no block of its own among the first ones."""
         with _measuring():
             return sample_stale_rates(self.run.result(), self.run.machine.setup, TABLE_SAMPLES)
 
@@ -140,7 +140,7 @@ def run_cross_check(
             skipped.append(f"with {name}, {error}")
             return None
         if rerun is not None and plan.compares_tables and not rerun.losses:
-            skipped.append(f"with {name}, the sample blocks gave no stale rates of the committee tables")
+            skipped.append(f"with {name}, the sample blocks gave no stale rates of the host groups")
         return rerun
 
     # The antenna comes first, because it is cheap, and the others may use up the limit.
@@ -161,7 +161,7 @@ def run_cross_check(
 
 def _untested(plan: CrossCheckPlan, rerun: Rerun) -> str | None:
     if plan.has_losses and not rerun.losses:
-        return "the committee tables' losses"
+        return "the host groups' losses"
     return "the clients' wait" if plan.client_metric and rerun.client is None else None
 
 

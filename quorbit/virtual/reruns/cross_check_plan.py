@@ -52,7 +52,7 @@ LENGTHS: Final = (24, 18, 12)
 CHEAP_EVENTS: Final = 100_000
 """A rerun has the most blocks of `LENGTHS` with which the cross-check costs no more than this, or else the fewest."""
 TABLE_SAMPLES: Final = 3
-"""Where a run predicts each committee table's stale rate, a rerun also sends about this many blocks from each."""
+"""Where a run predicts each host group's stale rate, a rerun also sends about this many blocks from each."""
 GIVEN_UP: Final = "the reruns cost far more than estimated, and were given up; --cross-check finishes them"
 REPLICA_SHARES: Final = {FINALITY: (0.5, True), PROPAGATION_TO_50: (0.5, False), PROPAGATION_TO_90: (0.9, False)}
 """For each time of a block, the share of the replicas that it waits for, and whether they must have committed it."""
@@ -87,7 +87,7 @@ class CrossCheckPlan(msgspec.Struct, frozen=True, kw_only=True):
     forks: bool = False
     blocks: int = 0
     has_losses: bool = False
-    """True if the run reports what each of several committee tables loses."""
+    """True if the run reports what each of several host groups loses."""
     compares_tables: bool = False
     """True if each rerun also sends `TABLE_SAMPLES`."""
     width: int = 1
@@ -214,7 +214,7 @@ def _has_losses(numbers: Mapping[str, float], *, forks: bool) -> bool:
 
 
 def _count_predicted_tables(scenario: Scenario, numbers: Mapping[str, float]) -> int:
-    """Return the number of committee tables whose predicted stale rates a rerun should compare.
+    """Return the number of host groups whose predicted stale rates a rerun should compare.
 
     A single table's rate follows the mean delay. A few blocks cannot show what a fault or a lost contact costs.
     """

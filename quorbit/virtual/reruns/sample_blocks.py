@@ -1,4 +1,4 @@
-"""Predicts each `[[committee]]` table's stale rate, which is too small to count in a short run.
+"""Predicts each host group's stale rate, which is too small to count in a short run.
 
 A small miner may not even find a block in such a run. So a second, short simulation sends sample blocks from every
 table through the same network, and `bounds/stale_races.py` evaluates their delays.
@@ -144,7 +144,9 @@ def _asks_for_prediction(setup: Setup) -> bool:
 
 
 def _without_prediction(result: Result, why: str) -> Result:
-    return msgspec.structs.replace(result, warnings=[*result.warnings, f"no table's stale rate is predicted: {why}"])
+    return msgspec.structs.replace(
+        result, warnings=[*result.warnings, f"no host group's stale rate is predicted: {why}"]
+    )
 
 
 def _rules_of(setup: Setup) -> MiningRules | None:
