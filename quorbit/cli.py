@@ -54,12 +54,29 @@ def _handle_ctrl_c() -> Iterator[None]:
         raise typer.Exit(INTERRUPTED) from None
 
 
+class _Command(TyperCommand):
+    def help_sections(self, ctx: Any) -> dict[str, list[tuple[str, str]]]:
+        """Return each argument's and option's usage and help, by heading. `rich_help_panel` gives an own heading."""
+        sections: dict[str, list[tuple[str, str]]] = {"Arguments": [], "Options": []}
+        for parameter in self.get_params(ctx):
+            if (record := parameter.get_help_record(ctx)) is not None:
+                usual = "Arguments" if parameter.param_type_name == "argument" else "Options"
+                sections.setdefault(getattr(parameter, "rich_help_panel", None) or usual, []).append(record)
+        return {heading: records for heading, records in sections.items() if records}
+
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        """List the options in their sections, which Typer does only in its help with boxes and colours."""
+        for heading, records in self.help_sections(ctx).items():
+            with formatter.section(heading):
+                formatter.write_dl(records)
+
+
 @cache
 def command(name: str) -> Any:
     """Import a command's module and build the Typer command from its function."""
     file = import_module(f"quorbit.commands.{FILES[name]}")
     alone = typer.Typer(add_completion=False, rich_markup_mode=None)
-    alone.command(name, **getattr(file, "SETTINGS", {}))(getattr(file, name))
+    alone.command(name, cls=_Command, **getattr(file, "SETTINGS", {}))(getattr(file, name))
     return typer.main.get_command(alone)
 
 

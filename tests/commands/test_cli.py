@@ -163,6 +163,17 @@ def test_the_list_of_commands_has_the_complete_summary_of_each(capsys, name):
     assert len(listed) <= 55
 
 
+def test_the_options_for_nodes_have_a_section_of_their_own(capsys):
+    assert main(["run", "--help"]) == 0
+    general, _, for_nodes = capsys.readouterr().out.partition("\nOptions for node processes, with --bus mqtt:\n")
+    listed = [line.split()[0] for line in for_nodes.splitlines() if line.startswith("  --")]
+    assert (
+        " ".join(listed) == "--broker --time-scale --clock --processes --scheduler --listen --password-file --by-hand"
+    )
+    assert "\n  --bus " in general
+    assert not any(option in general for option in listed)
+
+
 def test_protocols_are_a_table_that_fits_a_terminal(capsys):
     assert main(["protocols"]) == 0
     head, *lines = capsys.readouterr().out.splitlines()
