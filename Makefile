@@ -19,7 +19,7 @@ test quick evidence tolerant validate mutants: export OPENBLAS_NUM_THREADS = 1
 # does can still make one fail, so that it is tried again, and named in the summary.
 IN_REAL_TIME := -m pytest --reruns 1 -rR --cpu-report tests/realtime
 
-# The budget is 350 CPU seconds for `quick` and 20 s for real time. Both print where their CPU time went.
+# Both parts print where their CPU time went.
 test: quick
 	$(BIN)/python $(IN_REAL_TIME) -m "realtime and not validate"
 
@@ -52,8 +52,8 @@ build/specification/ready: tests/consensus/gasper_oracle/requirements.txt
 	build/specification/bin/python -m pip install --quiet --requirement $<
 	touch $@
 
-# Breaks over 400 rules, one after the other, and shows which of CI's tests notices it. MUTANTS=--sample runs only CI's
-# sample, and MUTANTS=--fuzz also shows what the fuzzer finds.
+# Breaks each rule of tests/mutants/catalogue.toml, and shows which of CI's tests notices it. MUTANTS=--sample runs only
+# CI's sample, and MUTANTS=--fuzz also shows what the fuzzer finds.
 mutants: .venv/ready
 	$(BIN)/python -m tests.mutants $(MUTANTS)
 
