@@ -68,8 +68,22 @@ def test_a_verdict_says_what_it_is_about(metric: str, what: str, repetitions: in
 def test_nobody_is_ahead_by_a_number_that_cannot_be_better() -> None:
     runs = {"few": [{"consensus.proposed_blocks": 5.0}] * 3, "many": [{"consensus.proposed_blocks": 9.0}] * 3}
     assert verdict("consensus.proposed_blocks", runs).startswith(
-        "few has the lowest proposed blocks, with 5. many has 1.8 times as much"
+        "few has the lowest proposed blocks, with 5. many has 1.8 times as many"
     )
+
+
+@pytest.mark.parametrize(
+    ("metric", "behind", "words"),
+    [
+        ("consensus.committed_blocks", 12.0, "b has 60 % as many (60 to 60 %)"),
+        ("consensus.transactions_per_s", 12.0, "b has 60 % as much (60 to 60 %)"),
+        ("consensus.view_changes", 30.0, "b has 1.5 times as many (1.29 to 1.74)"),
+        ("consensus.finality_ms.p50", 30.0, "b takes 1.5 times as long (1.5 to 1.5)"),
+    ],
+)
+def test_a_ratio_below_one_is_a_percentage_and_things_are_counted(metric: str, behind: float, words: str) -> None:
+    runs = {name: [{metric: value + 1e-4 * i} for i in range(3)] for name, value in (("a", 20.0), ("b", behind))}
+    assert words in verdict(metric, runs)
 
 
 def test_no_interval_reaches_beyond_what_is_possible() -> None:

@@ -95,7 +95,7 @@ def test_a_run_whose_checks_failed_shows_nobody_what_going_on_is() -> None:
 
 def test_who_stops_is_ranked_by_what_counts_whole_runs() -> None:
     found = compared({"stops": [(100, 1.0)] * 3, "steady": [(200, 5.9)] * 3}, BLOCKS)
-    assert "steady is ahead in committed blocks, with 59. stops has 0.169 times as much" in found.verdict
+    assert "steady is ahead in committed blocks, with 59. stops has 16.9 % as many" in found.verdict
 
 
 def test_who_gets_far_fewer_of_the_same_transactions_through_is_not_ranked() -> None:

@@ -176,6 +176,11 @@ def as_subject(label: Label) -> str:
     return f"the {plural[1] or ''}{'share' if label.unit == PERCENT else 'number'} of {plural[2]}"
 
 
+def is_count(label: Label) -> bool:
+    """Return True if a metric counts things, such as "view changes"."""
+    return not label.unit and _PLURAL.fullmatch(label.noun) is not None
+
+
 def _find_name(key: str) -> str | None:
     matches = (found.expand(name) for pattern, name in _PATTERNS.items() if (found := re.fullmatch(pattern, key)))
     return _NAMES.get(key) or next(matches, None)

@@ -10,7 +10,6 @@ from typing import Final
 from quorbit.study.design.factors import MOST_NAMED, Design, drop_shared_words, join_words
 from quorbit.study.metrics.ranking import NEGLIGIBLE, Contender, Verdict
 from quorbit.study.verdict.wording import Writer
-from quorbit.time_units import three_digits
 
 MOST_RIVALS: Final = 2
 """The largest number of leaders or of rivals that a sentence describes one by one."""
@@ -259,15 +258,13 @@ def _describe_behind(writer: Writer, name: str, places: Sequence[Contender], ref
     # A test can show a difference whose ratio is still too uncertain to leave out 1.
     if _lack_ratios(places) or (first.compared and not places[1:] and first.low <= 1 <= first.high):
         return _describe_values(writer, f"{name} has", places)
-    interval = (
-        f" ({three_digits(first.low)} to {three_digits(first.high)})" if first.compared and not places[1:] else ""
-    )
+    interval = (first.low, first.high) if first.compared and not places[1:] else None
     # A variant with a better mean can rank lower, because the best one is chosen among those that fail least.
     better = metric.has_direction and any(
         each.failures and (each.ratio > 1) == metric.more_is_better for each in places
     )
-    times = writer.format_ratios(name, ratios, reference=reference)
-    return f"{times}{interval}{', but fails more often' if better else ''}"
+    times = writer.format_ratios(name, ratios, reference=reference, interval=interval)
+    return f"{times}{', but fails more often' if better else ''}"
 
 
 def _lack_ratios(contenders: Sequence[Contender]) -> bool:

@@ -11,7 +11,7 @@ from typing import Final
 from quorbit.report.number_format import number
 from quorbit.study.design.factors import drop_shared_words, join_words
 from quorbit.study.findings import Caveat
-from quorbit.study.metrics.labels import as_subject
+from quorbit.study.metrics.labels import as_subject, is_count
 from quorbit.study.metrics.ranking import NEGLIGIBLE, Contender, split_clusters
 from quorbit.study.metrics.units import DisplayUnit, count_decimals, format_estimate
 from quorbit.study.verdict.comparison import Comparison
@@ -77,14 +77,27 @@ class Writer:
         relative = " of their value" if self.unit.name == "%" and size.endswith("%") else ""
         return f"; {who} may still differ by {size}{relative}"
 
-    def format_ratios(self, who: str, ratios: Sequence[float], *, plural: bool = False, reference: str = "") -> str:
-        than = f" as {reference}" if reference else ""
-        times = " to ".join(dict.fromkeys(map(three_digits, (min(ratios), max(ratios)))))
+    def format_ratios(
+        self,
+        who: str,
+        ratios: Sequence[float],
+        *,
+        plural: bool = False,
+        reference: str = "",
+        interval: tuple[float, float] | None = None,
+    ) -> str:
+        """Return a clause such as "PBFT takes 1.5 times as long". Ratios below 1 become percentages."""
+        scale, unit = (100, " %") if max(ratios) < 1 else (1, "")
+        span = " to ".join(dict.fromkeys(three_digits(scale * each) for each in (min(ratios), max(ratios))))
         if self.metric.is_success:
-            return f"{who} {'succeed' if plural else 'succeeds'} {times} times as often{than}"
-        if self.metric.label.unit in ("ms", "s"):
-            return f"{who} {'take' if plural else 'takes'} {times} times as long{than}"
-        return f"{who} {'have' if plural else 'has'} {times} times as much{than}"
+            verb, measure = "succeed" if plural else "succeeds", "often"
+        elif self.metric.label.unit in ("ms", "s"):
+            verb, measure = "take" if plural else "takes", "long"
+        else:
+            verb, measure = "have" if plural else "has", "many" if is_count(self.metric.label) else "much"
+        than = f" as {reference}" if reference else ""
+        ends = "" if interval is None else f" ({' to '.join(three_digits(scale * end) for end in interval)}{unit})"
+        return f"{who} {verb} {span}{unit or ' times'} as {measure}{than}{ends}"
 
     # Doubts
 
