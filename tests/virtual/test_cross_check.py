@@ -10,6 +10,7 @@ import msgspec
 import numpy as np
 import pytest
 import tomli_w
+from markupsafe import Markup
 
 from quorbit import Result, load_scenario, load_study, make_scenario, run_study, simulate
 from quorbit.cli import main
@@ -20,6 +21,7 @@ from quorbit.report.answer import answer
 from quorbit.report.page.run_page import report_page
 from quorbit.virtual.reruns import cross_check, cross_check_plan
 from quorbit.virtual.reruns.cross_check import with_cross_check
+from tests.laboratory import constant, run_matrix
 
 pytestmark = [pytest.mark.validate, pytest.mark.cross_check]
 
@@ -86,7 +88,7 @@ def test_the_printed_option_leads_to_the_figure_in_one_step(command):
     assert (code, warnings, full.cross_check, full.consensus.view_changes) == (0, [], None, 0)
     assert full.consensus.committed_blocks >= 12
     assert first.cross_check.full.block.estimate_ms == pytest.approx(full.running.finality_ms.p50, rel=0.15)
-    assert option in report_page(first, Path("first"))
+    assert option in Markup(report_page(first, Path("first"))).striptags()
 
 
 def test_a_measured_caveat_replaces_the_guess_and_the_metrics_stay():
@@ -229,7 +231,22 @@ def test_a_slow_minority_does_not_move_the_estimate_of_the_median(slow_ns):
 
 
 def test_a_run_with_queues_is_not_called_ideal():
-    assert answer(checked(MINERS, "network.model=links")).details[0] == "That is without a transport."
+    assert answer(checked(MINERS, "network.model=links")).details[0] == "The run was simulated without a transport."
+
+
+def test_only_a_headline_with_a_time_is_referred_to():
+    block = ScaledTime(metric="running.finality_ms.p50", ratio=3, estimate_ms=90)
+    check = CrossCheck(full=Rerun(name="TCP", settings=TCP, blocks=6, block=block))
+    result = msgspec.structs.replace(run_matrix("pbft", constant(4, 10), 0.1), cross_check=check)
+    assert answer(result).details[:2] == (
+        "That is on an ideal network.",
+        "With TCP, a block is final after about 90 ms.",
+    )
+    stopped = msgspec.structs.replace(result.outcome, kind="stopped", detail="two replicas are down")
+    found = answer(msgspec.structs.replace(result, outcome=stopped))
+    assert found.headline == "The chain never started: two replicas are down."
+    assert found.details[0] == "The run was simulated on an ideal network."
+    assert found.details[1].endswith("after about 90 ms instead of 30 ms.")
 
 
 def test_nothing_is_said_if_nothing_moves(command):
@@ -299,7 +316,7 @@ def test_a_costly_check_is_not_begun_unless_it_is_forced_and_one_warning_says_so
     assert warning.count("may be several times slower") == 1
     assert re.search("skipped, because the reruns would take about .*; --cross-check makes them anyway$", warning)
     assert kinds(Result.read("run")) == ["overloaded_link", "no_transport"]
-    assert "That is on an ideal network" in command("run", MINERS, "--cross-check")[1]
+    assert "simulated on an ideal network" in command("run", MINERS, "--cross-check")[1]
 
 
 def test_only_a_suspect_run_gets_the_larger_limit(command, monkeypatch):
