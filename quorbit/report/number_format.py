@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
@@ -14,6 +14,7 @@ from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, format_duration,
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
+    from quorbit.result.model import LatenessPercentiles
 
 _SMALLEST_SHOWN: Final = 0.0005
 """Smaller non-zero numbers are displayed as "<0.0005"."""
@@ -223,3 +224,10 @@ def named_replicas(numbers: Collection[int]) -> str:
     """Format replica numbers with the noun: "replica 3", "replicas 2-5 and 7"."""
     noun = "replica" if len(numbers) == 1 else "replicas"
     return f"{noun} {names(numbers)}"
+
+
+def describe_lateness(late: LatenessPercentiles, format_ms: Callable[[float], str]) -> str:
+    """List the percentiles of lateness. Those that are infinite are replaced by their cause."""
+    values = {"p50": late.p50, "p99": late.p99, "max": late.max}
+    finite = [f"{name} {format_ms(ms)}" for name, ms in values.items() if math.isfinite(ms)]
+    return ", ".join(finite if len(finite) == len(values) else [*finite, "some never arrived"])

@@ -21,6 +21,7 @@ from quorbit.report.number_format import (
     counted,
     counted_in,
     describe_interval,
+    describe_lateness,
     describe_rate,
     format_percent,
     format_precise_time,
@@ -506,12 +507,8 @@ def add_nodes(table: Table, result: Result) -> None:
         return
     wall = "wall: times include what the code really took on this machine"
     table.add_row("Clock", wall if engine.clock == "wall" else "model: times are modelled; --clock wall measures them")
-    table.add_row(
-        "Lateness",
-        f"p50 {format_precise_time(late.p50)}, p99 {format_precise_time(late.p99)}, "
-        f"max {format_precise_time(late.max)}, over {engine.broker or ''}, "
-        f"{engine.time_scale:g} s for each emulated one",
-    )
+    setting = f"over {engine.broker or ''}, {engine.time_scale:g} s for each emulated one"
+    table.add_row("Lateness", f"{describe_lateness(late, format_precise_time)}, {setting}")
     for row, worker in enumerate(engine.workers or ()):
         clock = f"clock offset {worker.clock_offset_ms:+,.1f} ± {worker.clock_uncertainty_ms:.1f} ms, corrected"
         state = f"{counted(len(worker.replicas), 'replica')}, {clock}{'; LOST' if worker.lost else ''}"

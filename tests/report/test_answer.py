@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from io import StringIO
 from itertools import pairwise
 from pathlib import Path
@@ -16,6 +17,7 @@ from quorbit.report.answer import answer, describe_propagation, has_stalled, oth
 from quorbit.report.number_format import counted_in
 from quorbit.report.page.run_page import report_page
 from quorbit.report.summary import render_summary
+from quorbit.result.model import LatenessPercentiles
 from quorbit.virtual.reruns.finality_breakdown import FinalityParts
 from tests.few_satellites import HOUR_MS, five_satellites
 from tests.laboratory import constant, run_matrix
@@ -141,6 +143,23 @@ def test_who_never_committed_anything_is_named() -> None:
     text = answer(run_matrix("pbft", constant(4, 10), 1, fault=[away], consensus={"delta_ms": 500})).text
     assert text.startswith("A block is final after 30 ms")
     assert text.endswith(" Replica 3 committed nothing.")
+
+
+@pytest.mark.parametrize(
+    ("times_ms", "words"),
+    [
+        ((1.0, 2.0, 3.0), "p50 1 ms, p99 2 ms, max 3 ms, over nats"),
+        ((1.0, 2.0, math.inf), "p50 1 ms, p99 2 ms, some never arrived, over nats"),
+        ((math.inf,) * 3, "some never arrived, over nats"),
+    ],
+)
+def test_messages_that_never_arrived_have_no_lateness_in_ms(times_ms, words) -> None:
+    result = run_matrix("pbft", constant(4, 10), 0.1)
+    late = LatenessPercentiles(**dict(zip(("p50", "p99", "max"), times_ms, strict=True)))
+    engine = replace(result.engine, broker="nats", lateness_ms=late, time_scale=1.0)
+    text = StringIO()
+    Console(file=text, width=120).print(render_summary(replace(result, engine=engine)))
+    assert f"Lateness {words}" in " ".join(text.getvalue().split())
 
 
 @pytest.mark.validate

@@ -22,7 +22,15 @@ from quorbit.report.figures.event_timeline import CAPTION, event_summary, event_
 from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.report.globe.page import render_scene_page
 from quorbit.report.globe.scene import Scene, SceneBuilder, SceneRun, empty_table, shown_s, why_no_globe
-from quorbit.report.number_format import counted, counted_in, format_targets, format_time_range, in_unit, number
+from quorbit.report.number_format import (
+    counted,
+    counted_in,
+    describe_lateness,
+    format_targets,
+    format_time_range,
+    in_unit,
+    number,
+)
 from quorbit.report.page.run_page import page_template, report_style
 from quorbit.report.run_tables import BAD
 from quorbit.report.summary import status_marks
@@ -239,9 +247,8 @@ def emulation_facts(result: EmulationResult) -> Iterator[tuple[str, str]]:
     if result.ready_s is not None and any(program.ready is not None for program in result.scenario.program):
         since = "; all times count from then" if result.scenario.times_from == "ready" else ""
         yield "ready", f"after {format_duration(float(f'{result.ready_s:.3g}'))}{since}"
-    late = result.lateness_ms
     yield "packets", f"{number(result.packets)} in {result.cpu_s:.2f} CPU-s"
-    yield "late, ms", f"p50 {number(late.p50)}, p99 {number(late.p99)}, max {number(late.max)}"
+    yield "late, ms", describe_lateness(result.lateness_ms, number)
     if result.lost:
         yield (
             "lost",
