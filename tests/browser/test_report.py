@@ -6,6 +6,7 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from playwright.sync_api import Page
 
 from quorbit import make_scenario, simulate
@@ -102,6 +103,15 @@ def test_propagation_keeps_its_size_where_there_is_no_finality_beside_it(width: 
     assert len(widths) == 1
     assert widths[0] < 600
     assert page.locator("#blocks").count() == 0, "no block was final: it would be an empty area"
+
+
+@pytest.mark.validate
+def test_no_option_breaks_at_a_hyphen(open_page: OpenPage) -> None:
+    warning = " ".join(f"{'a' * length} --no-cross-check" for length in range(1, 30))
+    text = report_page(replace(result_of("laboratory"), warnings=[warning]), Path("runs/one"))
+    shown = open_page(text, viewport={"width": 380, "height": 800}).page.locator(".warning")
+    assert shown.inner_text() == warning, "it can be copied"
+    assert shown.locator("span").evaluate_all("all => all.map(each => each.getClientRects().length)") == [1] * 29
 
 
 def wide_elements(page: Page) -> list[str]:

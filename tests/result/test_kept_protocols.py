@@ -251,7 +251,9 @@ def test_the_page_from_the_notes_is_the_page_from_the_protocol(run, marks, capsy
 
     (run / "protocol" / NOTES_FILE).unlink()  # as in a run of 0.2.0
     assert main(["report", str(run)]) == 0
-    assert "if you trust it, add --run-protocol" in (run / "report.html").read_text(encoding="utf-8")
+    assert 'if you trust it, add <span class="option">--run-protocol<' in (run / "report.html").read_text(
+        encoding="utf-8"
+    )
     assert not list(marks.iterdir())
 
     assert main(["report", str(run), "--run-protocol"]) == 0

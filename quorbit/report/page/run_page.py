@@ -127,13 +127,14 @@ def _build_if_possible(make: Callable[[], Part], lacking: dict[str, None]) -> Pa
 def page_template(file: Path) -> Template:
     """Load the Jinja template of an HTML page from `file`.
 
-    The template can use two extra filters. `prose` turns text in backticks into code, and `whole` keeps numbers on one
-    line with their units.
+    The template can use three extra filters. `prose` turns text in backticks into code, `whole` keeps numbers on one
+    line with their units, and `options` does that for the options in a block of HTML.
     """
     folder = FileSystemLoader(file.parent)
     pages = Environment(loader=folder, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)
     pages.filters["prose"] = _prose
     pages.filters["whole"] = _keep_units_together
+    pages.filters["options"] = _keep_options_together
     return pages.get_template(file.name)
 
 
@@ -144,6 +145,16 @@ def _prose(text: str) -> Markup:
 def _keep_units_together(text: str) -> str:
     """Join each number to its unit and its ± interval with no-break spaces."""
     return re.sub(r"(?<=\d) (?=(ms|s|min|h|%)(?!\w)|±)|(?<=±) ", "\N{NO-BREAK SPACE}", text)
+
+
+def _keep_options_together(html: Markup) -> Markup:
+    """Mark options such as --no-cross-check, so that no line breaks at their hyphens.
+
+    Unlike no-break hyphens, this leaves a command that can be copied.
+    """
+    skipped = r"<(svg|script|style|pre)\b.*?</\1>|<[^>]*>"
+    found = re.compile(rf"{skipped}|(?<![\w-])(--[a-z][a-z-]{{0,30}})(?![\w-])", re.DOTALL)
+    return Markup(found.sub(lambda each: f'<span class="option">{each[2]}</span>' if each[2] else each[0], html))
 
 
 def report_style() -> str:
