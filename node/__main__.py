@@ -32,7 +32,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     Returns the exit code: 0 on success, 1 if the node or the broker failed, 2 for an error of the user or the protocol.
     """
     try:
-        given = _parser().parse_args(arguments)
+        given = argument_parser().parse_args(arguments)
         assignment = _assignment(given)
     except ValueError as error:
         print(f"quorbit node: {error} (see quorbit node --help)", file=sys.stderr)
@@ -63,7 +63,7 @@ class _Parser(argparse.ArgumentParser):
         raise ValueError(message)
 
 
-def _parser() -> argparse.ArgumentParser:
+def argument_parser() -> argparse.ArgumentParser:
     parser = _Parser(
         prog="quorbit node",
         description="Run one replica as a process of its own, for a run that `quorbit run --bus mqtt` waits to begin. "
@@ -73,7 +73,9 @@ def _parser() -> argparse.ArgumentParser:
         "store.",
         allow_abbrev=False,
     )
-    parser.add_argument("--broker", required=True, metavar="URL", help="mqtt://[user@]host[:port], or mqtts://…")
+    parser.add_argument(
+        "--broker", required=True, metavar="URL", help="the broker: mqtt://[user@]host[:port], or mqtts://…"
+    )
     parser.add_argument("--run", required=True, metavar="RUN", help="the run's name, as quorbit run printed it")
     parser.add_argument("--replica", required=True, metavar="N", type=int, action="append", help="the replica's number")
     parser.add_argument(
@@ -85,7 +87,7 @@ def _parser() -> argparse.ArgumentParser:
         metavar="FILE",
         type=Path,
         action="append",
-        help="its store [default: quorbit-RUN-N.sqlite, here]; remove it after",
+        help="its store, which you can remove after the run [default: quorbit-RUN-N.sqlite, here]",
     )
     parser.add_argument(
         "--shared-store", action="store_true", help="let other processes read the stores during the run (slower)"

@@ -29,7 +29,7 @@ def demo(
     """Compare three protocols in orbit and over fibre.
 
     It measures propagation, forks and finality, repeats one run on real nodes, and writes a page with a globe. To
-    change the study, copy it with: quorbit scenarios --copy tour
+    change the study, copy it with `quorbit scenarios --copy tour`.
     """
     from quorbit.report.globe.page import globe_page
     from quorbit.study.demo import compare_on_nodes, plan_demo, shown_case

@@ -46,7 +46,7 @@ def plot(
         list[str] | None,
         typer.Argument(
             metavar="[RUN …] [FIGURE]",
-            help="A run's folder [default: runs/latest], and a figure's name. Omit the name to list the figures."
+            help="A run's folder, by default runs/latest, and a figure's name. Omit the name to list the figures."
             " Several runs, or a study's variants, share one figure of finality or propagation.",
             autocompletion=complete_run,
         ),

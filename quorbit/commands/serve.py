@@ -48,7 +48,7 @@ def serve(
     """Run a chain that accepts transactions, until Ctrl-C.
 
     Each node answers a part of CometBFT's RPC on loopback. The file's duration_s is not used: without Ctrl-C, the chain
-    runs for a day, or as long as --set duration_s=N says. Then the result is printed and stored.
+    runs for a day, or as long as `--set duration_s=N` says. Then the result is printed and stored.
     """
     if (why := why_no_nodes()) is not None:
         raise typer.BadParameter(why)

@@ -13,7 +13,7 @@ from quorbit.launch import brokers
 from quorbit.launch.access import Access, broker_named, by_hand_sentences, node_arguments, open_broker
 from quorbit.launch.brokers import BROKERS, LOOPBACK, BrokerAccount
 from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerAddress
-from quorbit.node.__main__ import _parser
+from quorbit.node.__main__ import argument_parser
 from quorbit.node.process import topics
 from quorbit.node.signing import SigningKey
 
@@ -156,7 +156,7 @@ def test_a_node_is_told_where_its_secrets_are_and_not_what_they_are(tmp_path: Pa
         "--broker", "mqtt://node-2@[::1]:7", "--run", RUN, "--replica", "2",
         "--key", str(tmp_path / "2.key"), "--password-file", str(tmp_path / "2.password"),
     ]  # fmt: skip
-    given = _parser().parse_args(arguments)
+    given = argument_parser().parse_args(arguments)
     assert SigningKey.from_pem(given.key[0].read_bytes()).public == key.public
     assert BrokerAddress.parse(given.broker).with_credentials({}, given.password_file) == address
     for path in tmp_path.iterdir():
