@@ -35,6 +35,7 @@ class BlockTree:
 
     @property
     def final(self) -> Block:
+        """The highest final block."""
         return self._final[-1]
 
     def get(self, block_id: BlockId, height: Height) -> Block | None:
@@ -85,6 +86,7 @@ class BlockTree:
         return block.height >= ancestor.height and self.ancestor(block, ancestor.height).id == ancestor.id
 
     def is_final(self, block: Block) -> bool:
+        """Return True if `block` is on the final chain."""
         return block.height < len(self._final) and self._final[block.height].id == block.id
 
     def finalise(self, block: Block) -> list[Block]:

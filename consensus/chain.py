@@ -130,6 +130,7 @@ class ChainReplica(Replica):
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
         self.tree = self._tree_class(seat.storage.create_chain)
+        """The blocks that this replica has, with its final chain."""
         self._missing: dict[BlockId, _Missing] = {}
         self._fetching = _FetchState(AnswerQuota(seat), BoundedDict(MISSING_LIMIT))
 

@@ -48,7 +48,10 @@ _VIEW, _PROPOSE = "view", "propose"
 
 
 class ChainedPromise(msgspec.Struct, frozen=True):
-    """The voting state that a replica persists, so that it never contradicts its earlier messages after a restart."""
+    """The voting state that a replica persists, so that it never contradicts its earlier messages after a restart.
+
+    `proposed` is the last view in which it proposed a block. The other fields are attributes of `ChainedReplica`.
+    """
 
     view: View
     voted: View
@@ -69,9 +72,13 @@ class ChainedReplica(ChainReplica):
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
         self.view = View(0)
+        """The current view."""
         self.voted = View(0)
+        """The last view in which this replica has voted."""
         self.high = genesis_certificate(PHASE)
+        """The highest block certificate that this replica knows."""
         self.entered_by: TimeoutCertificate | None = None
+        """The timeout certificate with which this replica entered its view, if a timeout led to it."""
         assert self.facts.timeout_deltas is not None, "there are views to time out"
         self._timeout_ns = timeout_ns(seat, self.facts.timeout_deltas)
         self._pace = ProposalPace.of(seat, self._timeout_ns)

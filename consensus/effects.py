@@ -186,4 +186,6 @@ def _as_float(name: str, value: object) -> float:
 Request = Persist | Send | Broadcast | SetTimer | CancelTimer
 Fact = Entered | Held | Adopted | Speculated | Committed | Restored | Settled | Rejected | Measured
 Effect = Request | Fact | Proposed
-"""`Proposed` is listed apart from the other facts, because it is recorded for Byzantine replicas too."""
+"""Anything that a replica emits: a request, which its host carries out, or a fact, which is only recorded.
+
+`Proposed` is listed apart from the other facts, because it is recorded for Byzantine replicas too."""

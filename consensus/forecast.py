@@ -22,6 +22,7 @@ class Endpoint(msgspec.Struct, frozen=True):
     kind: str
     """One of "orbit", "ground" (linked to satellites), "terrestrial" (linked by fibre) and "laboratory"."""
     shell: str | None = None
+    """The name of its shell; None unless it is a satellite."""
     plane: int | None = None
     """The number of its orbital plane within the shell; None on the ground, and for a satellite outside all planes."""
 
@@ -49,7 +50,10 @@ class Forecast:
         start_ns: int = 0,
         geometry: Geometry | None = None,
     ) -> None:
-        """Answer with `delay_ns(source, target, at_ns)`. Without `endpoints`, every question raises `ValueError`."""
+        """Build a forecast from the function `delay_ns(source, target, at_ns)`.
+
+        Without `endpoints`, every question raises `ValueError`.
+        """
         self._endpoints, self._delay_ns, self._start_ns = tuple(endpoints), delay_ns, start_ns
         self._geometry = geometry
 

@@ -48,9 +48,11 @@ class Within(Message, Generic[Inner], frozen=True, array_like=True):
     """
 
     group: bytes
+    """The subgroup's name."""
     message: Inner
-    # The global numbers of the signers of the certificates in `message`, which uses the subgroup's own numbers.
+    """The message of the subgroup's protocol."""
     signers: tuple[ReplicaId, ...] = ()
+    """The global numbers of the signers of the certificates in `message`, which uses the subgroup's own numbers."""
 
     @property
     def kind(self) -> str:
@@ -104,6 +106,7 @@ class Group:
         # `seat` supplies the replica's global number, its source of transactions and the protocol's parameters. The
         # wrapper is called as `within(message, signers)`.
         self.members = tuple(members)
+        """The global numbers of the subgroup's replicas."""
         self._name = name
         self._prefix = f"{GROUP_PREFIX}{name.hex()}/"
         self._within = within
@@ -126,6 +129,7 @@ class Group:
             route_bytes_per_s=lambda peer: seat.route_bytes_per_s(self.members[peer]),
         )
         self.replica = seat.member(protocol, own, self.members)
+        """This replica's instance of the subgroup's protocol."""
 
     # Events
 

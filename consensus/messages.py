@@ -98,6 +98,7 @@ class LanePayload:
 
 
 AnyPayload = Payload | LanePayload
+"""A block's transactions: a `Payload`, or a `LanePayload` if they come from several queues or have a body."""
 _NO_CONTENT = Content(0, ())
 
 
@@ -144,6 +145,7 @@ def body_of(block: Block) -> bytes:
 
 
 GENESIS = Block(BlockId(b""), Height(0), View(0), ReplicaId(0), Payload(0, 0, 0))
+"""The block at height 0, with which every chain begins."""
 
 NO_BLOCK = BlockId(b"")
 """The block id in a vote to skip a view."""

@@ -129,7 +129,10 @@ class Notarized(Message, frozen=True, array_like=True, tag=True):
 
 
 class NotarizingPromise(msgspec.Struct, frozen=True):
-    """The voting state that a replica persists, so that it never contradicts its earlier messages after a restart."""
+    """The voting state that a replica persists, so that it never contradicts its earlier messages after a restart.
+
+    `proposed` is the last view in which it proposed a block. The other fields are attributes of `NotarizingReplica`.
+    """
 
     view: View
     voted: View
@@ -147,6 +150,7 @@ class NotarizingReplica(ChainReplica):
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
         self.view = View(0)
+        """The current view."""
         self.voted = View(0)
         """The last view in which this replica has voted to notarize a block."""
         self.nullified = View(0)

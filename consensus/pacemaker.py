@@ -21,7 +21,7 @@ class BftParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_
     """If false, a leader that has no transactions to propose waits for some."""
 
     per_replica: ClassVar[tuple[str, ...]] = ("block_interval_ms", "propose_empty")
-    """The parameters in which replicas may differ, so that a `[[committee]]` table can set them."""
+    """The parameters in which replicas may differ, so that a host group can set them."""
 
     def __post_init__(self) -> None:
         if self.block_interval_ms < 0:
@@ -52,9 +52,13 @@ class ProposalPace(msgspec.Struct, frozen=True):
     """
 
     interval_ns: int
+    """The minimum time between two blocks."""
     propose_empty: bool
+    """False if the leader waits for transactions."""
     patience_ns: int
+    """The longest wait for transactions."""
     poll_ns: int
+    """The time after which a waiting leader looks for transactions again."""
 
     @classmethod
     def of(cls, seat: Seat, view_timeout_ns: int) -> ProposalPace:

@@ -87,16 +87,23 @@ class Seat:
     """Everything that a replica gets when it is created, such as its number, its committee and its timeout."""
 
     me: ReplicaId
+    """The replica's number."""
     committee: Committee
+    """The voting replicas, with their quorum."""
     delta_ns: int
+    """Δ, the upper bound on message delay that the protocol assumes."""
     timeout_ns: int | None
     """The view timeout; None selects the protocol's default, a multiple of Δ."""
     random: Random
+    """The replica's own random generator, which derives from the run's seed."""
     payloads: Payloads
+    """`payloads(now_ns, max_bytes, parent)` returns the transactions that may go into a child of `parent` now."""
     block_max_bytes: int
+    """The limit on the size of a block's transactions."""
     parameters: Any
     """The scenario's `[consensus] parameters`, as the protocol's `Parameters`."""
     leaders: Leaders = round_robin
+    """`leaders(committee, view)` returns the leader of a view."""
     tally: MakeTally = Tally
     """`tally(quorum, stakes)` creates a `Tally` that lets the simulator batch votes.
 
@@ -233,9 +240,11 @@ class Checkpoints(msgspec.Struct, frozen=True):
     """The length of a slot; 0 for 3Δ."""
 
     def slot_ns(self, delta_ns: int) -> int:
+        """Return the length of a slot, given Δ."""
         return max(1, round(1e6 * self.slot_ms)) if self.slot_ms else 3 * delta_ns
 
     def epoch_s(self, delta_ms: float) -> float:
+        """Return the length of an epoch, given Δ."""
         return self.slots_per_epoch * self.slot_ns(round(1e6 * delta_ms)) / 1e9
 
 
@@ -252,13 +261,21 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     name: str
+    """The protocol's short name."""
     paper: str = NOT_SAID
+    """The publication that describes it. This text and the next six are only displayed."""
     fault_bound: str = NOT_SAID
+    """The faults that it tolerates, such as "n > 3f"."""
     responsive: str = NOT_SAID
+    """Whether it advances at the speed of the network, without waiting for Δ."""
     commit_delays: str = NOT_SAID
+    """The time from a proposal to its commit in message delays, such as "7δ"."""
     period: str = NOT_SAID
+    """The time between two blocks, such as "2δ"."""
     messages_per_block: str = NOT_SAID
+    """The number of messages per block, such as "2(n-1)"."""
     view_change: str = NOT_SAID
+    """The cost of replacing a leader, such as "n(n-1) timeouts"."""
     shape: Shape | None = None
     """The message pattern at zero load. None if no pattern fits; runs are then not compared with a lower bound."""
     timeout_deltas: float | None = None
@@ -365,13 +382,16 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
 class Replica(ABC):
     """The base class of all protocols. It calls the handlers and returns the effects that they emit, in order.
 
-    A subclass sets three class attributes: `facts` describes the protocol, `Parameters` (a msgspec struct) declares the
-    scenario's `[consensus] parameters`, and `messages` lists the message types for the wire format.
+    A subclass sets the class attributes `facts`, `Parameters` and `messages`, and defines the handlers `on_start`,
+    `on_message` and `on_timer`.
     """
 
     facts: ClassVar[ProtocolFacts]
+    """The protocol's static properties."""
     Parameters: ClassVar[type[msgspec.Struct]]
+    """The msgspec struct that declares the scenario's `[consensus] parameters`."""
     messages: ClassVar[tuple[type[Message], ...]]
+    """All types of message that the protocol sends, for the wire format."""
     certificate_rule: ClassVar[CertificateRule | None] = None
     """How a run finds the validators that have signed a block. With None, it reports no missed signatures."""
     _unused_hooks: ClassVar[tuple[str, ...]] = ()
@@ -385,9 +405,13 @@ class Replica(ABC):
 
     def __init__(self, seat: Seat) -> None:
         self.me = seat.me
+        """This replica's number."""
         self.committee = seat.committee
+        """The voting replicas, with their quorum."""
         self.parameters = seat.parameters
+        """The scenario's `[consensus] parameters`, as an instance of `Parameters`."""
         self.now_ns = 0
+        """The time of the event that is being handled."""
         self._seat = seat
         self._outbox: list[Effect] = []
         self._later: list[tuple[ReplicaId, Message]] = []

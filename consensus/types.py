@@ -11,9 +11,13 @@ from itertools import accumulate
 from typing import Literal, NewType
 
 ReplicaId = NewType("ReplicaId", int)
+"""A replica's number in its committee, from 0."""
 View = NewType("View", int)
+"""The number of a view, which is one leader's attempt. The genesis block has view 0."""
 Height = NewType("Height", int)
+"""A block's position in its chain. The genesis block has height 0."""
 BlockId = NewType("BlockId", bytes)
+"""The hash of a block."""
 Planes = tuple[tuple[ReplicaId, ...], ...]
 """The replicas of each orbital plane, in ascending order."""
 

@@ -90,17 +90,7 @@ def can_aggregate(messages: Sequence[type[Message]]) -> bool:
 
 
 class Envelope:
-    """A signed message in transit. All its receivers in one process share the same object.
-
-    - `to` is the receiver, or None for a broadcast.
-    - `targets` are the receivers of a broadcast to some of the hosts, and otherwise None.
-    - `size_bytes` is the size of the encoded message plus its transactions.
-    - `signatures` holds the sender's signature and all signatures inside the message.
-    - `valid` is the result of verifying those signatures, or None until then.
-    - `second_copy` is True if the second instance of a Byzantine replica that runs twice (a twin) sent the message.
-    - `aggregated` is the number of replicas if signatures are aggregated, and otherwise 0. With aggregation,
-      `size_bytes` counts each certificate as one signature plus one bit per replica.
-    """
+    """A signed message in transit. All its receivers in one process share the same object."""
 
     __slots__ = (
         "_aggregates",
@@ -122,18 +112,30 @@ class Envelope:
         second_copy: bool = False,
         aggregated: int = 0,
     ) -> None:
+        """Wrap `message`. `aggregated` is the number of replicas if signatures are aggregated, and otherwise 0.
+
+        With aggregation, `size_bytes` counts each certificate as one signature plus one bit per replica.
+        """
         self.sender = sender
+        """The replica that sent the message."""
         self.to = to
+        """The receiver, or None for a broadcast."""
         self.targets: IntArray | None = None
+        """The receivers of a broadcast to some of the hosts, and otherwise None."""
         self.second_copy = second_copy
+        """True if the second instance of a Byzantine replica that runs twice (a twin) sent the message."""
         self.message = message
+        """The message itself. Its `kind` names its type."""
         encoded = _encode(message)
         self.size_bytes = len(encoded) + message.payload_bytes
+        """The size of the encoded message plus its transactions."""
         if _CONTENT_KEY in encoded:
             # `payload_bytes` already counts the transactions that the protocol sends with this message.
             self.size_bytes -= _content_bytes(message)
         self.signatures = frozenset((message.signature, *(signature for _, _, signature in message.evidence())))
+        """The sender's signature and all signatures inside the message."""
         self.valid: bool | None = None
+        """The result of verifying those signatures, or None until then."""
         self._aggregates: tuple[Aggregate, ...] | None = None
         if aggregated:
             self.size_bytes += _longer_if_aggregated(self.aggregates, self.signatures, aggregated)

@@ -4,12 +4,12 @@ A protocol is a subclass of `Replica`, or of `ChainReplica`, which also keeps a 
 It receives events and emits effects. `docs/writing-a-protocol.md` walks through a complete one, and
 `quorbit init` writes it into a folder of yours. The names, by purpose:
 
-- bases: `Replica`, `ChainReplica`; `ChainedReplica` with its `ChainedPromise`, for protocols like HotStuff;
+- base classes: `Replica`, `ChainReplica`; `ChainedReplica` with its `ChainedPromise`, for protocols like HotStuff;
   `NotarizingReplica` with its `NotarizingPromise`, for protocols like Simplex;
 - a replica's inputs: `Seat` when it is made, `Recovered` when it starts; the seat's `Forecast`, with each `Endpoint`;
-- effects (`Effect`) that are requests: `Send`, `Broadcast`, `Persist`, `SetTimer`, `CancelTimer`;
-- effects that are facts, for metrics and checks: `Entered`, `Proposed`, `Held`, `Adopted`, `Speculated`, `Committed`,
-  `Rejected` and `Reason`; `Measured`, for a number of your own;
+- effects that are requests: `Send`, `Broadcast`, `Persist`, `SetTimer`, `CancelTimer`; `Effect`, the type of all;
+- effects that are facts: `Entered`, `Proposed`, `Held`, `Adopted`, `Speculated`, `Committed`, `Rejected` and its
+  `Reason`, for metrics and checks; `Measured`, for a number of your own;
 - blocks: `Block`, `GENESIS`, `AnyPayload`, `Payload`; `with_body` and `body_of`, for a protocol's own data;
 - messages: `Message`, the base of your own; `Proposal`, `Vote`, `Timeout`, `Fetch`, `Ancestors`; `Attestation`, a
   vote for a head and for a link between two of `Checkpoint`;

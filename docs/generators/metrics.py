@@ -1,10 +1,8 @@
-"""Generates `docs/reference/metrics.md` from the result structs and the methods of `Observer`."""
+"""Generates `docs/reference/metrics.md` from the result structs."""
 
 from collections.abc import Sequence
-from inspect import getdoc, signature
 from typing import Final
 
-from quorbit import Observer
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.result.columns import COLUMNS
 from quorbit.result.model import Result
@@ -42,12 +40,6 @@ A run's folder has a Parquet file for each table. In Python each table is an att
 Times are integer nanoseconds since the start of the run. The metadata of each file has the run's title, question,
 expectation and digest, the format of the run's folder (`schema`) and the release that wrote it (`quorbit`).
 """
-_OBSERVERS: Final = """\
-## Observers
-
-For [a metric of your own](../python.md#a-metric-of-your-own), override these methods of `quorbit.Observer`. Times are
-integer nanoseconds since the start of the run.
-"""
 
 
 def metrics_markdown() -> str:
@@ -60,18 +52,7 @@ def metrics_markdown() -> str:
         own = [key for key in keys if key.key.startswith(f"{part.key}.")]
         sections.append(_format_section(f"`{part.key}`", f"{part.meaning}\n\n", own))
     tables = [_format_columns(table) for table in definitions(Result, tables=True)]
-    return "\n".join([*sections, _TABLES, *tables, _format_observer()])
-
-
-def _format_observer() -> str:
-    """Format the methods of `Observer` with their arguments and the first paragraph of their docstrings."""
-    rows = ["| method | what has happened |", "|---|---|"]
-    for name, method in vars(Observer).items():
-        if not name.startswith("_"):
-            _, *arguments = signature(method).parameters
-            does = " ".join((getdoc(method) or "").split("\n\n")[0].split())
-            rows.append(f"| `{name}({', '.join(arguments)})` | {does} |")
-    return "\n".join([_OBSERVERS, *rows, ""])
+    return "\n".join([*sections, _TABLES, *tables])
 
 
 def _format_columns(table: Definition) -> str:

@@ -68,6 +68,7 @@ class Application(ABC):
 
     def __init__(self, context: Context) -> None:
         self.context = context
+        """The arguments with which this instance was created."""
 
     def check(self, transaction: bytes) -> Reply:
         """Decide whether a client's transaction may enter the mempool, without changing the state.
