@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from quorbit.scenario.labels import Label
 from quorbit.study.analysis import analyse
+from quorbit.study.metrics.labels import is_count
 from quorbit.study.metrics.metric import Metric, _metric_definitions
 from quorbit.study.runs.row import Row
 
@@ -187,3 +189,8 @@ def test_repetitions_that_differ_too_much_are_no_tie() -> None:
         "4 repetitions are too few to tell calm and wild apart in median transaction latency: calm has"
     )
     assert "tie" not in text
+
+
+@pytest.mark.parametrize(("text", "counts"), [("Orbital planes", True), ("Run length in blocks", False)])
+def test_the_main_noun_decides_whether_a_label_is_a_count(text: str, counts: bool) -> None:
+    assert is_count(Label(text)) == counts

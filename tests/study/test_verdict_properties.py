@@ -67,8 +67,9 @@ def check_form(study, rows):
     assert not re.search(r"\b(nan|inf|None)\b", f"{verdict} {as_markdown(study)} {study.describe_warnings()}")
     assert verdict.count(CAUSE) <= 1
     assert as_csv(study).count("\n") == len(study.variants) + 1
-    for low, high in re.findall(rf"times as \w+(?: as [^(.;]+)? \({NUMBER} to {NUMBER}\)", verdict):
-        assert not value_of(low) < 1 < value_of(high), "a variant that is behind has a ratio that leaves out 1"
+    for low, high, percent in re.findall(rf"(?:times|%) as \w+(?: as [^(.;]+)? \({NUMBER} to {NUMBER}( %)?\)", verdict):
+        one = 100 if percent else 1
+        assert not value_of(low) < one < value_of(high), "a variant that is behind has a ratio that leaves out 1"
     if study.metric == SUCCESS:
         assert not re.search(r"differ by (a factor|[\d.]+ %)", verdict)
     if study.metric == FORKS and study.has_values:
@@ -95,11 +96,12 @@ def check_ranking(study):
     if found := re.search(r"(\w\w) has the (lowest|highest)", verdict):
         assert points[found[1]].mean == (min if found[2] == "lowest" else max)(each.mean for each in ranked)
         yield "extreme"
-    for name, ratio in re.findall(rf"\b([A-F][a-f]) (?:takes|has|succeeds) {NUMBER} times", verdict):
+    for name, ratio, unit in re.findall(rf"\b([A-F][a-f]) (?:takes|has|succeeds) {NUMBER} (times|%) as", verdict):
         if not (points[name].failures or ranked[0].failures):
-            assert value_of(ratio) == pytest.approx(points[name].mean / ranked[0].mean, rel=0.01)
+            scale = 100 if unit == "%" else 1
+            assert value_of(ratio) == pytest.approx(scale * points[name].mean / ranked[0].mean, rel=0.01)
             yield "ratio"
-    for name in re.findall(r"times as \w+ as ([A-F][a-f])\b", verdict):
+    for name in re.findall(r"(?:times|%) as \w+ as ([A-F][a-f])\b", verdict):
         assert name == ranked[0].name
     if " tie in " in verdict:
         tied = [each.mean for each in ranked if each.ties and not each.failures]
@@ -224,3 +226,13 @@ def test_ends_that_share_one_repetition_have_no_known_margin():
         for at in range(size, size + 3)
     ]
     assert "the ends may still differ by an unknown amount" in analyse(rows, FINALITY, ("start",), design).verdict
+
+
+def test_a_factor_with_a_plural_name_is_the_subject_of_a_singular_verb():
+    design = planned(("consensus.protocol=pbft,raft", "shell.0.planes=4,6"))
+    rows = [
+        Row(key="", variant=name, repetition=at, ok=True, numbers={FINALITY: 300.0 + 100 * level + at})
+        for name, (_, level) in design.variants.items()
+        for at in range(3)
+    ]
+    assert "as the number of orbital planes grows from 4 to 6" in analyse(rows, FINALITY, ("start",), design).verdict

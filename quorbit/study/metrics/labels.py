@@ -138,7 +138,7 @@ _SHARES: Final = re.compile(
 )
 _PLURAL: Final = re.compile(
     r"((?:median|mean|p\d+|maximum|minimum|predicted) )?"
-    r"((?:(?!(?:of|to|per|on|for|with|without) )\S+ )*?\w*[^\Ws]s"
+    r"((?:(?!(?:of|to|per|in|on|for|with|without) )\S+ )*?\w*[^\Ws]s"
     r"(?: (?:\w+ed|sent|resent|lost|undone|down|under|of|per|with|that)\b.*)?)(?<!share)"
 )
 """A display name whose main noun is plural, as in "blocks lost to fault 0". The groups are a statistic and the rest."""
@@ -177,7 +177,7 @@ def as_subject(label: Label) -> str:
 
 
 def is_count(label: Label) -> bool:
-    """Return True if a metric counts things, such as "view changes"."""
+    """Return True if a label is a plural without a unit, such as "view changes"."""
     return not label.unit and _PLURAL.fullmatch(label.noun) is not None
 
 

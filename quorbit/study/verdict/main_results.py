@@ -7,7 +7,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from quorbit.study.design.factors import MOST_NAMED, Design, drop_shared_words, join_words
+from quorbit.study.design.factors import MOST_NAMED, Design, Factor, drop_shared_words, join_words
+from quorbit.study.metrics.labels import is_count
 from quorbit.study.metrics.ranking import NEGLIGIBLE, Contender, Verdict
 from quorbit.study.verdict.wording import Writer
 
@@ -48,10 +49,17 @@ def describe_trends(writer: Writer) -> str:
     return design.qualify(design.label(curve[0], design.others), f"{writer.subject} {clause}")
 
 
+def _as_singular(factor: Factor) -> str:
+    """Name a factor as the subject of a singular verb: "the block size", but "the number of orbital planes"."""
+    label = factor.label
+    if label.noun == label.counts or is_count(label):
+        return f"the {'number' if factor.numeric else 'choice'} of {label.noun}"
+    return f"the {label.noun}"
+
+
 def _describe_span(design: Design, curve: Sequence[str]) -> str:
-    ends, label = drop_shared_words([design.level(curve[0]).text, design.level(curve[-1]).text]), design.axis.label
-    noun = f"number of {label.noun}" if label.noun == label.counts else label.noun
-    return f"as the {noun} grows from {' to '.join(ends)}"
+    ends = drop_shared_words([design.level(curve[0]).text, design.level(curve[-1]).text])
+    return f"as {_as_singular(design.axis)} grows from {' to '.join(ends)}"
 
 
 def _describe_trend(writer: Writer, curve: Sequence[str]) -> tuple[str, str]:
@@ -141,7 +149,7 @@ def describe_effect(writer: Writer, factor: int) -> str:
     differences = [writer.comparison.find_differences(group) for group in groups if group[1:]]
     if 2 * sum(map(bool, differences)) <= len(differences):
         return ""
-    clause = f"; the {design.factors[factor].label.noun} matters"
+    clause = f"; {_as_singular(design.factors[factor])} matters"
     if len(design.factors) > 2:  # an example for each would make the verdict too long
         return clause
     pairs = sorted(sorted((estimates[name].mean, name) for name in pair) for some in differences for pair in some)
