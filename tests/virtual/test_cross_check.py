@@ -236,16 +236,16 @@ def test_a_run_with_queues_is_not_called_ideal():
 
 def test_only_a_headline_with_a_time_is_referred_to():
     block = ScaledTime(metric="running.finality_ms.p50", ratio=3, estimate_ms=90)
-    check = CrossCheck(full=Rerun(name="TCP", settings=TCP, blocks=6, block=block))
+    check = CrossCheck(full=Rerun(name="TCP", settings=[], blocks=6, block=block))
     result = msgspec.structs.replace(run_matrix("pbft", constant(4, 10), 0.1), cross_check=check)
     assert answer(result).details[:2] == (
-        "That is on an ideal network.",
+        "That is without queues at links.",
         "With TCP, a block is final after about 90 ms.",
     )
     stopped = msgspec.structs.replace(result.outcome, kind="stopped", detail="two replicas are down")
     found = answer(msgspec.structs.replace(result, outcome=stopped))
     assert found.headline == "The chain never started: two replicas are down."
-    assert found.details[0] == "The run was simulated on an ideal network."
+    assert found.details[0] == "The run was simulated without queues at links."
     assert found.details[1].endswith("after about 90 ms instead of 30 ms.")
 
 
