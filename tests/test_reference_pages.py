@@ -92,7 +92,7 @@ def test_every_promised_option_is_on_the_page(promised, sections):
     }
     assert len(wanted) > 100
     rows = {name: re.findall(r"^\| `(.*?)` \| \w", sections["options.md", name], re.MULTILINE) for name, _ in wanted}
-    assert [(name, option) for name, option in wanted if option not in re.split("[ ,]", " ".join(rows[name]))] == []
+    assert [(name, option) for name, option in wanted if option not in re.split("[ ,`]", " ".join(rows[name]))] == []
 
 
 def test_every_name_and_method_has_a_description(sections):

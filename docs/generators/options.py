@@ -14,7 +14,7 @@ from quorbit.node.__main__ import argument_parser
 _INTRODUCTION: Final = """\
 # Options of every command
 
-`quorbit COMMAND --help` prints the same for one command. [Commands](../commands.md) says which command does what.
+With `--help`, each command prints its part of this page. [Commands](../commands.md) says which command does what.
 "…" after a value means that the option takes several, as in `--set seed=2 duration_s=10`.
 
 These options stand before any command:"""
@@ -64,9 +64,11 @@ def _format_tables(sections: _Sections) -> Iterator[str]:
     usual = [*sections.get("Arguments", ()), *sections.get("Options", ())]
     further = {heading: rows for heading, rows in sections.items() if heading not in ("Arguments", "Options")}
     for heading, records in {"": usual, **further}.items():
-        cells = [(re.sub(r" <.+>$", "", usage), text) for usage, text in records if usage != "--help"]
+        cells = [(re.sub(r" <.+>$", "", usage).replace(" / ", "`, `"), text) for usage, text in records]
         rows = [
-            " | ".join(each.replace("|", "\\|") for each in (f"`{one}`", _as_markdown(text))) for one, text in cells
+            " | ".join(each.replace("|", "\\|") for each in (f"`{one}`", _as_markdown(text)))
+            for one, text in cells
+            if one != "--help"
         ]
         if heading:
             yield re.sub(r"--.*", r"`\g<0>`", heading) + ":"
