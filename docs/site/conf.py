@@ -6,11 +6,13 @@ the navigation.
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
+from textwrap import indent
 
 from docutils import nodes
 from sphinx.application import Sphinx
@@ -19,12 +21,13 @@ project = "Quorbit"
 html_title = "Quorbit"
 extensions = ["myst_parser"]
 root_doc = "README"
-source_suffix = {".md": "markdown", ".txt": "markdown"}
+source_suffix = {".md": "markdown", ".txt": "markdown", ".ipynb": "markdown"}
 include_patterns = [
     "*.md",
     "docs/**.md",
     "benchmarks/README.md",
     "examples/etcd_raft/README.md",
+    "examples/*.ipynb",
     "tests/releases/README.md",
     "tests/consensus/interactions/*.txt",
 ]
@@ -45,7 +48,7 @@ html_copy_source = False
 
 ROW = re.compile(r"^\| ([^|]+) \| (.*\]\(.*) \|$", re.MULTILINE)
 """A row of the README's table of pages: what somebody wants to do, and links."""
-PAGE = re.compile(r"\]\(([\w/-]+)\.md\)")
+PAGE = re.compile(r"\]\(([\w/-]+)\.(?:md|ipynb)\)")
 """A link to a page, and to no section of one."""
 SENTENCES = {"meaning", "sets", "because"}
 """The headings of the references' columns that hold sentences."""
@@ -77,12 +80,41 @@ def script(text: str) -> str:
     return "\n\n".join(page)
 
 
-def complete(_app: Sphinx, page: str, text: list[str]) -> None:
-    """Add what GitHub has no use for: the demo and the navigation on the first page, and a script's headings."""
+def cell_output(output: dict) -> str:
+    """What a notebook's cell has shown, as a quotation or a picture. Text with a study's table is Markdown already."""
+    if "text" not in output:
+        return f"![The chart of the table above](data:image/png;base64,{output['data']['image/png']})"
+    text = "".join(output["text"])
+    return indent(text if "\n| --- |" in text else f"```text\n{text.rstrip()}\n```", "> ", lambda _: True)
+
+
+def notebook(text: str, file: str) -> str:
+    """A notebook as Markdown, with the outputs that are stored in it. Nothing is run.
+
+    MyST-NB would do this too, but it installs some forty more packages, with a kernel and a debugger.
+    """
+    page: list[str] = []
+    for cell in json.loads(text)["cells"]:
+        source = "".join(cell["source"])
+        language = "toml" if re.match(r"%%writefile \S+\.toml", source) else "python"
+        if cell["cell_type"] == "markdown":
+            page.append(source)
+        elif written := re.fullmatch(r"%%writefile (\S+)\n(.*)", source, re.DOTALL):
+            page.append(f"```{{code-block}} {language}\n:caption: {written[1]}\n\n{written[2]}\n```")
+        else:
+            page.append(f"```python\n{source}\n```")
+        page += map(cell_output, cell.get("outputs", ()))
+    return "\n\n".join([*page, f"To run it yourself, {{download}}`download the notebook <{file}>`."])
+
+
+def complete(app: Sphinx, page: str, text: list[str]) -> None:
+    """Add what GitHub has no use for: the demo and the navigation on the first page, and other files as Markdown."""
     if page == root_doc:
         text[0] = text[0].replace("\n\n- ", f"\n\n{DEMO_LINK}\n\n- ", 1) + f"\n{navigation(text[0])}"
     elif page.startswith("tests/consensus/interactions/"):
         text[0] = "---\norphan: true\n---\n" + script(text[0])
+    elif (file := Path(app.env.doc2path(page))).suffix == ".ipynb":
+        text[0] = notebook(text[0], file.name)
 
 
 def mark_sentences(app: Sphinx, page: nodes.document) -> None:
