@@ -1,4 +1,4 @@
-"""The tables of docs/findings.md that no single `quorbit sweep` prints.
+"""The tables of docs/findings.md and docs/claims.md that no single `quorbit sweep` prints.
 
 `python -m benchmarks.findings chains` joins what `quorbit compare CHAIN --worlds` finds for each real chain, and
 `chains_relayed` does so with `--relay`.

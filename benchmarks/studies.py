@@ -23,9 +23,9 @@ ROOT: Final = Path(__file__).parent.parent
 PAGES: Final = tuple(
     ROOT / page
     for page in (
-        "docs/protocols.md",
+        "docs/protocol-results.md",
         "docs/few-satellites.md",
-        "docs/gallery.md",
+        "docs/claims.md",
         "docs/findings.md",
     )
 )

@@ -57,7 +57,7 @@ def test_a_leader_that_hears_nobody_steps_down(prevote: bool) -> None:
 
 @pytest.mark.validate
 def test_the_example_gives_what_the_documentation_says() -> None:
-    page = (Path(__file__).parents[2] / "docs/protocols.md").read_text(encoding="utf-8").replace("\n", " ")
+    page = (Path(__file__).parents[2] / "docs/reference/protocols.md").read_text("utf-8").replace("\n", " ")
     rules = [f"consensus.parameters.prevote={prevote}" for prevote in ("true", "false")]
     found = [simulate(load_scenario("raft_in_orbit", (rule,))).to_dict()["consensus"] for rule in rules]
     for name, unit in (("view_changes", "terms"), ("committed_blocks", "blocks")):
