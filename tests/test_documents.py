@@ -100,6 +100,7 @@ OUTPUTS = [
     ("docs/results.md", "summary", partial(summary, "smoke")),
     ("docs/few-satellites.md", "booked_passes", partial(output_of, "run booked_passes", 1)),
     ("docs/real-chains.md", "bitcoin", partial(output_of, "run bitcoin", 1)),
+    ("docs/protocols.md", "list", partial(output_of, "protocols", 1)),
 ]
 
 
@@ -116,7 +117,7 @@ def decision() -> str:
     [
         *validated([("docs/install.md", "demo", demo), ("README.md", "answer", answer)]),
         *validated(OUTPUTS),
-        ("docs/protocols.md", "decision", decision),
+        ("docs/reference/protocols.md", "decision", decision),
     ],
 )
 @pytest.mark.cross_check

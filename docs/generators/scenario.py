@@ -15,8 +15,8 @@ _INTRODUCTION = """\
 
 A scenario is one TOML file. A key that the file leaves out has the default below, and an unknown key is a mistake.
 `scenario.toml` in a run's folder has every key filled in. `quorbit schema scenario` prints this page as JSON Schema.
-[Files](../files.md) explains the tables and element sets that a scenario can name.
-A scenario that would [cost too much](../commands.md#limits) is refused before it runs.
+[Files](files.md) explains the tables and element sets that a scenario can name.
+A scenario that would [cost too much](commands.md#limits) is refused before it runs.
 """
 
 _PARAMETERS = """\

@@ -1,12 +1,13 @@
 """Sphinx's settings for the pages as a site: `make docs` builds it in `build/site`.
 
-The repository is the source, so that links and pictures lead where they lead on GitHub. The README's table of pages is
-the navigation.
+The repository is the source, so that links and pictures lead where they lead on GitHub. The manual's contents in
+`docs/README.md` are the navigation.
 """
 
 from __future__ import annotations
 
 import json
+import posixpath
 import re
 import shutil
 import subprocess
@@ -46,9 +47,8 @@ html_show_copyright = False
 html_show_sphinx = False
 html_copy_source = False
 
-ROW = re.compile(r"^\| ([^|]+) \| (.*\]\(.*) \|$", re.MULTILINE)
-"""A row of the README's table of pages: what somebody wants to do, and links."""
-PAGE = re.compile(r"\]\(([\w/-]+)\.(?:md|ipynb)\)")
+CONTENTS = "docs/README"
+PAGE = re.compile(r"\]\(([\w/.-]+)\.(?:md|ipynb)\)")
 """A link to a page, and to no section of one."""
 SENTENCES = {"meaning", "sets", "because"}
 """The headings of the references' columns that hold sentences."""
@@ -57,12 +57,13 @@ MOST_COLUMNS = 4
 DEMO_LINK = '<p>See a result without installing anything: <a href="demo/report.html">the report of the demo</a>.</p>'
 
 
-def navigation(readme: str) -> str:
-    """The README's table of pages as Sphinx's lists of them, each under what it is good for."""
-    lists = []
-    for wish, links in ROW.findall(readme):
-        pages = "\n".join(PAGE.findall(links))
-        lists.append(f"```{{toctree}}\n:hidden:\n:caption: {wish[0].upper()}{wish[1:]}\n\n{pages}\n```\n")
+def navigation(contents: str) -> str:
+    """The manual's contents as Sphinx's lists of pages, one for each part."""
+    lists = [f"```{{toctree}}\n:hidden:\n\nContents <{CONTENTS}>\n```\n"]
+    for part in contents.split("\n## ")[1:]:
+        title, _, links = part.partition("\n")
+        pages = "\n".join(posixpath.normpath(f"docs/{page}") for page in PAGE.findall(links))
+        lists.append(f"```{{toctree}}\n:hidden:\n:caption: {title}\n\n{pages}\n```\n")
     return "\n".join(lists)
 
 
@@ -110,7 +111,8 @@ def notebook(text: str, file: str) -> str:
 def complete(app: Sphinx, page: str, text: list[str]) -> None:
     """Add what GitHub has no use for: the demo and the navigation on the first page, and other files as Markdown."""
     if page == root_doc:
-        text[0] = text[0].replace("\n\n- ", f"\n\n{DEMO_LINK}\n\n- ", 1) + f"\n{navigation(text[0])}"
+        contents = Path(app.srcdir, f"{CONTENTS}.md").read_text(encoding="utf-8")
+        text[0] = text[0].replace("\n\n## ", f"\n\n{DEMO_LINK}\n\n## ", 1) + f"\n{navigation(contents)}"
     elif page.startswith("tests/consensus/interactions/"):
         text[0] = "---\norphan: true\n---\n" + script(text[0])
     elif (file := Path(app.env.doc2path(page))).suffix == ".ipynb":
