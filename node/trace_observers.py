@@ -44,7 +44,7 @@ class Observer:
     """The base class for receivers of a run's events. Override the methods of the events that you need.
 
     Times are integer nanoseconds since the start. `due_ns` holds the times at which a message is due at its targets,
-    int64[targets], with a negative number where there is none (see `Forwarding.carry`).
+    int64[targets], with a negative number where there is none.
     """
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:

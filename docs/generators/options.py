@@ -14,7 +14,7 @@ from quorbit.node.__main__ import argument_parser
 _INTRODUCTION: Final = """\
 # Options of every command
 
-With `--help`, each command prints its part of this page. [Commands](commands.md) says which command does what.
+With `--help`, each command prints its part of this page. [Commands](commands.md) has the rules that they share.
 "…" after a value means that the option takes several, as in `--set seed=2 duration_s=10`.
 
 These options stand before any command:"""

@@ -33,7 +33,7 @@ def test_the_answer_has_the_number_and_the_range_over_blocks() -> None:
     found = answer(result)
     assert found.figure == f"{finality.p50:.0f} ms"
     assert found.after == ", 4 % above the lower bound."
-    assert found.details[0].startswith(f"That is the median of {finality.count} blocks, which took ")
+    assert found.details[0].startswith(f"This time is the median of {finality.count} blocks, which took ")
     assert found.details[0].endswith(f" to {finality.max:.0f} ms.")
 
 
@@ -110,7 +110,7 @@ def test_faults_cost_time_and_blocks() -> None:
 def test_a_longest_chain_answers_with_its_stale_blocks() -> None:
     result = simulate(load_scenario("iridium_forks", ["duration_s=100"]))
     stale = result.consensus.stale_rate
-    told = f" of the blocks went stale, at a block interval of 1 s. That is {stale.count} of {stale.of} blocks"
+    told = f" of the blocks went stale, at a block interval of 1 s. This rate is {stale.count} of {stale.of} blocks"
     assert told in answer(result).text
 
 
