@@ -176,8 +176,8 @@ class Connection:
             left_ns = max(now_ns, sent_ns + round_trip_ns) if rules.holds_small_segments else now_ns
         if left_ns >= until_ns:
             return None
-        if sent_ns != LONG_AGO_NS:
-            self.idle_timeouts += (left_ns - sent_ns) // (round_trip_ns + rules.timeout_margin_ns)
+        idle_ns = max(now_ns, 0) if sent_ns == LONG_AGO_NS else left_ns - sent_ns
+        self.idle_timeouts += idle_ns // (round_trip_ns + rules.timeout_margin_ns)
         self.sent_ns = left_ns
         self.sparse_from_ns = max(self.sparse_from_ns, now_ns - round_trip_ns) + round_trip_ns / SPARSE_PER_ROUND_TRIP
         return left_ns
@@ -209,12 +209,14 @@ class Connection:
         ):
             return None
         if sent_ns == LONG_AGO_NS:
+            self._note_pause(now_ns // (round_trip_ns + rules.timeout_margin_ns))
             start_ns += rules.opening_trips * round_trip_ns
         else:
             if flights:
                 control.on_ack(flights.pop(), round_trip_ns)
             timeouts = self.idle_timeouts + (start_ns - sent_ns) // (round_trip_ns + rules.timeout_margin_ns)
             control.on_idle(start_ns - self._flight_sent_ns, timeouts)
+            self._note_pause(timeouts)
             self.idle_timeouts = 0.0
         self._handed_ns, self._room_bytes = now_ns, -size_bytes % segment_bytes
         # In slow start each flight but the last fills the window, and its acknowledgement doubles the window.
@@ -272,28 +274,37 @@ class Connection:
         if self.sent_ns == LONG_AGO_NS:
             self._shake_hands()
             self._busy_from_ns = self._acked_ns = self.clock_ns
-            self._warm_up(size_bytes, was_idle=True)
+            self._note_pause(now_ns // self._timeout_ns)
+            self._warm_up(size_bytes, is_first=True)
             return
         if now_ns >= self.sent_ns:
             self._busy_from_ns = self.clock_ns
         self._take_acks()
-        timeouts = 0.0
         if not self._flights:
             if self._acked is None or self._acked.last_ack_ns <= self.clock_ns:
                 self._acked_ns = max(self._acked_ns, self.clock_ns)
             timeouts = self.idle_timeouts + max(0.0, self.clock_ns - self.sent_ns) // self._timeout_ns
             self.control.on_idle(self.clock_ns - self._flight_sent_ns, timeouts)
+            self._note_pause(timeouts)
         self.idle_timeouts = 0.0
-        self._warm_up(size_bytes, was_idle=timeouts > 0)
+        self._warm_up(size_bytes, is_first=False)
 
-    def _warm_up(self, size_bytes: int, *, was_idle: bool) -> None:
+    def _note_pause(self, timeouts: float) -> None:
+        """End all warming up after a pause that shrinks the window, since nothing is then left of any earlier use.
+
+        The pause must be remembered, because a small message often ends it just before a large one follows.
+        """
+        if timeouts > 0 and self.rules.restarts:
+            self._largest_bytes = math.inf
+
+    def _warm_up(self, size_bytes: int, *, is_first: bool) -> None:
         """Give a warm connection the window that earlier messages of this size on the same path would have left."""
         rules = self.rules
         if not rules.warm or size_bytes <= 2 * self._largest_bytes or self.path.loss >= 1:
             return
         self._largest_bytes, path = size_bytes, replace(self.path, until_ns=math.inf)
         # Long use leaves nothing of a window that shrinks in every pause. Only steady traffic keeps it open.
-        if rules.restarts and was_idle:
+        if rules.restarts and is_first:
             return
         earlier, at_ns = Connection(replace(rules.cold, restart_after_idle=False), self._rng), LONG_AGO_NS / 1e3
         losses = 25  # a new connection settles only after so many

@@ -61,7 +61,7 @@ class SparseRow:
         arrival_ns: FloatArray = left_ns + travel_ns
         if not rules.quic:
             np.maximum(arrival_ns, delivered_ns, out=arrival_ns)
-        idle_ns = np.where(sent_ns == LONG_AGO_NS, 0.0, left_ns - sent_ns)
+        idle_ns = np.where(sent_ns == LONG_AGO_NS, now_ns, left_ns - sent_ns)
         idle_timeouts += np.floor(idle_ns / (round_trip_ns + rules.timeout_margin_ns))
         sparse_from_ns[:] = np.maximum(sparse_from_ns, now_ns - round_trip_ns) + round_trip_ns / SPARSE_PER_ROUND_TRIP
         sent_ns[:], delivered_ns[:] = left_ns, arrival_ns

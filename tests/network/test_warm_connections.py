@@ -66,3 +66,19 @@ def test_a_connection_after_a_crash_is_new():
         connections.between(*ends, at_ns).rules.warm for *ends, at_ns in [(0, 1, 5), (0, 1, 30), (2, 1, 30), (0, 2, 30)]
     ]
     assert warm == [True, False, False, True]
+
+
+@pytest.mark.parametrize("used_before", [False, True])
+@pytest.mark.parametrize("small_bytes", [(200,), (200, 200), (6_000,), (200, 6_000), (6_000, 200)])
+def test_small_messages_before_a_block_do_not_hide_a_pause(small_bytes, used_before):
+    """A leader often sends a certificate just before its block."""
+
+    def block_ms(rules):
+        connection, path = Connection(rules), Path(40e6, 80e6)
+        if used_before:
+            connection.send(0, 200, path)
+        for at, size_bytes in enumerate(small_bytes):
+            connection.send(4e9 + at * 1e6, size_bytes, path)
+        return (connection.send(4.01e9, 500_000, path) - 4.01e9) / 1e6
+
+    assert block_ms(TransportRules(warm=True)) == block_ms(TransportRules(handshake_trips=0)) > 400
