@@ -12,11 +12,13 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.consensus.protocols.longest_chain import LongestChain
+from quorbit.consensus.replica import Replica
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.result_structs import ReportPart
 from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.network.delivery.faults import Duplicate
 from quorbit.network.spreading import DISSEMINATIONS
+from quorbit.scenario import Scenario
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.shared_parameters import has_own_parameters
 from quorbit.world.contact_waits import longest_wait_s
@@ -67,26 +69,26 @@ def mean_delay_s(world: World, weights: FloatArray, duration_ns: int) -> float |
     return world.network.mean_delay_s(np.outer(shares, shares), duration_ns)
 
 
-def why_no_theory(setup: Setup) -> str:
+def why_no_theory(scenario: Scenario, protocol: type[Replica]) -> str:
     """Return why the theory does not cover a scenario's protocol or faults, or "" if it does."""
-    if why := why_no_races(setup):
+    if why := why_no_races(scenario, protocol):
         return why
-    parameters = protocol_parameters(setup.scenario, setup.protocol)
+    parameters = protocol_parameters(scenario, protocol)
     timed = any(getattr(parameters, key, 0) for key in ("build_ms", "slot_ms"))
-    if timed or has_own_parameters(setup.scenario):
+    if timed or has_own_parameters(scenario):
         return (
             "the formula leaves out build_ms, slots and a host group's own parameters; quorbit run predicts with them"
         )
-    if any(fault.of_dish for fault in setup.scenario.fault):
+    if any(fault.of_dish for fault in scenario.fault):
         return "the formula leaves out the pauses of dishes"
     return ""
 
 
-def why_no_races(setup: Setup) -> str:
+def why_no_races(scenario: Scenario, protocol: type[Replica]) -> str:
     """Return why blocks go stale for other reasons than races between miners, or "" if they do not."""
-    if not _mines_like_longest_chain(setup.protocol):
+    if not _mines_like_longest_chain(protocol):
         return "the protocol finds or chooses blocks in its own way"
-    for fault in setup.scenario.active_faults:
+    for fault in scenario.active_faults:
         kind = FAULTS[fault.kind]
         if fault.of_dish:
             continue  # it only delays blocks, since a transport sends them again
@@ -124,7 +126,7 @@ def _mean_fits(delays: FloatArray, weights: FloatArray) -> bool:
 
 def fork_rates_of_run(setup: Setup, metrics: BlockMetrics) -> tuple[Prediction, Prediction] | None:
     """Predict a run's fork rate and stale-block rate, or return None if the theory does not cover it."""
-    if why_no_theory(setup):
+    if why_no_theory(setup.scenario, setup.protocol):
         return None
     interval_s = protocol_parameters(setup.scenario, setup.protocol).block_interval_s
     mean_s = _mean_delay_of_run_s(setup, metrics)

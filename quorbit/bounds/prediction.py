@@ -195,7 +195,7 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
 def _add_fork_rates(found: ScenarioBound, setup: Setup, interval_s: float | None) -> ScenarioBound:
     """Return `found` with a longest chain's predicted fork rates, or with a warning that says why there are none."""
     scenario, found = setup.scenario, replace(found, block_interval_s=interval_s)
-    if why := why_no_theory(setup):
+    if why := why_no_theory(setup.scenario, setup.protocol):
         return replace(found, warnings=(*found.warnings, f"no fork rate is predicted: {why}"))
     if found.mean_delay_ms is None or interval_s is None:
         return found

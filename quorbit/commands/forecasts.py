@@ -10,6 +10,7 @@ from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
+    from quorbit.study.plan import Plan
     from quorbit.study.runs.run_costs import RunCost
     from quorbit.virtual.event_loop import Progress
     from quorbit.world.build import World
@@ -22,6 +23,8 @@ AGAIN: Final = 3.0
 """Factor by which a forecast must grow to be printed again."""
 _LEAST_BLOCKS: Final = 3
 """With fewer blocks, a run's time is mostly that of its start, and says nothing about a longer one."""
+_PREDICTING_BLOCKS: Final = 10
+"""The number of blocks per run from whose delays a study can predict a stale rate."""
 
 
 class RunForecast:
@@ -55,7 +58,7 @@ class RunForecast:
 
     def _explain(self, progress: "Progress", wall_s: float) -> Iterator[tuple[str, str]]:
         """Yield the cause and then the remedies, each as a topic and a line."""
-        from quorbit.virtual.cost_advice import advise_standing_still, short_runs
+        from quorbit.virtual.cost_advice import advise_standing_still, advise_without_lead_in, short_runs
 
         yield str(progress.costliest_part), progress.costliest
         if self._stepped:
@@ -65,6 +68,7 @@ class RunForecast:
             gain = f"{found.gain} sooner{name_cost(found.cost_share * wall_s, found.cost_of)}"
             yield "short", f"{gain}, but no tail or rare event:\n{command_line(*self._sweep, *found.options)}"
         yield "still", advise_standing_still(self._world, progress.costliest_part)
+        yield "lead-in", advise_without_lead_in(self._world.scenario)
 
 
 def suggest_sensitivity(
@@ -106,10 +110,32 @@ def name_cost(cpu_s: float, scope: str = "") -> str:
     return f" (about {rough_duration(cpu_s)} of CPU time{scope})" if cpu_s > LONG_S else ""
 
 
+def advise_cheaper_study(plan: "Plan") -> str:
+    """Return a cheaper way to ask a study's question if its runs are long, or "" if there is none."""
+    from quorbit.bounds.fork_rates import why_no_theory
+    from quorbit.scenario.checks.protocol import load_scenario_protocol
+    from quorbit.study.metrics.defaults import COUNTED_STALE, FORMULA_STALE
+    from quorbit.virtual.cost_advice import advise_without_lead_in
+
+    scenarios = plan.sweep.variants.values()
+    if advice := advise_without_lead_in(max(scenarios, key=lambda each: each.lead_in_s)):
+        return advice
+    if plan.metric != COUNTED_STALE:
+        return "more repetitions with a shorter duration_s are cheaper"
+    # A count needs the same number of blocks, however they are divided among runs.
+    if any(why_no_theory(each, load_scenario_protocol(each)) for each in scenarios):
+        return ""
+    option = f"--set duration_blocks={_PREDICTING_BLOCKS} --metric {FORMULA_STALE}"
+    return f"the delays of a few blocks predict the stale rate, which takes many to count:\nadd {option}"
+
+
 class StudyForecast:
-    def __init__(self, line: ProgressLine, at_once: int) -> None:
-        """Create a forecast for a study of which `at_once` runs are made in parallel."""
-        self._line, self._at_once = line, at_once
+    def __init__(self, line: ProgressLine, at_once: int, cheaper: str = "", noun: str = "run") -> None:
+        """Create a forecast for a study of which `at_once` runs are made in parallel.
+
+        `cheaper` is the advice for long runs, and `noun` is what the forecast calls a run.
+        """
+        self._line, self._at_once, self._cheaper, self._noun = line, at_once, cheaper, noun
         self._above_s = LONG_S
 
     def update(self, passed_s: float, made: int, missing: Mapping[str, int], costs: "Mapping[str, RunCost]") -> None:
@@ -132,13 +158,13 @@ class StudyForecast:
         from quorbit.virtual.cost_advice import describe_cost, rough_duration
 
         self._above_s = AGAIN * left_s
-        runs = f"{count:,} more runs" if count > 1 else "1 more run"
+        runs = f"{count:,} more {self._noun}{'s' if count > 1 else ''}"
         lines = [f"{runs}, about {rough_duration(left_s)}"]
         if known:
             worst = max(known.values(), key=lambda cost: cost.wall_s)
             lines += [f'a run of "{worst.variant}" takes {describe_cost(worst.cost)}', worst.cause]
             if worst.wall_s > LONG_S:
-                lines.append("more repetitions with a shorter duration_s are cheaper")
+                lines.append(self._cheaper)
         lines.append("Ctrl-C stops the study, and the same command resumes it")
         self._line.tell(_lay_out(*lines))
 

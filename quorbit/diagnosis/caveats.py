@@ -246,10 +246,11 @@ def _full_uplinks(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
     upload_ms = peers * size_bytes * 8e-6 / uplink_gbps
     reach_ms = metrics.propagation().pooled_ms
     if reach_ms is not None and upload_ms > FULL_UPLINK * reach_ms.p50:
+        upload = f"{_format_time(round(upload_ms * 1e6))} at {1e3 * uplink_gbps:,.4g} Mbit/s"
         yield RunCaveat(
             kind="full_uplinks",
             summary="uplinks are full, so a few hosts spread blocks faster than the real chain's many nodes would",
-            detail=f"a host takes {_format_time(round(upload_ms * 1e6))} to send a block to its peers",
+            detail=f"a block's copies for the peers of one host take {upload}",
             remedy="expect up to twice these times, or use more hosts and more peers",
         )
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from quorbit.scenario import ScenarioError
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.load import changed_scenario
-from quorbit.time_units import three_digits
+from quorbit.time_units import format_duration, three_digits
 from quorbit.virtual.cost_profile import ROUTES, Part
 from quorbit.world.run_settings import scenario_pace
 
@@ -33,6 +33,14 @@ def advise_standing_still(world: World, costliest: Part | None) -> str:
     if costliest != ROUTES or not _is_motion_harmless(world):
         return ""
     return f"still satellites save the time for routes, but can be 5 % too fast and miss an orbit's tail:\nadd {_STILL}"
+
+
+def advise_without_lead_in(scenario: Scenario) -> str:
+    """Offer still satellites if most of a window is its lead-in, which a shorter duration does not shorten."""
+    if scenario.lead_in_s <= scenario.duration_s:
+        return ""
+    cause = f"a window first simulates a lead-in of {format_duration(scenario.lead_in_s)}"
+    return f"{cause}; satellites that stand still at at_s need none, but have no handovers:\nadd {_STILL}"
 
 
 def _is_motion_harmless(world: World) -> bool:

@@ -143,7 +143,7 @@ def test_peers_that_do_not_exist_are_not_blamed_for_a_full_uplink():
     case = SMALL_PRESETS[2].changed({"workload.block_bytes": 500_000, "committee.0.uplink_mbps": 10})
     results = (simulate(case.changed({"network.gossip.peers": peers}).load()) for peers in (6, 16))
     details = [each.detail for result in results for each in result.caveats if each.kind == "full_uplinks"]
-    assert details == ["a host takes 2.4 s to send a block to its peers"] * 2
+    assert details == ["a block's copies for the peers of one host take 2.4 s at 10 Mbit/s"] * 2
 
 
 @pytest.mark.validate

@@ -236,3 +236,25 @@ def test_a_factor_with_a_plural_name_is_the_subject_of_a_singular_verb():
         for at in range(3)
     ]
     assert "as the number of orbital planes grows from 4 to 6" in analyse(rows, FINALITY, ("start",), design).verdict
+
+
+def test_a_curve_over_an_orbit_names_its_extremes_although_they_are_not_confirmed():
+    design = planned(("at_s=0,1500,3000,4500,6000",))
+    rows = [
+        Row(key="", variant=name, repetition=at, ok=True, numbers={FINALITY: 50.0 + level % 2 * (2 + level + 9 * at)})
+        for name, (level,) in design.variants.items()
+        for at in range(3)
+    ]
+    verdict = analyse(rows, FINALITY, ("start",), design).verdict
+    assert re.search(r"is lowest at 0 min .* highest at 75 min .*, but 3 repetitions are too few to confirm", verdict)
+
+
+@pytest.mark.parametrize("predicted", ["bound.stale_rate.predicted", "consensus.stale_rate.predicted", ""])
+def test_too_few_stale_blocks_lead_to_their_prediction_if_the_runs_have_one(predicted):
+    def row(name, at, hits):
+        numbers = {f"consensus.stale_rate.{key}": n for key, n in (("value", hits / 9), ("count", hits), ("of", 9))}
+        return Row(key="", variant=name, repetition=at, ok=True, numbers=numbers | {predicted: 0.02})
+
+    rows = [row(name, at, int(name == "Aa" and at == 0)) for name in ("Aa", "Bb") for at in range(4)]
+    study = analyse(rows, "consensus.stale_rate.value", ())
+    assert (f"try --metric {predicted}," if predicted else "try --repeat 30") in study.describe_warnings()[0]

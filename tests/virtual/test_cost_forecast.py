@@ -11,14 +11,16 @@ from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, load_study, make_scenario, simulate
 from quorbit.cli import main
-from quorbit.commands.forecasts import RunForecast, StudyForecast
+from quorbit.commands.forecasts import RunForecast, StudyForecast, advise_cheaper_study
 from quorbit.commands.progress import ProgressLine
+from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import OUT_OF_MEMORY, run_jobs
-from quorbit.study.runs.run_costs import RunCost, read_costs
+from quorbit.study.runs.run_costs import RunCost, costs_file, read_costs
 from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter
 from quorbit.virtual.cost_advice import advise_standing_still, short_runs
@@ -247,7 +249,8 @@ def test_sigterm_stores_a_partial_result(monkeypatch, tmp_path):
 
 def test_a_study_says_its_cost_before_its_first_run_ends():
     stream = StringIO()
-    forecast = StudyForecast(ProgressLine("", stream), at_once=2)
+    cheaper = advise_cheaper_study(plan_study(Path("smoke"), {}))
+    forecast = StudyForecast(ProgressLine("", stream), at_once=2, cheaper=cheaper)
     costs = {"big": RunCost("big", 7200, 30 * GB, 16 * GB, "most of it is for 100 replicas (committee.count)")}
     for passed_s in (6.0, 7.0):
         forecast.update(passed_s, 1, {"big": 10, "small": 9}, costs)
@@ -258,6 +261,44 @@ def test_a_study_says_its_cost_before_its_first_run_ends():
         "  more repetitions with a shorter duration_s are cheaper",
         "  Ctrl-C stops the study, and the same command resumes it",
     ]
+
+
+MINING = ("consensus.protocol=longest_chain", "consensus.parameters.block_interval_s=10")
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("given", "reason"),
+    [
+        ({"vary": ("at_s=0,600",), "settings": ("duration_s=1",)}, "a lead-in of 15 s"),
+        ({"settings": (*MINING, "duration_blocks=500")}, "predict the stale rate"),
+    ],
+)
+def test_the_advice_for_a_long_study_shortens_its_runs_and_keeps_a_value(given, reason, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    plan = plan_study(Path("smoke"), given)
+    sentence, option = advise_cheaper_study(plan).split("\nadd ")
+    assert reason in sentence
+    vary = ["--vary", *given["vary"]] if "vary" in given else []
+    asked = ["sweep", "smoke", *vary, "--repeat", "2", "--workers", "1", "--format", "json"]
+    assert main([*asked, "--set", *given["settings"], *option.split()]) == 0
+    assert all(each["mean"] > 0 for each in json.loads(capsys.readouterr().out)["variants"])
+    lengths_s = [row["engine.virtual_s"] for row in load_study("studies/smoke").runs.to_pylist()]
+    assert max(lengths_s) < max(each.run_s for each in plan.sweep.variants.values()) / 10
+
+
+def test_a_stale_rate_that_theory_does_not_cover_gets_no_such_advice():
+    settings = (*MINING, "consensus.parameters.build_ms=100")
+    assert not advise_cheaper_study(plan_study(Path("smoke"), {"settings": settings}))
+
+
+@pytest.mark.validate
+def test_a_study_ignores_the_forecasts_that_a_killed_one_has_left(tmp_path, capsys):
+    left = RunCost("pbft", 7200, GB, None, "its cause")
+    costs_file(tmp_path / "runs.jsonl").write_bytes(msgspec.json.encode(left) + b"\n")
+    options = ["--set", "duration_s=0.5", "--repeat", "2", "--workers", "1", "--out", str(tmp_path)]
+    assert main(["sweep", "smoke", "--vary", "consensus.protocol=pbft,raft", *options]) == 0
+    assert "its cause" not in capsys.readouterr().err
 
 
 def world_of(scenario, *, all_in_sight=True):

@@ -13,6 +13,7 @@ import numpy as np
 
 from quorbit.study.design.factors import Design
 from quorbit.study.findings import Point
+from quorbit.study.metrics.defaults import COUNTED_STALE, FORMULA_STALE, PREDICTED_STALE
 from quorbit.study.metrics.estimates import bound_intervals, estimate_rate
 from quorbit.study.metrics.metric import PREDICTED, Metric
 from quorbit.study.metrics.ranking import (
@@ -150,8 +151,16 @@ class Comparison:
         if self.metric.is_success:
             return advise_repetitions(self.repetitions)
         if any(each.has_few_events for each in unsettled):  # `--until` never reaches a share of a mean of 0
-            return f"they saw too few events, so try --repeat {max(30, 4 * self.repetitions)}"
+            return f"they saw too few events, so try {self._option_for_rare_events()}"
         return f"{self._advise_until(unsettled)} should settle that"
+
+    def _option_for_rare_events(self) -> str:
+        """Return the metric that predicts a counted stale rate from the same runs, or else more repetitions."""
+        rows = [row for runs in self.runs.values() for row in runs]
+        for key in (PREDICTED_STALE, FORMULA_STALE) if self.metric.key == COUNTED_STALE else ():
+            if all(key in row.numbers for row in rows):
+                return f"--metric {key}, which needs no new runs"
+        return f"--repeat {max(30, 4 * self.repetitions)}"
 
     def _advise_until(self, unsettled: Iterable[Contender]) -> str:
         """Return the option, such as "--until 2%", under which the ratios of these variants become clear.

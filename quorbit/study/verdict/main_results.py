@@ -77,9 +77,14 @@ def _describe_trend(writer: Writer, curve: Sequence[str]) -> tuple[str, str]:
 
     span = _describe_span(design, curve)
     lowest, highest = min(curve, key=means.__getitem__), max(curve, key=means.__getitem__)
-    if design.axis.key == "at_s" and differ(lowest, highest):  # a curve over an orbit may turn many times
+    is_level = math.isclose(means[lowest], means[highest], rel_tol=NEGLIGIBLE)
+    if design.axis.key == "at_s" and not is_level:  # a curve over an orbit may turn many times, and its ends meet
         low, high = (design.level(name).phrase for name in (lowest, highest))
-        return "varies", f"is lowest at {low} of flight ({value(lowest)}), and highest at {high} ({value(highest)})"
+        extremes = f"is lowest at {low} of flight ({value(lowest)}), and highest at {high} ({value(highest)})"
+        if differ(lowest, highest):
+            return "varies", extremes
+        if comparison.repetitions > 1:
+            return "may vary", f"{extremes}, but {comparison.repetitions} repetitions are too few to confirm that"
     for turn, there, back in ((highest, "rises", "falls"), (lowest, "falls", "rises")):
         if turn not in (first, last) and differ(turn, first) and differ(turn, last):
             turning = f"{there} from {value(first)} to {value(turn)} at {design.level(turn).phrase}"
@@ -89,7 +94,6 @@ def _describe_trend(writer: Writer, curve: Sequence[str]) -> tuple[str, str]:
         return verb, f"{verb} from {value(first)} to {value(last)} {span}"
     ranking = comparison.rank([first, last])
     margin = writer.describe_margin([ranking], "the ends") if ranking[1].compared else ""
-    is_level = math.isclose(means[lowest], means[highest], rel_tol=NEGLIGIBLE)
     if is_level and not (ranking[1].unsure or ranking[1].has_few_events):
         return "stays level", f"stays at {value(first)} {span}{margin if ranking[1].margin >= NEGLIGIBLE else ''}"
     between = f"is {value(first)} {span}" if is_level else f"lies between {value(lowest)} and {value(highest)} {span}"

@@ -66,7 +66,7 @@ def with_predicted_losses(result: Result, setup: Setup) -> Result:
     """Return `result` with predicted stale rates, if its scenario names a table or has `build_ms` or `slot_ms`."""
     if result.partial or not result.consensus.committed_blocks or not _asks_for_prediction(setup):
         return result
-    if why := why_no_races(setup):
+    if why := why_no_races(setup.scenario, setup.protocol):
         return _without_prediction(result, why)
     rules, groups = _rules_of(setup), np.array(setup.world.groups)
     if rules is None:
@@ -130,7 +130,7 @@ def _stratify(world: World) -> IntArray:
 
 def count_samples(setup: Setup) -> int:
     """Return the number of sample blocks that follow a run, without those of miners that lose contact."""
-    if not _asks_for_prediction(setup) or why_no_races(setup):
+    if not _asks_for_prediction(setup) or why_no_races(setup.scenario, setup.protocol):
         return 0
     return SAMPLES * sum(any(table.weights) for table in setup.scenario.committee)
 
