@@ -22,6 +22,7 @@ Deviations:
 - A proof that a quorum has precommitted in a round counts as those precommits would: it brings a laggard into that
   round (line 55) and starts the timer (line 47). It does not end the round: a Byzantine replica may have such a proof
   before others have precommitted, and a replica that left then would withhold the deciding vote.
+- A quorum is the smallest safe one. If 3 divides n, that is 2n/3, and CometBFT needs one vote more.
 - A block names its parent, so the proof of a block decides all its ancestors too.
 - Timeouts: propose 4Δ, prevote and precommit 2Δ, all Δ longer with every round, as lemma 5 asks from round 1 on.
 - `timeout_commit_ms` is CometBFT's, not the paper's. As there (`handleCompleteProposal` in its state.go), a replica

@@ -23,8 +23,8 @@ AGAIN: Final = 3.0
 """Factor by which a forecast must grow to be printed again."""
 _LEAST_BLOCKS: Final = 3
 """With fewer blocks, a run's time is mostly that of its start, and says nothing about a longer one."""
-_PREDICTING_BLOCKS: Final = 10
-"""The number of blocks per run from whose delays a study can predict a stale rate."""
+_PREDICTING_BLOCKS: Final = 20
+"""The number of blocks per run from whose delays a study predicts a stale rate. With fewer, none may become final."""
 
 
 class RunForecast:

@@ -65,7 +65,9 @@ def describe_cost(cost: Cost) -> str:
 
 
 def rough_duration(length_s: float) -> str:
-    """Format a forecast in whole minutes, hours or days."""
+    """Format a forecast in whole minutes, hours or days, or in tens of seconds."""
+    if length_s < 45:
+        return f"{max(10, round(length_s / 10) * 10)} s"
     for unit_s, name in ((86_400, "days"), (3_600, "h")):
         if length_s >= 2 * unit_s:
             return f"{three_digits(round(length_s / unit_s))} {name}"

@@ -75,9 +75,10 @@ class CostMeter:
         *,
         block_s: float = 0.0,
         later_blocks: int = 0,
+        is_mined: bool = False,
     ) -> None:
         """`block_s` is the protocol's block interval. `later_blocks` are simulated after the clock has stopped."""
-        self._block_s = block_s
+        self._block_s, self._is_mined = block_s, is_mined
         self._later_s = later_blocks * block_s
         self._duration_s = duration_s
         self._clock, self._read = clock, read or read_memory
@@ -138,6 +139,8 @@ class CostMeter:
         growth = min(_growth(early, middle), _growth(middle, last), _growth(early, last))
         # Two samples of one burst have almost no virtual time between them. The mean of the whole run limits that.
         pace = min(pace, _MOST_ABOVE_MEAN * last_s / last.virtual_s)
+        if self._is_mined and self._blocks and self._block_s:  # the first blocks may happen to come early
+            pace = min(pace, last_s / (self._blocks * self._block_s))
         growth = min(growth, _MOST_ABOVE_MEAN * _growth(self._sample_at(0.0), last))
         wall_s = last_s + pace * (left_s + self._later_s)
         return Cost(wall_s, last.memory.resident + growth * left_s, self._limit_bytes)

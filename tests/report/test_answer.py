@@ -99,10 +99,10 @@ def test_faults_cost_time_and_blocks() -> None:
     for row, at_ns in zip(*(result.arrivals[name].to_pylist() for name in ("row", "committed_ns")), strict=True):
         if at_ns is not None:
             first_ns[row] = min(at_ns, first_ns.get(row, at_ns))
-    pause_s = max(after - before for before, after in pairwise(sorted(first_ns.values()))) / 1e9
+    pause_s, began_s = max(((end - start) / 1e9, start / 1e9) for start, end in pairwise(sorted(first_ns.values())))
     assert pause_s > 1
     assert result.consensus.stale_blocks == 1
-    told = f" Nothing new was committed for up to {pause_s:.3g} s, and 1 block went stale."
+    told = f" Nothing new was committed for up to {pause_s:.3g} s, from {began_s:.2g} s on, and 1 block went stale."
     assert answer(result).text.endswith(told)
 
 

@@ -194,7 +194,8 @@ def test_a_replica_is_shown_with_what_it_hears() -> None:
     witness = RunReplayer(result)
     lines = told(excerpt(witness, Selection(replicas=frozenset({2}), window_s=(0.0, 0.05)), ""))
     assert any(re.match(r"replica 2 hears 1 propose \w+ \(height 1, view 1\) on genesis$", line) for line in lines)
-    assert any(re.match(r"replica 2 hears 0, 1 and 3 vote for \w+ \(view 1\)$", line) for line in lines)
+    votes = r"replica 2 hears 0, 1 and 3 vote for \w+ \(view 1\), until 0\.020 s$"
+    assert any(re.match(votes, line) for line in lines), lines
     assert all(line.startswith("replica 2 ") for line in lines)
 
 

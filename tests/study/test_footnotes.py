@@ -172,6 +172,13 @@ def mining_rows(forks, heights=208):
     ]
 
 
+def test_a_footnote_says_so_if_only_the_clients_wait_longer():
+    block, client = (ScaledTime(metric=PROPAGATION_TO_90, ratio=ratio, estimate_ms=100) for ratio in (1, 1.5))
+    rerun = Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block, client=client)
+    study = analyse(mining_rows({"a": (3, 4)}), "consensus.fork_rate.value", (), checks={"a": CrossCheck(full=rerun)})
+    assert "the clients' waits, but not the blocks' times, are 1.5 times as high" in study.footnotes()[0]
+
+
 def test_a_footnote_names_the_mean_if_only_that_moves_and_names_unchecked_variants():
     block = ScaledTime(metric=PROPAGATION_TO_90, ratio=0.9, estimate_ms=100)
     rerun = Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block, mean_delay_ratio=0.33)

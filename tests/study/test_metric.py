@@ -157,7 +157,7 @@ def test_who_never_committed_is_named() -> None:
 
 def test_a_number_that_runs_do_not_have_is_no_failure_to_commit() -> None:
     text = verdict("consensus.speculative_finality_ms.p50", {"pbft": [{}, {}]})
-    assert "No value in 2 of 2 repetitions (the run has no median speculative finality)." in text
+    assert "No value in 2 of 2 repetitions (this metric exists only in protocols that speculate)." in text
 
 
 def test_the_verdict_on_blocks_says_where_transactions_are_final_sooner() -> None:

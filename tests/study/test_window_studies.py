@@ -3,9 +3,11 @@
 import pytest
 
 from quorbit import make_scenario, run_study
+from quorbit.study.metrics.metric import Metric
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row
 from quorbit.study.runs.sweep import Rows, run_missing_jobs
+from quorbit.study.runs.window_trials import count_repetitions
 
 FINALITY = "consensus.finality_ms.p50"
 SEAM = {
@@ -116,3 +118,14 @@ def test_real_runs_show_whether_leaders_rotate(protocol, is_drawn, tmp_path):
 def test_a_note_counts_many_windows_instead_of_listing_them():
     design = planned("at_s=0..2400:240").design
     assert design.describe(design.variants.keys() - {"at_s 480"}) == "10 values from 0 to 40 min"
+
+
+@pytest.mark.parametrize(("with_value", "repetitions"), [((), 3), ((2,), 10)])
+def test_a_metric_that_no_trial_has_gets_few_repetitions(with_value, repetitions):
+    metric = Metric("workload.confirmation_ms.p50")
+
+    def run(numbers):
+        values = [{metric.key: 5.0} if number in with_value else {} for number in numbers]
+        return [Row(key="", variant="a", repetition=1, ok=True, numbers=each) for each in values]
+
+    assert count_repetitions(lambda number: [number], metric, 10, run) == (repetitions, [])

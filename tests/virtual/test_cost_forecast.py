@@ -23,7 +23,7 @@ from quorbit.study.runs.row import OUT_OF_MEMORY, run_jobs
 from quorbit.study.runs.run_costs import RunCost, costs_file, read_costs
 from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter
-from quorbit.virtual.cost_advice import advise_standing_still, short_runs
+from quorbit.virtual.cost_advice import advise_standing_still, rough_duration, short_runs
 from quorbit.virtual.cost_meter import Cost, CostMeter, Deferred, Memory
 from quorbit.virtual.cost_profile import PARTS, ROUTES, CostProfile, describe_cause
 from quorbit.virtual.event_loop import Progress
@@ -63,6 +63,18 @@ def test_bursts_of_work_are_averaged():
     at_s, cost = first_forecast(steps, steady)
     assert at_s == 20
     assert (cost.wall_s, cost.memory_bytes) == pytest.approx((4000, 1.1 * GB), rel=0.01)
+
+
+@pytest.mark.parametrize(("wall_s", "told"), [(2, "10 s"), (12, "10 s"), (38, "40 s"), (50, "1 min"), (200, "3 min")])
+def test_a_short_run_is_not_said_to_take_a_minute(wall_s, told):
+    assert rough_duration(wall_s) == told
+
+
+def test_mined_blocks_that_come_early_do_not_multiply_the_forecast():
+    """Three of ten blocks are found within the first 9 of 150 s, and each takes 7 s of work."""
+    steps = ((7 * block, 3 * block, block) for block in count(1))
+    _, cost = first_forecast(steps, steady, duration_s=150, block_s=15, is_mined=True)
+    assert cost.wall_s == pytest.approx(7 * (3 + 141 / 15))
 
 
 def test_work_that_an_engine_leaves_to_the_end_is_forecast_too():

@@ -97,6 +97,8 @@ def _line(group: _Group, events: Sequence[tuple[int, ReplicaEvent]]) -> Line:
     who, several = _format_replicas(happenings), len(replicas) > 1
     if group.hearer is not None:
         text = f"replica {group.hearer} hears {who} {group.phrase.verb} {group.phrase.rest}".rstrip()
+        if last_ns - first_ns >= _SIMULTANEOUS_NS:
+            text += f", until {format_timestamps([last_ns / 1e9])[0]}"
         return Line(first_ns / 1e9, (group.hearer, *replicas), text)
     text = group.phrase.of(f"replicas {who}" if several else f"replica {who}", several=several)
     if group.to is not None:

@@ -99,6 +99,12 @@ class Metric:
         return next(definition for key, definition in _metric_definitions().items() if fnmatchcase(self.key, key))
 
     @cached_property
+    def condition(self) -> str:
+        """The words with which the reference limits this metric to some runs, such as "only with clients", or ""."""
+        found = re.search(r"\bOnly (.*?)\.(?: |$)", " ".join(self._definition.meaning.split()))
+        return "" if found is None else f"only {found[1]}"
+
+    @cached_property
     def better(self) -> str:
         """Which values are better: "less", "more", or "" if that is not known."""
         stated = split_direction(self.text)[1]

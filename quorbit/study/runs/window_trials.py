@@ -53,10 +53,15 @@ def count_repetitions(
     """Repeat some windows, and return how many repetitions their scatter calls for, with a note if one is enough.
 
     `jobs` gives those windows for a repetition. Values that are missing or 0 may be rare events, and get the `most`.
+    If no trial has a value, the scenario probably lacks the metric, and more repetitions would be wasted.
     """
     values: dict[str, list[float]] = {}
-    for row in run([job for number in range(1, TRIALS + 1) for job in jobs(number)]):
-        values.setdefault(row.variant, []).append(metric.value(row.numbers, ok=row.counts_for(metric)) or 0.0)
+    rows = run([job for number in range(1, TRIALS + 1) for job in jobs(number)])
+    found = [metric.value(row.numbers, ok=row.counts_for(metric)) for row in rows]
+    if all(value is None for value in found):
+        return min(most, TRIALS), []
+    for row, value in zip(rows, found, strict=True):
+        values.setdefault(row.variant, []).append(value or 0.0)
     if metric.is_success or not all(map(all, values.values())):
         return most, []
     if all(max(each) - min(each) < SAME * abs(mean(each)) for each in values.values()):

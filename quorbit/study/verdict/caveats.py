@@ -388,7 +388,9 @@ def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
             reasons[general] |= reasons.pop(why)
     for why, counts in reasons.items():
         some = " to ".join(dict.fromkeys(map(str, (min(counts.values()), max(counts.values())))))
-        clause = f"no value in {some} of {repetitions} repetitions ({why})"
+        is_nowhere = why == general and sum(counts.values()) == sum(map(len, runs.values()))
+        cause = f"this metric exists {metric.condition}" if is_nowhere and metric.condition else why
+        clause = f"no value in {some} of {repetitions} repetitions ({cause})"
         yield Caveat("failed", list(counts), clause, f"N{clause[1:]}.")
 
 

@@ -102,7 +102,9 @@ def _describe_changes(reruns: Sequence[Rerun]) -> Iterator[str]:
     if not all(rerun.moves_median for rerun in delayed):
         yield f"mean delays, which forks depend on, {_change_by([_delay_ratio(each) for each in delayed])}"
     elif delayed:
-        yield f"latencies {_change_by([each.ratio for rerun in delayed for each in rerun.times if each.moves])}"
+        slows_blocks = any(rerun.block.moves for rerun in delayed)
+        times = "latencies" if slows_blocks else "the clients' waits, but not the blocks' times,"
+        yield f"{times} {_change_by([each.ratio for rerun in delayed for each in rerun.times if each.moves])}"
     if losses := [each for rerun in reruns for each in rerun.moved_losses]:
         ratios = [each.ratio for each in losses if each.in_range]
         changes = [_change_by(ratios)] if ratios else []
