@@ -44,6 +44,10 @@ LEFT_OUT: Final = re.compile(
     re.MULTILINE,
 )
 """Notes on a table's ranking, single replicas, block interval and worlds. The pages have their own words."""
+ADVICE: Final = re.compile(r"(; try --set|; for whole runs, add --set|, so set network\.model).*(?=\.$)", re.MULTILINE)
+"""The end of a footnote that advises another network model or duration. A published study should follow that advice."""
+TOO_COSTLY: Final = ("orbit_miner", "silent_replicas")
+"""The tables whose advice takes too long to follow. Their footnotes lose it, and their pages state the limit."""
 
 
 def main(arguments: Sequence[str]) -> None:
@@ -101,6 +105,8 @@ def stamps_of(command: str) -> dict[str, str]:
 
 def write_table(name: str, table: str) -> None:
     """Put a table between its markers, on each page that has them."""
+    if name in TOO_COSTLY:
+        table = ADVICE.sub("", table)
     for file in PAGES:
         page = file.read_text(encoding="utf-8")
         rewritten = BLOCK.sub(lambda block: f"{block[1]}{table}{block[4]}" if block[2] == name else block[0], page)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks import findings
-from benchmarks.studies import BLOCK, PAGES
+from benchmarks.studies import ADVICE, BLOCK, PAGES
 from quorbit import load_scenario
 from quorbit.example_menu import STUDIES
 from quorbit.node.protocol_registry import BUILT_IN, PROTOCOLS, load_protocol
@@ -63,6 +63,11 @@ def test_a_table_has_the_protocols_of_its_study(study: str) -> None:
     names = {variant.name for variant in variants_of(read_study(STUDIES / f"{study}.toml").vary)}
     ((_, _, *rows),) = tables(study)
     assert {row[0] for row in rows} == set(map(label, names))
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
+def test_no_table_prints_advice_that_its_study_should_follow(page: Path) -> None:
+    assert [block[2] for block in BLOCK.finditer(page.read_text(encoding="utf-8")) if ADVICE.search(block[0])] == []
 
 
 @pytest.mark.validate
