@@ -58,7 +58,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         **dict.fromkeys(("claims/orbit_ethereum", "claims/orbit_miner", "claims/dish_cardano"), 200),
         **dict.fromkeys(("claims/orbit_bitcoin", "claims/orbit_cardano"), 700),
         "claims/narrow_link": 300,
-        "claims/narrow_link_counted": 150,
+        **dict.fromkeys(("claims/narrow_link_counted", "claims/narrow_link_full"), 150),
         "claims/dish_ethereum": 1200,
         "claims/location_changes": 200,
         "claims/relay_remedies": 900,

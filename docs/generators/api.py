@@ -44,7 +44,7 @@ and `choose_wait_ns`, on the handlers `on_start`, `on_message` and `on_timer`, a
 
 | protocol | import |
 |---|---|"""
-_NOT_PROMISED: Final = "Its class is not exported, so its members may change between releases."
+_NOT_EXPORTED: Final = "Its class is not exported, but these members keep working too."
 _FIGURES: Final = """\
 Each of these methods of `result.plot` returns a matplotlib `Figure`, and takes its width in inches as `width_in`.
 `dir(result.plot)` lists the figures that a run has."""
@@ -65,7 +65,7 @@ def runs_markdown() -> str:
     parts = [_RUNS]
     for title, names in _SECTIONS.items():
         parts += [f"## {title}", *_format_names(quorbit, names)]
-    parts += ["## The envelope of a message", f"An observer gets each message in an envelope. {_NOT_PROMISED}"]
+    parts += ["## The envelope of a message", f"An observer gets each message in an envelope. {_NOT_EXPORTED}"]
     parts.append(format_members([each for each in members(Envelope).values() if each.name != "__init__"]))
     parts += ["## The figures of a run", _FIGURES]
     rows = [f"| `{name}()` | {each.title}. {' '.join(each.caption.split())} |" for name, each in FIGURES.items()]
@@ -81,7 +81,7 @@ def protocols_markdown() -> str:
         overview.append(f"- {title.capitalize()}: " + re.sub(r"`(\w+)`", _link, text.rstrip(";.")) + ".")
         names = dict.fromkeys(name for name in re.findall(r"`(\w+)`", text) if name in protocol.__all__)
         sections += [f"## {title.capitalize()}", *_format_names(protocol, names)]
-    tree = ["## The tree of blocks", f"A `ChainReplica` has it as `self.tree`. {_NOT_PROMISED}"]
+    tree = ["## The tree of blocks", f"A `ChainReplica` has it as `self.tree`. {_NOT_EXPORTED}"]
     tree.append(format_text(inspect.getdoc(BlockTree)))
     tree.append(format_members([each for each in members(BlockTree).values() if each.name != "__init__"]))
     bases = {name: load_protocol(name) for name in BUILT_IN}
