@@ -19,6 +19,10 @@ from quorbit.diagnosis.cross_check import PROPAGATION_TO_90, CrossCheck, Rerun, 
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.report.answer import answer
 from quorbit.report.page.run_page import report_page
+from quorbit.study.metrics.defaults import FINALITY
+from quorbit.study.plan import plan_study
+from quorbit.study.runs.checked_runs import check_variants
+from quorbit.study.runs.row import Row, run_jobs
 from quorbit.virtual.reruns import cross_check, cross_check_plan
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from tests.laboratory import constant, run_matrix
@@ -382,8 +386,25 @@ def test_a_dag_is_compared_over_rounds():
     assert rerun.blocks >= 4 * 6
 
 
+def test_a_suspect_variant_that_its_slowest_run_clears_is_checked_in_its_fastest():
+    plan = plan_study(Path("smoke"), {"settings": ("duration_s=1", "workload.block_bytes=400000")})
+    rows = list(run_jobs([job for number in (1, 2, 3) for job in plan.jobs(number)]))
+    fastest, _, slowest = (row.repetition for row in sorted(rows, key=lambda row: row.numbers[FINALITY]))
+    checked = []
+
+    def run(jobs):
+        (job,) = jobs
+        checked.append(job.repetition)
+        block = ScaledTime(metric=FINALITY, ratio=3 if job.repetition == fastest else 1, estimate_ms=500)
+        check = CrossCheck(full=Rerun(name="TCP", settings=[], blocks=12, block=block))
+        return [Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True, cross_check=check)]
+
+    (found,) = check_variants(plan.jobs, rows, run, forced=True).values()
+    assert (checked, found.repetition, found.full.block.ratio) == ([slowest, fastest], fastest, 3)
+
+
 def test_a_study_checks_a_cleared_variant_again_and_names_a_new_leader(command):
-    """Minimmit's connections restart after idling only in the faster of its repetitions."""
+    """PBFT's leader keeps its connections busy, so it is checked twice. Minimmit's leaders take turns."""
     words = ("--vary", "consensus.protocol=pbft,minimmit", "--repeat", "2", "--workers", "1", "--out", "study")
     tables = SIMPLEX | {"committee": [{"on": "s1", "count": 7}], "consensus": {"delta_ms": 1000}}
     tables["workload"] = {"block_bytes": 400_000}
@@ -392,7 +413,7 @@ def test_a_study_checks_a_cleared_variant_again_and_names_a_new_leader(command):
     assert (code, warnings) == (0, [])
     assert "PBFT may be ahead: in a few blocks, Minimmit then takes" in verdict
     assert "may be several times slower" not in out
-    assert Path("study/runs.jsonl").read_text().count('"adds_transport"') == 4
+    assert Path("study/runs.jsonl").read_text().count('"adds_transport"') == 3
     assert len(load_study("study").runs) == 4
     option = re.search(r"add (--set .*?)\.( |$)", " ".join(out.split()))[1]
     assert command("sweep", tables, *words, *shlex.split(option), "--repeat", "1")[1].startswith("PBFT")
