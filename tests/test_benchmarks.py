@@ -87,7 +87,7 @@ def test_the_baseline_runs_its_own_code(tmp_path):
 def test_the_published_table_names_its_commit_and_machine_and_has_known_figures():
     page = (ROOT / "benchmarks/README.md").read_text(encoding="utf-8")
     heading, _, _, _, *rows = page.split("<!-- benchmarks:")[1].split("<!-- /benchmarks -->")[0].splitlines()[1:]
-    assert re.fullmatch(r"Measured at [0-9a-f]{8} against [0-9a-f]{8}, on \d+ cores of .+", heading)
+    assert re.fullmatch(r"Measured at [0-9a-f]{8}, on \d+ cores of .+", heading)
     assert rows
     assert {row.split(" | ")[0][2:] for row in rows} <= {figure.work for figure in FIGURES.values()}
 
