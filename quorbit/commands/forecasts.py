@@ -114,7 +114,7 @@ def advise_cheaper_study(plan: "Plan") -> str:
     """Return a cheaper way to ask a study's question if its runs are long, or "" if there is none."""
     from quorbit.bounds.fork_rates import why_no_theory
     from quorbit.scenario.checks.protocol import load_scenario_protocol
-    from quorbit.study.metrics.defaults import COUNTED_STALE, FORMULA_STALE
+    from quorbit.study.metrics.defaults import COUNTED_STALE, PREDICTED_STALE
     from quorbit.virtual.cost_advice import advise_without_lead_in
 
     scenarios = plan.sweep.variants.values()
@@ -123,9 +123,9 @@ def advise_cheaper_study(plan: "Plan") -> str:
     if plan.metric != COUNTED_STALE:
         return "more repetitions with a shorter duration_s are cheaper"
     # A count needs the same number of blocks, however they are divided among runs.
-    if any(why_no_theory(each, load_scenario_protocol(each)) for each in scenarios):
-        return ""
-    option = f"--set duration_blocks={_PREDICTING_BLOCKS} --metric {FORMULA_STALE}"
+    if any(each.active_faults or why_no_theory(each, load_scenario_protocol(each)) for each in scenarios):
+        return ""  # the prediction is for honest miners on an intact network
+    option = f"--set duration_blocks={_PREDICTING_BLOCKS} --metric {PREDICTED_STALE}"
     return f"the delays of a few blocks predict the stale rate, which takes many to count:\nadd {option}"
 
 

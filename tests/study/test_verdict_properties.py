@@ -249,7 +249,7 @@ def test_a_curve_over_an_orbit_names_its_extremes_although_they_are_not_confirme
     assert re.search(r"is lowest at 0 min .* highest at 75 min .*, but 3 repetitions are too few to confirm", verdict)
 
 
-@pytest.mark.parametrize("predicted", ["bound.stale_rate.predicted", "consensus.stale_rate.predicted", ""])
+@pytest.mark.parametrize("predicted", ["consensus.stale_rate.predicted", ""])
 def test_too_few_stale_blocks_lead_to_their_prediction_if_the_runs_have_one(predicted):
     def row(name, at, hits):
         numbers = {f"consensus.stale_rate.{key}": n for key, n in (("value", hits / 9), ("count", hits), ("of", 9))}

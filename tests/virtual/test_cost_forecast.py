@@ -299,8 +299,12 @@ def test_the_advice_for_a_long_study_shortens_its_runs_and_keeps_a_value(given, 
     assert max(lengths_s) < max(each.run_s for each in plan.sweep.variants.values()) / 10
 
 
-def test_a_stale_rate_that_theory_does_not_cover_gets_no_such_advice():
-    settings = (*MINING, "consensus.parameters.build_ms=100")
+@pytest.mark.parametrize(
+    "setting",
+    ["consensus.parameters.build_ms=100", "fault.0={kind='byzantine', behaviour='silent', target='replica/0'}"],
+)
+def test_a_stale_rate_that_theory_does_not_cover_gets_no_such_advice(setting):
+    settings = (*MINING, setting)
     assert not advise_cheaper_study(plan_study(Path("smoke"), {"settings": settings}))
 
 

@@ -13,7 +13,6 @@ PROPAGATION: Final = "propagation.pooled_ms.p50"
 FINALITY: Final = "consensus.finality_ms.p50"
 RUNNING_FINALITY: Final = "running.finality_ms.p50"
 PREDICTED_STALE: Final = "consensus.stale_rate.predicted"
-FORMULA_STALE: Final = "bound.stale_rate.predicted"
 COUNTED_STALE: Final = "consensus.stale_rate.value"
 WRONG_VOTES: Final = "consensus.heads.wrong_vote_share"
 

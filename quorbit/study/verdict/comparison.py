@@ -13,7 +13,7 @@ import numpy as np
 
 from quorbit.study.design.factors import Design
 from quorbit.study.findings import Point
-from quorbit.study.metrics.defaults import COUNTED_STALE, FORMULA_STALE, PREDICTED_STALE
+from quorbit.study.metrics.defaults import COUNTED_STALE, PREDICTED_STALE
 from quorbit.study.metrics.estimates import bound_intervals, estimate_rate
 from quorbit.study.metrics.metric import PREDICTED, Metric
 from quorbit.study.metrics.ranking import (
@@ -157,9 +157,8 @@ class Comparison:
     def _option_for_rare_events(self) -> str:
         """Return the metric that predicts a counted stale rate from the same runs, or else more repetitions."""
         rows = [row for runs in self.runs.values() for row in runs]
-        for key in (PREDICTED_STALE, FORMULA_STALE) if self.metric.key == COUNTED_STALE else ():
-            if all(key in row.numbers for row in rows):
-                return f"--metric {key}, which needs no new runs"
+        if self.metric.key == COUNTED_STALE and all(PREDICTED_STALE in row.numbers for row in rows):
+            return f"--metric {PREDICTED_STALE}, which needs no new runs"
         return f"--repeat {max(30, 4 * self.repetitions)}"
 
     def _advise_until(self, unsettled: Iterable[Contender]) -> str:
