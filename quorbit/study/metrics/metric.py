@@ -209,7 +209,7 @@ class Metric:
 
     @property
     def is_of_one_table(self) -> bool:
-        """True if the metric covers the hosts of one host group."""
+        """True if the metric covers one host group."""
         return self.key.startswith("consensus.by_committee.")
 
     @property

@@ -90,7 +90,7 @@ class _Sample(NamedTuple):
             return dict(flat_numbers(self.run.result(warm_up_s).to_dict())).get(metric)
 
     def stale_rates(self) -> dict[str, float]:
-        """Predict each host group's stale rate. A small table has no block of its own among the first ones."""
+        """Predict each host group's stale rate. A small group has no block of its own among the first ones."""
         with _measuring():
             return sample_stale_rates(self.run.result(), self.run.machine.setup, TABLE_SAMPLES)
 
