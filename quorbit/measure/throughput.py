@@ -92,8 +92,9 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     backlog_growth_se: Annotated[float | None, Unit("1/s"), LAW_KELTON, NEITHER]
     """Standard error of the backlog's growth, from the scatter of the ten segments."""
     stable: Annotated[bool | None, LAW_KELTON, NEITHER]
-    """True if the backlog grows by at most 2.262 standard errors (Student's t, 97.5 %, 9 degrees of freedom). It is
-    null if no block was final before the second half, or if the data is too noisy to detect even a complete stall."""
+    """True if the backlog grows by at most 2.262 standard errors (Student's t, 97.5 %, 9 degrees of freedom), or in all
+    by no more than one commit removes. It is null if no block was final before the second half, or if the data is too
+    noisy to detect even a complete stall."""
     steady_transactions_per_s: Annotated[float | None, Unit("1/s"), MORE] = None
     """Throughput after a warm-up: transactions that became final per second, from the first commit after a third of
     the run. A stall at the end of the run counts."""
@@ -243,4 +244,9 @@ def _estimate_backlog_growth(metrics: BlockMetrics, pool: Pool, reached_ns: int)
     rate = float(arrived[-1] - arrived[0]) / float(lengths_s.sum())
     # Inconclusive if no block was final yet (the backlog must grow then), or if noise would hide even a full stall.
     telling = len(final_ns) > 0 and int(final_ns.min()) <= edges[0] and CONFIDENCE * se < rate
-    return Growth(mean, se, mean <= CONFIDENCE * se if telling else None)
+    # The backlog rises between commits and falls at each. If each period has as many commits as the next, their scatter
+    # does not show that, so the half may begin just after a commit and end just before one.
+    commits_ns = np.unique(final_ns[final_ns > edges[0]])
+    final_by = final[np.searchsorted(final_ns[order], [edges[0], *commits_ns], side="right")]
+    swing_per_s = float(np.diff(final_by).max(initial=0) / lengths_s.sum())
+    return Growth(mean, se, mean <= max(CONFIDENCE * se, swing_per_s) if telling else None)

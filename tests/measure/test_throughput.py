@@ -83,6 +83,14 @@ def test_what_a_run_can_tell(told_of: dict[str, Any], stable: bool | None) -> No
     assert told(gap_ms=gap_ms, **told_of).stable is stable
 
 
+@pytest.mark.parametrize("every_ms", [93, 99, 100, 107])
+def test_the_rise_of_the_backlog_between_two_commits_is_no_growth(every_ms):
+    """With blocks about as frequent as the ten periods of the second half, all periods can have the same growth."""
+    blocks = 1950 // every_ms
+    assert told([every_ms] * blocks, gap_ms=1, every_ms=every_ms).stable is True
+    assert told([every_ms // 2] * blocks, gap_ms=1, every_ms=every_ms).stable is False
+
+
 def test_without_transactions_nothing_is_stable_or_not() -> None:
     metrics = BlockMetrics(BlockLog(2), np.ones(2, dtype=bool), np.ones(2), 0)
     report = workload_metrics(metrics, Mempool(None, 100), 0, 0).to_dict()
