@@ -6,6 +6,7 @@ have the rest.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from typing import Final, NamedTuple
@@ -26,6 +27,8 @@ from quorbit.study.worlds.traded_rates import with_traded_rates
 from quorbit.time_units import format_duration
 
 MOST_SENTENCES: Final = 3
+MOST_WORDS: Final = 120
+"""A longer verdict loses its further comparisons and details, but nothing that qualifies its result."""
 INTERVALS: Final = "Intervals are 95 %"
 ONE_REPETITION: Final = "This is one repetition, so differences may be random."
 NO_RARE_EVENTS: Final = "Windows show no rare events, and nothing that happens between them."
@@ -81,7 +84,7 @@ def write_answer(
         *_mention_caveats(writer),
     ]
     has_footnote = any(each.text in measured for each in writer.caveats)  # that has only moved up, and takes no place
-    chosen = choose_sentences(offered, notes, MOST_SENTENCES + has_footnote)
+    chosen = choose_sentences(offered, notes, MOST_SENTENCES + has_footnote, MOST_WORDS)
     # Caveats can crowd out the sentence on a factor. If its effect is clear, it joins the main sentence.
     left_out = [factor for text, factor in results.items() if factor is not None and text not in chosen]
     effects = "".join(describe_effect(writer, factor) for factor in left_out)
@@ -90,13 +93,19 @@ def write_answer(
 
 
 def choose_sentences(
-    offered: Sequence[Sentence], notes: Sequence[Caveat] = (), most: int = MOST_SENTENCES
+    offered: Sequence[Sentence], notes: Sequence[Caveat] = (), most: int = MOST_SENTENCES, most_words: float = math.inf
 ) -> list[str]:
     """Keep the most important sentences, in their order. A note that no program ran comes before them all."""
     preface = [Sentence(Importance.ESSENTIAL, note.text) for note in notes if note.kind == "programs"]
     offered = [*preface[:1], *offered]
     kept = sorted(offered, key=lambda each: -each.importance)[:most]
+    while _count_words(kept) > most_words and kept[-1].importance < Importance.QUALIFIES:
+        kept.pop()
     return [each.text for each in offered if each in kept]
+
+
+def _count_words(sentences: Sequence[Sentence]) -> int:
+    return sum(len(each.text.split()) for each in sentences)
 
 
 def _with_move(writer: Writer, moved: Sequence[str], worlds: int | None) -> dict[str, int | None]:
