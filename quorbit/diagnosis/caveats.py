@@ -180,10 +180,11 @@ def _queued_copies(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
     sending_ns = copies * size_bytes * float(np.median(snapshot.ns_per_byte[senders][routed]))
     travel_ns = float(np.median(delay_ns[routed]))
     if sending_ns > travel_ns:
+        sending, travel = _format_time(sending_ns), _format_time(travel_ns)
         yield RunCaveat(
             kind="overloaded_link",
             summary=QUEUED_COPIES,
-            detail=f"{copies:,} copies take {_format_time(sending_ns)} on one link, against {_format_time(travel_ns)}",
+            detail=f"{copies:,} copies take {sending} at the median route's bit rate, against a delay of {travel}",
             remedy=_remedy_for_queues(setup),
         )
 

@@ -34,7 +34,8 @@ class TransportCost(ReportPart, frozen=True, kw_only=True):
     share: Annotated[float | None, AtMost(1.0)]
     """Share of `added_ms` in the mean time from sending a message to its delivery."""
     large_added_ms: Annotated[float | None, Unit("ms")]
-    """The same as `added_ms` for messages of more than one segment, such as blocks; null if there were none."""
+    """The same as `added_ms` for messages of more than one segment: blocks, but also large certificates. It is
+    null if there were none."""
     large_share: Annotated[float | None, AtMost(1.0)]
     """The same as `share` for messages of more than one segment."""
     retransmitted_bytes: Annotated[int, Unit("B")]

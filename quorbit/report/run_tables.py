@@ -372,12 +372,10 @@ def add_transport(table: Table, network: NetworkMetrics) -> None:
     cost = network.transport
     if cost is None or cost.added_ms is None:
         return
-    if cost.large_added_ms is None:
-        added = f"adds {time_text(cost.added_ms)} per message ({format_percent(cost.share)} of its delay)"
-    else:
-        added = (
-            f"adds {time_text(cost.large_added_ms)} per large message ({format_percent(cost.large_share)} of its delay)"
-        )
+    kind, added_ms, share = "multi-packet message", cost.large_added_ms, cost.large_share
+    if added_ms is None:
+        kind, added_ms, share = "message", cost.added_ms, cost.share
+    added = f"adds {time_text(added_ms)} per {kind} ({format_percent(share)} of its delay)"
     table.add_row("Transport", f"{added}, {megabytes(cost.retransmitted_bytes)} retransmitted")
 
 
