@@ -8,23 +8,21 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 import numpy as np
 
-from quorbit.consensus.float_sums import sum_in_order
 from quorbit.diagnosis.gossip_splits import find_gossip_split, peers_remedy
 from quorbit.diagnosis.handover_gaps import find_handover_gap
 from quorbit.diagnosis.scaled_peers import FEWEST_PEERS, find_unscaled_preset
+from quorbit.diagnosis.slow_start import find_cold_start
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.link_overload import most_overloaded_link
 from quorbit.measure.result_structs import ReportPart
 from quorbit.network.arrays import NO_PLANE, SECOND_NS, BoolArray, IntArray
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.shreds import ShredRules
-from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario.access_presets import STARLINK_CROSSING_MS
 from quorbit.scenario.assumptions.alternatives import allows_full_model, has_access_delay, uses_satellites
@@ -49,10 +47,6 @@ NETWORK_KINDS: Final = ("no_transport", "overloaded_link", "handover_gaps")
 """The kinds of the caveats that a transport and queues remove."""
 OVER_ITS_RATE: Final = "a link carries more than its rate"
 QUEUED_COPIES: Final = "the copies of a block take longer to send than to travel"
-COLD_FACTOR: Final = 1.25
-"""Cold connections are reported if a block takes this many times as long over them as over warm ones."""
-MOST_COLD: Final = 25
-"""Number of blocks on new connections whose times are examined."""
 MOST_SENDERS: Final = 16
 """About this many replicas' routes stand for all, where a median is enough."""
 ACCESS_FACTOR: Final = 1.5
@@ -280,47 +274,12 @@ def _handover_gaps(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
 
 
 def _cold_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
-    """Yield a caveat if most final blocks were the first on their connections, and were clearly slower for it."""
-    rules, block_log, final = setup.scenario.network.transport.rules, metrics.block_log, metrics.finality_ns[0]
-    if rules is None or rules.warm or setup.scenario.flown_s or not len(final):
-        return
-    sizes = np.array([block.payload.size_bytes for block in block_log.blocks])
-    size_bytes = int(np.quantile(sizes[final], 0.5, method="higher"))
-    # Gossip sends every block over the same connections. A much smaller block does not open their windows.
-    senders = metrics.hosts[np.arange(len(sizes)), [block.proposer for block in block_log.blocks]]
-    senders = senders * (setup.scenario.network.dissemination == "unicast")
-    opening = np.flatnonzero(2 * sizes >= size_bytes * (size_bytes > rules.initial_window_bytes))
-    final = np.intersect1d(opening, final)
-    cold = np.intersect1d(opening[np.unique(senders[opening], return_index=True)[1]], final)
-    if 2 * len(cold) < len(final):
-        return
-    delay_ns = setup.world.delays.at(0).mean_delay_ns
-    if not (delay_ns > 0).any():
-        return
-    one_way_ns = float(np.median(delay_ns[delay_ns > 0]))
-
-    def cold_and_warm_ns(size_bytes: int) -> list[float]:
-        path = Path(one_way_ns, 2 * one_way_ns)
-        return [Connection(each).send(0, size_bytes, path) for each in (rules, replace(rules, warm=True))]
-
-    def was_slow(row: int) -> bool:
-        """Compare a block's times with those for its own size and routes, since blocks differ in both."""
-        taken_ns, routes_ns = (
-            block_log.held_ns[row] - block_log.proposed_ns[row],
-            delay_ns[block_log.blocks[row].proposer],
-        )
-        known = (taken_ns > 0) & (routes_ns > 0)
-        delays = float(np.median(taken_ns[known] / routes_ns[known])) if known.any() else 0.0
-        return 2 * delays * one_way_ns > sum_in_order(cold_and_warm_ns(int(sizes[row])))
-
-    # Votes may have opened the connections before, so the run must show the delay too.
-    (cold_ns, warm_ns), sample = cold_and_warm_ns(size_bytes), cold[:MOST_COLD].tolist()
-    if cold_ns > COLD_FACTOR * warm_ns and 2 * sum(map(was_slow, sample)) >= len(sample):
+    if found := find_cold_start(setup, metrics):
         yield RunCaveat(
             kind="cold_connections",
             summary="cold connections decide the result",
-            detail=f"{len(cold):,} of {len(final):,} final blocks were the first on theirs, where a block takes about"
-            f" {_format_time(cold_ns)} instead of {_format_time(warm_ns)}",
+            detail=f"{found.blocks:,} of {found.total:,} final blocks were the first on theirs, where a block takes"
+            f" about {_format_time(found.cold_ns)} instead of {_format_time(found.warm_ns)}",
             remedy="set network.transport.warm = true to start them as after long use, or raise duration_s",
         )
 

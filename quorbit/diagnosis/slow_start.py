@@ -1,0 +1,91 @@
+"""Finds out whether the state in which a run's connections started has decided its times."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import cached_property
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import numpy as np
+
+from quorbit.consensus.float_sums import sum_in_order
+from quorbit.network.transport.connection import Connection, Path
+
+if TYPE_CHECKING:
+    from quorbit.measure.metrics import BlockMetrics
+    from quorbit.network.arrays import FloatArray, IntArray
+    from quorbit.network.transport.rules import TransportRules
+    from quorbit.world.run_settings import Setup
+
+COLD_FACTOR: Final = 1.25
+"""Cold connections are reported if a block takes this many times as long over them as over warm ones."""
+MOST_EXAMINED: Final = 25
+"""Number of blocks whose times are examined."""
+
+
+class SlowStart(NamedTuple):
+    """How many of the large final blocks had their time from the connections' start, and a block's two times."""
+
+    blocks: int
+    total: int
+    cold_ns: float
+    warm_ns: float
+
+
+class _LargeBlocks:
+    """The blocks of a run that need more than TCP's initial window, as rows of its block log."""
+
+    def __init__(self, setup: Setup, metrics: BlockMetrics, rules: TransportRules) -> None:
+        self._rules, self._log, final = rules, metrics.block_log, metrics.finality_ns[0]
+        self._sizes = np.array([block.payload.size_bytes for block in self._log.blocks])
+        self._setup = setup
+        self.size_bytes = int(np.quantile(self._sizes[final], 0.5, method="higher"))
+        # Gossip sends every block over the same connections. A much smaller block does not open their windows.
+        senders = metrics.hosts[np.arange(len(self._sizes)), [block.proposer for block in self._log.blocks]]
+        self.senders = senders * (setup.scenario.network.dissemination == "unicast")
+        is_large = self.size_bytes > rules.initial_window_bytes
+        self.rows = np.flatnonzero(2 * self._sizes >= self.size_bytes * is_large)
+        self.final = np.intersect1d(self.rows, final)
+
+    @cached_property
+    def _delays_ns(self) -> FloatArray:
+        return self._setup.world.delays.at(0).mean_delay_ns
+
+    def delay_ns(self, quantile: float) -> float:
+        """Return a quantile of the delays between the hosts, or 0 if they have none."""
+        routed_ns = self._delays_ns[self._delays_ns > 0]
+        return float(np.quantile(routed_ns, quantile)) if len(routed_ns) else 0.0
+
+    def cold_and_warm_ns(self, size_bytes: int, one_way_ns: float) -> list[float]:
+        path = Path(one_way_ns, 2 * one_way_ns)
+        return [Connection(each).send(0, size_bytes, path) for each in (self._rules, replace(self._rules, warm=True))]
+
+    def were_slow(self, rows: IntArray, one_way_ns: float) -> bool:
+        """Return True if at least half of the first `rows` took nearer to their time in slow start than without."""
+        sample = rows[:MOST_EXAMINED].tolist()
+        return 2 * sum(self._was_slow(row, one_way_ns) for row in sample) >= len(sample)
+
+    def _was_slow(self, row: int, one_way_ns: float) -> bool:
+        """Compare a block's times with those for its own size and routes, since blocks differ in both."""
+        taken_ns = self._log.held_ns[row] - self._log.proposed_ns[row]
+        routes_ns = self._delays_ns[self._log.blocks[row].proposer]
+        known = (taken_ns > 0) & (routes_ns > 0)
+        delays = float(np.median(taken_ns[known] / routes_ns[known])) if known.any() else 0.0
+        return 2 * delays * one_way_ns > sum_in_order(self.cold_and_warm_ns(int(self._sizes[row]), one_way_ns))
+
+
+def find_cold_start(setup: Setup, metrics: BlockMetrics) -> SlowStart | None:
+    """Return the final blocks that were the first on their connections, if most were, and clearly slower for it."""
+    rules = setup.scenario.network.transport.rules
+    if rules is None or rules.warm or setup.scenario.flown_s or not len(metrics.finality_ns[0]):
+        return None
+    large = _LargeBlocks(setup, metrics, rules)
+    first = large.rows[np.unique(large.senders[large.rows], return_index=True)[1]]
+    cold = np.intersect1d(first, large.final)
+    if 2 * len(cold) < len(large.final) or not (one_way_ns := large.delay_ns(0.5)):
+        return None
+    # Votes may have opened the connections before, so the run must show the delay too.
+    cold_ns, warm_ns = large.cold_and_warm_ns(large.size_bytes, one_way_ns)
+    if cold_ns > COLD_FACTOR * warm_ns and large.were_slow(cold, one_way_ns):
+        return SlowStart(len(cold), len(large.final), cold_ns, warm_ns)
+    return None
