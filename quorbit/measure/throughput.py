@@ -30,7 +30,7 @@ from quorbit.measure.result_structs import (
     Unit,
 )
 from quorbit.measure.statistics import MS, Summary, summary
-from quorbit.network.arrays import FloatArray
+from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.node.transactions.mempool import FullBlocks, Pool
 from quorbit.time_units import three_digits
 
@@ -92,8 +92,8 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     backlog_growth_se: Annotated[float | None, Unit("1/s"), LAW_KELTON, NEITHER]
     """Standard error of the backlog's growth, from the scatter of the ten segments."""
     stable: Annotated[bool | None, LAW_KELTON, NEITHER]
-    """True if the backlog grows by at most 2.262 standard errors (Student's t, 97.5 %, 9 degrees of freedom), or in all
-    by no more than one commit removes. It is null if no block was final before the second half, or if the data is too
+    """True if the backlog grows by at most 2.262 standard errors (Student's t, 97.5 %, 9 degrees of freedom), apart
+    from its rise between two commits. It is null if no block was final before the second half, or if the data is too
     noisy to detect even a complete stall."""
     steady_transactions_per_s: Annotated[float | None, Unit("1/s"), MORE] = None
     """Throughput after a warm-up: transactions that became final per second, from the first commit after a third of
@@ -244,9 +244,23 @@ def _estimate_backlog_growth(metrics: BlockMetrics, pool: Pool, reached_ns: int)
     rate = float(arrived[-1] - arrived[0]) / float(lengths_s.sum())
     # Inconclusive if no block was final yet (the backlog must grow then), or if noise would hide even a full stall.
     telling = len(final_ns) > 0 and int(final_ns.min()) <= edges[0] and CONFIDENCE * se < rate
-    # The backlog rises between commits and falls at each. If each period has as many commits as the next, their scatter
-    # does not show that, so the half may begin just after a commit and end just before one.
-    commits_ns = np.unique(final_ns[final_ns > edges[0]])
-    final_by = final[np.searchsorted(final_ns[order], [edges[0], *commits_ns], side="right")]
-    swing_per_s = float(np.diff(final_by).max(initial=0) / lengths_s.sum())
-    return Growth(mean, se, mean <= max(CONFIDENCE * se, swing_per_s) if telling else None)
+    rise = _rise_between_commits(final_ns, edges[0], edges[-1], float(finished[-1] - finished[0]))
+    is_stable = mean - rise / float(lengths_s.sum()) <= CONFIDENCE * se
+    return Growth(mean, se, is_stable if telling else None)
+
+
+def _rise_between_commits(final_ns: IntArray, begin_ns: int, end_ns: int, finished: float) -> int:
+    """Return how much even a steady backlog grows because a period ends longer after a commit than it began.
+
+    The scatter of the segments does not show this error if each has as many commits as the next. `finished` is the
+    number of transactions that became final in the period.
+    """
+    commits_ns = np.unique(final_ns)
+    if len(commits_ns) < 2 or commits_ns[0] > begin_ns:
+        return 0
+    times_ns = np.array([begin_ns, end_ns])
+    waited_ns = times_ns - commits_ns[np.searchsorted(commits_ns, times_ns, side="right") - 1]
+    before_ns, after_ns = np.minimum(waited_ns, np.median(np.diff(commits_ns)))  # a stall is no part of the rhythm
+    longer_ns = max(0.0, float(after_ns - before_ns))
+    # Those transactions arrived between the two commits, and `longer_ns` adds more at the same rate.
+    return math.ceil(finished * longer_ns / max(1.0, end_ns - begin_ns - longer_ns))

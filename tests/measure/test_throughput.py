@@ -91,6 +91,10 @@ def test_the_rise_of_the_backlog_between_two_commits_is_no_growth(every_ms):
     assert told([every_ms // 2] * blocks, gap_ms=1, every_ms=every_ms).stable is False
 
 
+def test_a_backlog_that_grows_by_less_than_a_block_is_still_unstable():
+    assert told([95] * 19, gap_ms=1).stable is False
+
+
 def test_without_transactions_nothing_is_stable_or_not() -> None:
     metrics = BlockMetrics(BlockLog(2), np.ones(2, dtype=bool), np.ones(2), 0)
     report = workload_metrics(metrics, Mempool(None, 100), 0, 0).to_dict()
