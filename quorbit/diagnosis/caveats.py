@@ -16,7 +16,7 @@ import numpy as np
 from quorbit.diagnosis.gossip_splits import find_gossip_split, peers_remedy
 from quorbit.diagnosis.handover_gaps import find_handover_gap
 from quorbit.diagnosis.scaled_peers import FEWEST_PEERS, find_unscaled_preset
-from quorbit.diagnosis.slow_start import find_cold_start
+from quorbit.diagnosis.slow_start import find_cold_start, find_fragile_warm_start
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.link_overload import most_overloaded_link
 from quorbit.measure.result_structs import ReportPart
@@ -66,9 +66,9 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
     """A way in which a run left the range of its model, so that its numbers may mislead."""
 
     kind: str
-    """One of overloaded_link, no_transport, handover_gaps, cold_connections, clustered, no_access_delay,
-    unlimited_antennas, unreachable, undelivered, split_gossip, unscaled_peers, full_uplinks, full_buffers and
-    short_timeout."""
+    """One of overloaded_link, no_transport, handover_gaps, cold_connections, warm_connections, clustered,
+    no_access_delay, unlimited_antennas, unreachable, undelivered, split_gossip, unscaled_peers, full_uplinks,
+    full_buffers and short_timeout."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str
@@ -123,6 +123,7 @@ def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
         *_missing_transport(setup, metrics),
         *_handover_gaps(setup, metrics),
         *_cold_connections(setup, metrics),
+        *_warm_connections(setup, metrics),
         *_full_buffers(setup, carried),
         *clustered_placement(setup.world),
         *_ideal_ground_links(setup.world),
@@ -281,6 +282,19 @@ def _cold_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat
             detail=f"{found.blocks:,} of {found.total:,} final blocks were the first on theirs, where a block takes"
             f" about {_format_time(found.cold_ns)} instead of {_format_time(found.warm_ns)}",
             remedy="set network.transport.warm = true to start them as after long use, or raise duration_s",
+        )
+
+
+def _warm_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
+    if found := find_fragile_warm_start(setup, metrics):
+        where = " in a run without at_s" if setup.scenario.flown_s else ""
+        yield RunCaveat(
+            kind="warm_connections",
+            summary="one stall could leave TCP in slow start for good",
+            detail=f"a block would then take about {_format_time(found.cold_ns)} to arrive, instead of"
+            f" {_format_time(found.warm_ns)}",
+            remedy=f"set network.transport.warm = false{where} to see that state, or"
+            " network.transport.restart_after_idle = false to rule it out",
         )
 
 

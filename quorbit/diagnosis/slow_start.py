@@ -21,6 +21,7 @@ COLD_FACTOR: Final = 1.25
 """Cold connections are reported if a block takes this many times as long over them as over warm ones."""
 MOST_EXAMINED: Final = 25
 """Number of blocks whose times are examined."""
+QUORUM_SHARE: Final = 2 / 3
 
 
 class SlowStart(NamedTuple):
@@ -58,7 +59,9 @@ class _LargeBlocks:
 
     def cold_and_warm_ns(self, size_bytes: int, one_way_ns: float) -> list[float]:
         path = Path(one_way_ns, 2 * one_way_ns)
-        return [Connection(each).send(0, size_bytes, path) for each in (self._rules, replace(self._rules, warm=True))]
+        # A warm connection whose window has shrunk is in slow start too, but needs no handshake.
+        fast = replace(self._rules, restart_after_idle=False) if self._rules.warm else replace(self._rules, warm=True)
+        return [Connection(each).send(0, size_bytes, path) for each in (self._rules, fast)]
 
     def were_slow(self, rows: IntArray, one_way_ns: float) -> bool:
         """Return True if at least half of the first `rows` took nearer to their time in slow start than without."""
@@ -89,3 +92,26 @@ def find_cold_start(setup: Setup, metrics: BlockMetrics) -> SlowStart | None:
     if cold_ns > COLD_FACTOR * warm_ns and large.were_slow(cold, one_way_ns):
         return SlowStart(len(cold), len(large.final), cold_ns, warm_ns)
     return None
+
+
+def find_fragile_warm_start(setup: Setup, metrics: BlockMetrics) -> SlowStart | None:
+    """Return the large final blocks if the latest found open windows, although slow start could as well last for ever.
+
+    Votes keep the windows open while views are short. But if one block in slow start silences the replicas for longer
+    than TCP's timeout, all their windows shrink. The next leader's block is then as slow, and so on for ever.
+    """
+    scenario, facts = setup.scenario, setup.facts
+    rules = scenario.network.transport.rules
+    if rules is None or not (rules.warm and rules.restarts) or facts.forks or facts.leaderless:
+        return None
+    if not len(metrics.finality_ns[0]):
+        return None
+    large = _LargeBlocks(setup, metrics, rules)
+    changes = np.count_nonzero(np.diff(large.senders[large.final]))  # a stable leader opens its own windows again
+    if large.size_bytes <= rules.initial_window_bytes or 2 * changes < len(large.final):
+        return None
+    one_way_ns = large.delay_ns(0.5)
+    silence_ns, _ = large.cold_and_warm_ns(large.size_bytes, large.delay_ns(QUORUM_SHARE))
+    if silence_ns <= 2 * one_way_ns + rules.timeout_margin_ns or large.were_slow(large.final[::-1], one_way_ns):
+        return None
+    return SlowStart(len(large.final), len(large.final), *large.cold_and_warm_ns(large.size_bytes, one_way_ns))
