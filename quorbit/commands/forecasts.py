@@ -24,7 +24,7 @@ AGAIN: Final = 3.0
 _LEAST_BLOCKS: Final = 3
 """With fewer blocks, a run's time is mostly that of its start, and says nothing about a longer one."""
 _PREDICTING_BLOCKS: Final = 20
-"""The number of blocks per run from whose delays a study predicts a stale rate. With fewer, none may become final."""
+"""The least number of blocks per run from whose delays a study predicts a stale rate. Deep finality needs more."""
 
 
 class RunForecast:
@@ -116,6 +116,7 @@ def advise_cheaper_study(plan: "Plan") -> str:
     from quorbit.scenario.checks.protocol import load_scenario_protocol
     from quorbit.study.metrics.defaults import COUNTED_STALE, PREDICTED_STALE
     from quorbit.virtual.cost_advice import advise_without_lead_in
+    from quorbit.world.run_settings import scenario_pace
 
     scenarios = plan.sweep.variants.values()
     if advice := advise_without_lead_in(max(scenarios, key=lambda each: each.lead_in_s)):
@@ -125,7 +126,8 @@ def advise_cheaper_study(plan: "Plan") -> str:
     # A count needs the same number of blocks, however they are divided among runs.
     if any(each.active_faults or why_no_theory(each, load_scenario_protocol(each)) for each in scenarios):
         return ""  # the prediction is for honest miners on an intact network
-    option = f"--set duration_blocks={_PREDICTING_BLOCKS} --metric {PREDICTED_STALE}"
+    least = max(scenario_pace(each, load_scenario_protocol(each)).least_blocks for each in scenarios)
+    option = f"--set duration_blocks={max(_PREDICTING_BLOCKS, least)} --metric {PREDICTED_STALE}"
     return f"the delays of a few blocks predict the stale rate, which takes many to count:\nadd {option}"
 
 

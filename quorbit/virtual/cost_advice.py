@@ -39,6 +39,8 @@ def advise_without_lead_in(scenario: Scenario) -> str:
     """Offer still satellites if most of a window is its lead-in, which a shorter duration does not shorten."""
     if scenario.lead_in_s <= scenario.duration_s:
         return ""
+    if (rules := scenario.network.transport.rules) is not None and rules.restarts:
+        return ""  # without a lead-in, the first blocks would count with their slow start
     cause = f"a window first simulates a lead-in of {format_duration(scenario.lead_in_s)}"
     return f"{cause}; satellites that stand still at at_s need none, but have no handovers:\nadd {_STILL}"
 

@@ -284,6 +284,7 @@ MINING = ("consensus.protocol=longest_chain", "consensus.parameters.block_interv
     [
         ({"vary": ("at_s=0,600",), "settings": ("duration_s=1",)}, "a lead-in of 15 s"),
         ({"settings": (*MINING, "duration_blocks=500")}, "predict the stale rate"),
+        ({"settings": (*MINING, "duration_blocks=1000", "consensus.parameters.confirmations=30")}, "predict the stale"),
     ],
 )
 def test_the_advice_for_a_long_study_shortens_its_runs_and_keeps_a_value(given, reason, tmp_path, monkeypatch, capsys):
@@ -297,6 +298,13 @@ def test_the_advice_for_a_long_study_shortens_its_runs_and_keeps_a_value(given, 
     assert all(each["mean"] > 0 for each in json.loads(capsys.readouterr().out)["variants"])
     lengths_s = [row["engine.virtual_s"] for row in load_study("studies/smoke").runs.to_pylist()]
     assert max(lengths_s) < max(each.run_s for each in plan.sweep.variants.values()) / 10
+
+
+@pytest.mark.parametrize(("restarts", "is_advised"), [("true", False), ("false", True)])
+def test_windows_keep_their_lead_in_if_their_first_blocks_would_be_in_slow_start(restarts, is_advised):
+    settings = ("duration_s=1", "network.model=full", f"network.transport.restart_after_idle={restarts}")
+    plan = plan_study(Path("smoke"), {"vary": ("at_s=0,600",), "settings": settings})
+    assert ("lead-in" in advise_cheaper_study(plan)) is is_advised
 
 
 @pytest.mark.parametrize(
