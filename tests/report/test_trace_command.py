@@ -149,7 +149,7 @@ def test_who_is_stuck_is_shown_with_what_it_did_last() -> None:
     dead = {"kind": "crash", "target": ["replica/1", "replica/2"], "window_s": [2]}
     lines = told(around_failure(run(fault=[dead], expect={"progress_after_s": 3})))
     assert any(re.match(r"replicas 0 and 3 commit \w+ \(height", line) for line in lines)
-    assert any(re.match(r"replicas 0 and 3 end view \d+, knowing .*, \d+ times until 3\.", line) for line in lines)
+    assert any(re.match(r"replicas 0 and 3 end view \d+, knowing .*, \d+ times in \d", line) for line in lines)
     assert lines[-1] == "FAILED recovery: replica 0 has committed nothing after 3 s"
     dead["window_s"] = [0]
     assert told(around_failure(run(fault=[dead])))[-1] == "FAILED progress: nothing was committed"
@@ -194,7 +194,7 @@ def test_a_replica_is_shown_with_what_it_hears() -> None:
     witness = RunReplayer(result)
     lines = told(excerpt(witness, Selection(replicas=frozenset({2}), window_s=(0.0, 0.05)), ""))
     assert any(re.match(r"replica 2 hears 1 propose \w+ \(height 1, view 1\) on genesis$", line) for line in lines)
-    votes = r"replica 2 hears 0, 1 and 3 vote for \w+ \(view 1\), until 0\.020 s$"
+    votes = r"replica 2 hears 0, 1 and 3 vote for \w+ \(view 1\), within 10 ms$"
     assert any(re.match(votes, line) for line in lines), lines
     assert all(line.startswith("replica 2 ") for line in lines)
 

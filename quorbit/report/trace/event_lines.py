@@ -98,7 +98,7 @@ def _line(group: _Group, events: Sequence[tuple[int, ReplicaEvent]]) -> Line:
     if group.hearer is not None:
         text = f"replica {group.hearer} hears {who} {group.phrase.verb} {group.phrase.rest}".rstrip()
         if last_ns - first_ns >= _SIMULTANEOUS_NS:
-            text += f", until {format_timestamps([last_ns / 1e9])[0]}"
+            text += f", within {time_text(round((last_ns - first_ns) / 1e6))}"
         return Line(first_ns / 1e9, (group.hearer, *replicas), text)
     text = group.phrase.of(f"replicas {who}" if several else f"replica {who}", several=several)
     if group.to is not None:
@@ -106,8 +106,8 @@ def _line(group: _Group, events: Sequence[tuple[int, ReplicaEvent]]) -> Line:
     if several and not isinstance(events[0][1].what, Message) and last_ns - first_ns >= _SIMULTANEOUS_NS:
         text += f", within {time_text(round((last_ns - first_ns) / 1e6))}"
     if (times := max(event.times for event in happenings)) > 1:
-        last_s = max(event.last_ns for event in happenings) / 1e9
-        text += f", {times} times until {format_timestamps([last_s])[0]}"
+        span_ns = max(event.last_ns for event in happenings) - first_ns
+        text += f", {times} times in {time_text(round(span_ns / 1e6))}"
     return Line(first_ns / 1e9, tuple(replicas), text)
 
 
