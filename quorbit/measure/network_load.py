@@ -225,7 +225,7 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     """Number of transmissions that found a link's buffer full; only in the `full` and `links` models."""
     busiest_lasers_share: Annotated[float | None, AtMost(1.0)] = None
     """Share of all bytes on inter-satellite links that the busiest 10 % of these links carried; 0.1 for an even load.
-    Each direction counts as a link, and idle links are included. Only with satellites."""
+    Each direction counts as a link, and idle links are included. Only if such links carried traffic."""
     drops: Mapping[str, int]
     """Number of copies that never arrived, by reason."""
     copies: Annotated[Copies | None, Source("conservation of copies")] = None

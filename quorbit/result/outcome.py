@@ -36,7 +36,8 @@ class Outcome(ReportPart, frozen=True, kw_only=True):
     stopped (the quorum is lost for good, or timeouts cannot explain the last pause), undecided (an unusual last pause
     may still end), uneven (some honest replicas lose far more blocks than the others) and healthy."""
     at_s: Annotated[float | None, Unit("s")] = None
-    """Time of the first violation, of the split, or of the last commit before the pause. Only if there is one."""
+    """Time of the first violation, of the split, or of the last commit before the pause. Only if one of these
+    happened."""
     replicas: Sequence[int] = ()
     """The replicas that disagree, that form the smaller side of a split, or that bear the loss."""
     detail: str = ""
