@@ -12,6 +12,7 @@ from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.output.tables import as_csv, as_markdown
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.wording import _list_places
 
 FINALITY, FORKS, SUCCESS = "consensus.finality_ms.p50", "consensus.fork_rate.value", "success_rate"
 WAIT = "consensus.transaction_latency_ms.mean"
@@ -258,3 +259,15 @@ def test_too_few_stale_blocks_lead_to_their_prediction_if_the_runs_have_one(pred
     rows = [row(name, at, int(name == "Aa" and at == 0)) for name in ("Aa", "Bb") for at in range(4)]
     study = analyse(rows, "consensus.stale_rate.value", ())
     assert (f"try --metric {predicted}," if predicted else "try --repeat 30") in study.describe_warnings()[0]
+
+
+@pytest.mark.parametrize(
+    ("places", "listed"),
+    [
+        (["10 kB", "1 MB"], "10 kB and 1 MB"),
+        (["fibre, 10 kB", "orbit, 1 MB"], "fibre, 10 kB; orbit, 1 MB"),
+        ([f"fibre, {size} kB" for size in range(8)], "at 8 points"),
+    ],
+)
+def test_the_points_of_open_comparisons_can_be_told_apart(places, listed):
+    assert _list_places(places) == listed

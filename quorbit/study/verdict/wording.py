@@ -141,7 +141,7 @@ class Writer:
         for first, each in sorted(self.unsettled, key=lambda each: -each[1].estimate.half):
             pair, place = self._name_pair(first, each.name)
             places.setdefault(pair, {})[place] = None
-        pairs = [f"{pair} ({join_words(list(some))})" if any(some) else pair for pair, some in places.items()]
+        pairs = [f"{pair} ({_list_places(list(some))})" if any(some) else pair for pair, some in places.items()]
         clause = f"{count} repetitions cannot tell {', or '.join(pairs)} in {self.noun}"
         if (total := sum(map(len, places.values()))) > MOST_PAIRS:
             clause = f"{count} repetitions leave {total} comparisons of {self.noun} open; they cannot tell {pairs[0]}"
@@ -159,3 +159,10 @@ class Writer:
         pair = [design.label(one, apart), design.label(other, apart)]
         is_numeric = all(design.factors[index].numeric for index in apart)
         return join_words(drop_shared_words(pair) if is_numeric else pair, "from"), design.label(one, shared)
+
+
+def _list_places(places: Sequence[str]) -> str:
+    """List the points of a study. Those that several values name are set apart by semicolons, or only counted."""
+    if not any(", " in place for place in places):
+        return join_words(places)
+    return "; ".join(places) if len(places) <= MOST_PAIRS else f"at {len(places)} points"
