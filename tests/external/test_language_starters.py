@@ -111,9 +111,9 @@ def test_our_raft_matches_the_library_of_etcd_through_a_crash_and_an_outage():
 def test_the_library_of_etcd_repeats_only_if_it_is_seeded(seeded):
     command = [*load_scenario(ETCD).consensus.command, *([] if seeded else ["--unseeded"])]
     consensus = {"command": command, "command_files": ["*.go"], "delta_ms": 50}
-    # Without a quorum, the remaining replica starts one election after another, each after a random timeout.
-    fault = [{"kind": "crash", "target": ["replica/0", "replica/1", "replica/2"], "window_s": [0.2]}]
-    scenario = make_scenario(
-        {**LABORATORY, "consensus": consensus, "fault": fault, "duration_s": 10}, folder=ETCD.parent
-    )
+    # Without a quorum, each remaining replica asks for pre-votes after a random timeout. It draws that only once, from
+    # eight values, so a single replica would repeat itself by chance.
+    fault = [{"kind": "crash", "target": [f"replica/{number}" for number in range(6)], "window_s": [0.2]}]
+    tables = {"committee": [{"on": "laboratory", "count": 12}], "consensus": consensus, "fault": fault}
+    scenario = make_scenario({**LABORATORY, **tables, "duration_s": 2}, folder=ETCD.parent)
     assert (find_nondeterminism([scenario]) is None) == seeded
