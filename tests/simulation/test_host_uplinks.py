@@ -73,9 +73,13 @@ def first_block_s(name, settings):
     ],
 )
 @pytest.mark.quick_cases(1)
-@pytest.mark.ci_cases("cardano-*-20-orbit", "cosmos_hub-*-14-orbit")
+@pytest.mark.ci_cases("cardano-*-20-orbit", "cosmos_hub-*-14-*")
 def test_a_host_keeps_its_rate_where_links_queue(name, settings, mbps, place):
-    assert first_block_s(name, settings | place | {"network.model": "links"}) == pytest.approx(7 * 32 / mbps, rel=0.04)
+    # A link carries the packets' headers, but a host's own rate counts none. Only the Hub's fibre links are that slow.
+    is_limited_by_links = name == "cosmos_hub" and not place and "committee.0.uplink_mbps" not in settings
+    expected_s = 7 * 32 / mbps * (1500 / 1448 if is_limited_by_links else 1)
+    taken_s = first_block_s(name, settings | place | {"network.model": "links"})
+    assert taken_s == pytest.approx(expected_s, rel=0.01 if is_limited_by_links else 0.04)
 
 
 @pytest.mark.validate
