@@ -23,6 +23,7 @@ from tests.report.finality import finality_parts
 FULL = "network.model=full"
 BLOCKS = ("workload.block_bytes=100000", "network.isl_rate_gbps=0.05", "consensus.delta_ms=2000", "duration_s=1")
 SMALL_BUFFERS = "network.isl_buffer_mb=0.02"
+QUIC_IN_BURSTS = ("network.transport.kind=quic", "network.transport.initial_window=100")
 
 
 def smoke(*settings):
@@ -68,7 +69,7 @@ def test_the_page_gives_the_time_of_queues_together_with_the_transport(tmp_path)
     [
         ((FULL, SMALL_BUFFERS), True),
         ((FULL,), False),
-        (("network.model=links", "network.transport.kind=quic", SMALL_BUFFERS), True),
+        (("network.model=links", *QUIC_IN_BURSTS, SMALL_BUFFERS), True),
         (("network.model=links", SMALL_BUFFERS), False),
     ],
 )
