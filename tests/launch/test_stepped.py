@@ -92,7 +92,7 @@ def test_a_signed_set_is_named(capsys):
     ("accident", "code", "message"),
     [
         ("node SIGKILL", 1, "node 0 was killed by signal 9"),
-        ("node SIGSTOP", 1, "node 0 has not answered for 12 s"),
+        ("node SIGSTOP", 1, r"node 0 \(replicas .*\) has not answered for 12 s"),
         ("broker SIGSTOP", 1, "the broker .* has not answered for 5 s"),
         ("engine SIGINT", 130, UNFINISHED),
         ("raise", 2, r"replica 2, on_message\(.* raised KeyError: 'lost' \(.*hidden_mistakes.py:\d+"),
