@@ -112,7 +112,7 @@ def test_the_library_of_etcd_repeats_only_if_it_is_seeded(seeded):
     command = [*load_scenario(ETCD).consensus.command, *([] if seeded else ["--unseeded"])]
     consensus = {"command": command, "command_files": ["*.go"], "delta_ms": 50}
     # Without a quorum, each remaining replica asks for pre-votes after a random timeout. It draws that only once, from
-    # eight values, so a single replica would repeat itself by chance.
+    # eight values, so two runs of a single replica would often be equal.
     fault = [{"kind": "crash", "target": [f"replica/{number}" for number in range(6)], "window_s": [0.2]}]
     tables = {"committee": [{"on": "laboratory", "count": 12}], "consensus": consensus, "fault": fault}
     scenario = make_scenario({**LABORATORY, **tables, "duration_s": 2}, folder=ETCD.parent)
