@@ -286,13 +286,15 @@ def _cold_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat
 
 
 def _warm_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
-    if found := find_fragile_warm_start(setup, metrics):
+    if any(feature in setup.features for feature in _SENT_OTHERWISE):
+        return
+    if slow_ns := find_fragile_warm_start(setup, metrics):
         where = " in a run without at_s" if setup.scenario.flown_s else ""
         yield RunCaveat(
             kind="warm_connections",
             summary="one stall could leave TCP in slow start for good",
-            detail=f"a block would then take about {_format_time(found.cold_ns)} to arrive, instead of"
-            f" {_format_time(found.warm_ns)}",
+            # Under a load, slower views also make larger blocks.
+            detail=f"a block would then take about {_format_time(slow_ns)} or more to arrive",
             remedy=f"set network.transport.warm = false{where} to see that state, or"
             " network.transport.restart_after_idle = false to rule it out",
         )

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
-from quorbit.consensus.float_sums import sum_in_order
 from quorbit.network.transport.connection import Connection, Path
 
 if TYPE_CHECKING:
@@ -63,18 +63,18 @@ class _LargeBlocks:
         fast = replace(self._rules, restart_after_idle=False) if self._rules.warm else replace(self._rules, warm=True)
         return [Connection(each).send(0, size_bytes, path) for each in (self._rules, fast)]
 
-    def were_slow(self, rows: IntArray, one_way_ns: float) -> bool:
-        """Return True if at least half of the first `rows` took nearer to their time in slow start than without."""
-        sample = rows[:MOST_EXAMINED].tolist()
-        return 2 * sum(self._was_slow(row, one_way_ns) for row in sample) >= len(sample)
+    def compare(self, rows: IntArray, one_way_ns: float) -> FloatArray:
+        """Return the times that an even sample of `rows` took, would take in slow start, and would take without."""
+        sample = rows[:: math.ceil(len(rows) / MOST_EXAMINED)].tolist()
+        return np.array([self._times_ns(row, one_way_ns) for row in sample]).T
 
-    def _was_slow(self, row: int, one_way_ns: float) -> bool:
-        """Compare a block's times with those for its own size and routes, since blocks differ in both."""
+    def _times_ns(self, row: int, one_way_ns: float) -> list[float]:
+        """Use the block's own size, and scale its time from its routes to `one_way_ns`, since blocks differ in both."""
         taken_ns = self._log.held_ns[row] - self._log.proposed_ns[row]
         routes_ns = self._delays_ns[self._log.blocks[row].proposer]
         known = (taken_ns > 0) & (routes_ns > 0)
         delays = float(np.median(taken_ns[known] / routes_ns[known])) if known.any() else 0.0
-        return 2 * delays * one_way_ns > sum_in_order(self.cold_and_warm_ns(int(self._sizes[row]), one_way_ns))
+        return [delays * one_way_ns, *self.cold_and_warm_ns(int(self._sizes[row]), one_way_ns)]
 
 
 def find_cold_start(setup: Setup, metrics: BlockMetrics) -> SlowStart | None:
@@ -87,24 +87,27 @@ def find_cold_start(setup: Setup, metrics: BlockMetrics) -> SlowStart | None:
     cold = np.intersect1d(first, large.final)
     if 2 * len(cold) < len(large.final) or not (one_way_ns := large.delay_ns(0.5)):
         return None
-    # Votes may have opened the connections before, so the run must show the delay too.
     cold_ns, warm_ns = large.cold_and_warm_ns(large.size_bytes, one_way_ns)
-    if cold_ns > COLD_FACTOR * warm_ns and large.were_slow(cold, one_way_ns):
-        return SlowStart(len(cold), len(large.final), cold_ns, warm_ns)
-    return None
+    if cold_ns <= COLD_FACTOR * warm_ns:
+        return None
+    # Votes may have opened the connections before, so the run must show the delay too.
+    taken_ns, slow_ns, fast_ns = large.compare(cold, one_way_ns)
+    if np.mean(2 * taken_ns > slow_ns + fast_ns) < 0.5:
+        return None
+    return SlowStart(len(cold), len(large.final), cold_ns, warm_ns)
 
 
-def find_fragile_warm_start(setup: Setup, metrics: BlockMetrics) -> SlowStart | None:
-    """Return the large final blocks if the latest found open windows, although slow start could as well last for ever.
+def find_fragile_warm_start(setup: Setup, metrics: BlockMetrics) -> float | None:
+    """Return a block's time in slow start, in ns, if most blocks were clearly faster, although it could last for ever.
 
     Votes keep the windows open while views are short. But if one block in slow start silences the replicas for longer
     than TCP's timeout, all their windows shrink. The next leader's block is then as slow, and so on for ever.
     """
-    scenario, facts = setup.scenario, setup.facts
-    rules = scenario.network.transport.rules
-    if rules is None or not (rules.warm and rules.restarts) or facts.forks or facts.leaderless:
+    transport, facts = setup.config.conditions.transport, setup.facts
+    if transport is None or facts.forks or facts.leaderless or not len(metrics.finality_ns[0]):
         return None
-    if not len(metrics.finality_ns[0]):
+    rules = transport.rules  # a window along the orbit is warm, whatever its scenario says
+    if not (rules.warm and rules.restarts):
         return None
     large = _LargeBlocks(setup, metrics, rules)
     changes = np.count_nonzero(np.diff(large.senders[large.final]))  # a stable leader opens its own windows again
@@ -112,6 +115,10 @@ def find_fragile_warm_start(setup: Setup, metrics: BlockMetrics) -> SlowStart | 
         return None
     one_way_ns = large.delay_ns(0.5)
     silence_ns, _ = large.cold_and_warm_ns(large.size_bytes, large.delay_ns(QUORUM_SHARE))
-    if silence_ns <= 2 * one_way_ns + rules.timeout_margin_ns or large.were_slow(large.final[::-1], one_way_ns):
+    if silence_ns <= 2 * one_way_ns + rules.timeout_margin_ns:
         return None
-    return SlowStart(len(large.final), len(large.final), *large.cold_and_warm_ns(large.size_bytes, one_way_ns))
+    # The time without slow start is no guide here, because it leaves out the bit rates.
+    taken_ns, slow_ns, _ = large.compare(large.final, one_way_ns)
+    if np.mean(slow_ns > COLD_FACTOR * taken_ns) <= 0.5:
+        return None
+    return large.cold_and_warm_ns(large.size_bytes, one_way_ns)[0]
