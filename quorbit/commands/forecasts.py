@@ -119,9 +119,11 @@ def advise_cheaper_study(plan: "Plan") -> str:
     from quorbit.world.run_settings import scenario_pace
 
     scenarios = plan.sweep.variants.values()
-    if advice := advise_without_lead_in(max(scenarios, key=lambda each: each.lead_in_s)):
+    if advice := advise_without_lead_in(*scenarios):
         return advice
     if plan.metric != COUNTED_STALE:
+        if any(each.lead_in_s for each in scenarios):
+            return ""  # each further repetition would simulate the lead-in again
         return "more repetitions with a shorter duration_s are cheaper"
     # A count needs the same number of blocks, however they are divided among runs.
     if any(each.active_faults or why_no_theory(each, load_scenario_protocol(each)) for each in scenarios):

@@ -35,11 +35,13 @@ def advise_standing_still(world: World, costliest: Part | None) -> str:
     return f"still satellites save the time for routes, but can be 5 % too fast and miss an orbit's tail:\nadd {_STILL}"
 
 
-def advise_without_lead_in(scenario: Scenario) -> str:
+def advise_without_lead_in(*variants: Scenario) -> str:
     """Offer still satellites if most of a window is its lead-in, which a shorter duration does not shorten."""
+    scenario = max(variants, key=lambda each: each.lead_in_s)
     if scenario.lead_in_s <= scenario.duration_s:
         return ""
-    if (rules := scenario.network.transport.rules) is not None and rules.restarts:
+    transports = (each.network.transport.rules for each in variants if each.lead_in_s)
+    if any(rules is not None and rules.restarts for rules in transports):
         return ""  # without a lead-in, the first blocks would count with their slow start
     cause = f"a window first simulates a lead-in of {format_duration(scenario.lead_in_s)}"
     return f"{cause}; satellites that stand still at at_s need none, but have no handovers:\nadd {_STILL}"

@@ -300,11 +300,13 @@ def test_the_advice_for_a_long_study_shortens_its_runs_and_keeps_a_value(given, 
     assert max(lengths_s) < max(each.run_s for each in plan.sweep.variants.values()) / 10
 
 
-@pytest.mark.parametrize(("restarts", "is_advised"), [("true", False), ("false", True)])
+@pytest.mark.parametrize(("restarts", "is_advised"), [("false,true", False), ("true,false", False), ("false", True)])
 def test_windows_keep_their_lead_in_if_their_first_blocks_would_be_in_slow_start(restarts, is_advised):
-    settings = ("duration_s=1", "network.model=full", f"network.transport.restart_after_idle={restarts}")
-    plan = plan_study(Path("smoke"), {"vary": ("at_s=0,600",), "settings": settings})
-    assert ("lead-in" in advise_cheaper_study(plan)) is is_advised
+    """Shorter repetitions are no way out then, because each has a lead-in."""
+    vary = ("at_s=0,600", f"network.transport.restart_after_idle={restarts}")
+    plan = plan_study(Path("smoke"), {"vary": vary, "settings": ("duration_s=1", "network.model=full")})
+    advice = advise_cheaper_study(plan)
+    assert "lead-in" in advice if is_advised else advice == ""
 
 
 @pytest.mark.parametrize(
