@@ -245,7 +245,7 @@ class BlockMetrics:
         by_head: bool = False,
         mined: bool = False,
     ) -> None:
-        self.block_log, self._by_head, self._mined = block_log, by_head, mined
+        self.block_log, self._by_head, self.mined = block_log, by_head, mined
         # Byzantine hosts report nothing, so with epochs every seat's reports count.
         self.honest = honest if seating is None else np.ones_like(honest)
         self.honest_at_end = honest
@@ -268,7 +268,7 @@ class BlockMetrics:
         if not since_ns:
             return self
         later = BlockMetrics(
-            self.block_log, self.honest, self._weights, self.duration_ns, by_head=self._by_head, mined=self._mined
+            self.block_log, self.honest, self._weights, self.duration_ns, by_head=self._by_head, mined=self.mined
         )
         later.since_ns, later.whole = since_ns, self
         later._base = self._base & later.counted[:, None]
@@ -309,7 +309,7 @@ class BlockMetrics:
             committed=len(committed),
             reversed=len(np.setdiff1d(committed, rows)),
             main_rows=main[counted[main]],
-            stale_rows=np.flatnonzero(beside if self._mined else forked),
+            stale_rows=np.flatnonzero(beside if self.mined else forked),
             heights=int(heights[main[-1]] - (~counted[main]).sum()) if len(main) else 0,
             conflicts=len(np.unique(heights[forked])),
         )

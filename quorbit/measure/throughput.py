@@ -93,8 +93,9 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     """Standard error of the backlog's growth, from the scatter of the ten segments."""
     stable: Annotated[bool | None, LAW_KELTON, NEITHER]
     """True if the backlog grows by at most 2.262 standard errors (Student's t, 97.5 %, 9 degrees of freedom), apart
-    from its rise between two commits. It is null if no block was final before the second half, or if the data is too
-    noisy to detect even a complete stall."""
+    from its rise between two commits. If mined blocks have room, its rise with their random wait for confirmations does
+    not count either. It is null if no block was final before the second half, or if the data is too noisy to detect
+    even a complete stall."""
     steady_transactions_per_s: Annotated[float | None, Unit("1/s"), MORE] = None
     """Throughput after a warm-up: transactions that became final per second, from the first commit after a third of
     the run. A stall at the end of the run counts."""
@@ -245,6 +246,8 @@ def _estimate_backlog_growth(metrics: BlockMetrics, pool: Pool, reached_ns: int)
     # Inconclusive if no block was final yet (the backlog must grow then), or if noise would hide even a full stall.
     telling = len(final_ns) > 0 and int(final_ns.min()) <= edges[0] and CONFIDENCE * se < rate
     rise = _rise_between_commits(final_ns, edges[0], edges[-1], float(finished[-1] - finished[0]))
+    if metrics.mined and telling and _blocks_have_room(metrics, pool):
+        rise += math.ceil(rate * _longer_confirmation_s(metrics, edges[0], edges[-1]))
     is_stable = mean - rise / float(lengths_s.sum()) <= CONFIDENCE * se
     return Growth(mean, se, is_stable if telling else None)
 
@@ -264,3 +267,20 @@ def _rise_between_commits(final_ns: IntArray, begin_ns: int, end_ns: int, finish
     longer_ns = max(0.0, float(after_ns - before_ns))
     # Those transactions arrived between the two commits, and `longer_ns` adds more at the same rate.
     return math.ceil(finished * longer_ns / max(1.0, end_ns - begin_ns - longer_ns))
+
+
+def _blocks_have_room(metrics: BlockMetrics, pool: Pool) -> bool:
+    """Return True if the last final block left fewer transactions waiting than an average block holds."""
+    proposed_ns = int(metrics.block_log.proposed_ns[metrics.final_ns[0][-1]])
+    left = pool.arrived(proposed_ns) - pool.lost(proposed_ns) - metrics.final_counts.sum()
+    return bool(left < metrics.final_counts.mean())
+
+
+def _longer_confirmation_s(metrics: BlockMetrics, begin_ns: int, end_ns: int) -> float:
+    """Return how much longer the latest final block waited for its confirmations at the end than at the beginning.
+
+    That wait is a sum of random block intervals, so it can drift in one direction through all segments.
+    """
+    final_ns, waited_ns = metrics.final_ns[1], metrics.finality_ns[1]
+    before_ns, after_ns = (waited_ns[final_ns <= at_ns][-1] for at_ns in (begin_ns, end_ns))
+    return max(0.0, float(after_ns - before_ns)) / 1e9

@@ -7,10 +7,11 @@ from typing import Any
 import numpy as np
 import pytest
 
+from quorbit import load_scenario, simulate
 from quorbit.consensus.protocols.longest_chain import Mined
 from quorbit.measure.block_log import BlockLog
 from quorbit.measure.metrics import BlockMetrics
-from quorbit.measure.throughput import WorkloadMetrics, workload_metrics, workload_warnings
+from quorbit.measure.throughput import CONFIDENCE, WorkloadMetrics, workload_metrics, workload_warnings
 from quorbit.node.transactions.mempool import Mempool
 from quorbit.protocol import GENESIS, Block, Height, Payload, ReplicaId, View
 from tests.laboratory import MS
@@ -93,6 +94,18 @@ def test_the_rise_of_the_backlog_between_two_commits_is_no_growth(every_ms):
 
 def test_a_backlog_that_grows_by_less_than_a_block_is_still_unstable():
     assert told([95] * 19, gap_ms=1).stable is False
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("seed", "block_max_bytes", "stable"), [(14, 1_000_000, True), (12, 10_000, False)])
+def test_a_drift_in_the_wait_for_confirmations_is_no_overload_unless_blocks_are_full(seed, block_max_bytes, stable):
+    """With these seeds, the later blocks are mined more slowly. The load is 25 kB per block."""
+    mining = ["consensus.protocol=longest_chain", "consensus.parameters.block_interval_s=1", "duration_blocks=20"]
+    found = simulate(
+        load_scenario("smoke", [*mining, f"seed={seed}", f"workload.block_max_bytes={block_max_bytes}"])
+    ).workload
+    assert found.backlog_growth_per_s > CONFIDENCE * found.backlog_growth_se
+    assert found.stable is stable
 
 
 def test_without_transactions_nothing_is_stable_or_not() -> None:

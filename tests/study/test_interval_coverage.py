@@ -119,7 +119,7 @@ def test_a_revenue_that_comes_in_bursts():
 def test_the_growth_of_a_backlog(burst):
     """400 transactions arrive per second, alone or in bursts, and a block of 10 becomes final every 0.1 s."""
     final_ns = np.arange(1, 201) * 10**8
-    metrics = SimpleNamespace(final_ns=(None, final_ns), final_counts=np.full(200, 10), since_ns=0)
+    metrics = SimpleNamespace(final_ns=(None, final_ns), final_counts=np.full(200, 10), since_ns=0, mined=False)
     metrics.whole = metrics
 
     def draw(rng):
