@@ -100,7 +100,8 @@ def compare_ways(name, changes, folder):
     tally = Tally()
     (folder / "stored.toml").write_text(load_scenario(name).toml())
     for change in changes:
-        if "chain" in change or any(key.startswith("ground_station.") for key in change):
+        # A stored file has no other record of its base than `real_chain.preset`.
+        if change.keys() & {"chain", "real_chain.preset"} or any(key.startswith("ground_station.") for key in change):
             tally["names another base, or a station that loading adds"] += 1
             continue
         found = {way: meaning(load) for way, load in ways_to_change(name, change, folder).items()}
