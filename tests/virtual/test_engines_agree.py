@@ -139,3 +139,8 @@ def test_a_supported_and_an_unsupported_key(base):
     assert compare_each_key(base, ["compute.verify_us"]) == [BASES[base][0]]
     if base != "votes":
         assert compare_each_key(base, ["compute.execute_us"]) == ["events"]
+
+
+def test_batched_votes_of_a_lead_in_do_not_count_in_the_window():
+    changes = {"at_s": 0.5, "duration_s": 0.3}
+    assert compare_with_events(valid(BASES["votes"][1], changes), changes) == "batched_votes"

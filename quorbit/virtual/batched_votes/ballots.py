@@ -371,12 +371,15 @@ class Ballots:
             self._counted_in[envelope] = found
         return found
 
+    def count_unsettled(self) -> int:
+        """Return the number of batched votes that have arrived, but that the clock still counts as in flight."""
+        return sum(int(np.count_nonzero(poll.come(member, self.now))) for poll in self.open for member in self.members)
+
     def settle(self) -> None:
         """Count the batched votes that have arrived as deliveries. Call this once, when the run ends."""
-        for poll in self.open:
-            come = sum(int(np.count_nonzero(poll.come(member, self.now))) for member in self.members)
-            self.clock.aside -= come
-            self.clock.delivered += come
+        come = self.count_unsettled()
+        self.clock.aside -= come
+        self.clock.delivered += come
 
 
 class CountedTally(Tally):
