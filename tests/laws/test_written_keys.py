@@ -68,6 +68,7 @@ MAY_IDLE = {
     "a limit need not be reached": "workload.block_max_bytes *buffer_mb *.initial_window network.gsl_terminals"
     " *.gossip.lazy *.shreds.fanout *.transport.control network.mtu_bytes network.terrestrial_rate_of"
     " *.block_interval_ms *.transport.restart_after_idle real_chain.mesh_peers",
+    "a short lead-in need not contain a block": "at_s",
     "a list may be in order already": "committee.0.keep_order",
     "only the slowest link of a route counts": "*.isl_rate_gbps *.gsl_rate_mbps.down",
     "messages need not meet on a connection": "*.transport.lanes *.transport.nagle",
