@@ -68,7 +68,6 @@ MAY_IDLE = {
     "a limit need not be reached": "workload.block_max_bytes *buffer_mb *.initial_window network.gsl_terminals"
     " *.gossip.lazy *.shreds.fanout *.transport.control network.mtu_bytes network.terrestrial_rate_of"
     " *.block_interval_ms *.transport.restart_after_idle real_chain.mesh_peers",
-    "a short lead-in need not contain a block": "at_s",
     "a list may be in order already": "committee.0.keep_order",
     "only the slowest link of a route counts": "*.isl_rate_gbps *.gsl_rate_mbps.down",
     "messages need not meet on a connection": "*.transport.lanes *.transport.nagle",
@@ -102,7 +101,10 @@ def reports(scenario, keys):
 def extremes(case, base, key, factors):
     """Yield a key's other values with their scenarios, if accepted. Small numbers come first, since most run faster."""
     node, present = declared_keys(base.consensus.protocol)[key], value_of(base, key)
-    for value in dict.fromkeys(each for factor in factors for each in reversed(other_values(node, present, factor))):
+    values = [each for factor in factors for each in reversed(other_values(node, present, factor))]
+    if key == "at_s":  # the lead-in of an earlier window contains no block of a slow chain
+        values.append(40)
+    for value in dict.fromkeys(values):
         if (scenario := case.changed({key: value}).try_load()) is not None:
             yield value, scenario
 
