@@ -116,12 +116,6 @@ def above_horizon(
     return np.argwhere(up @ satellite_itrs_km.T > horizon_km[:, None])
 
 
-def elevation_deg(station: GroundStation, satellite_itrs_km: FloatArray) -> FloatArray:
-    """Return the elevation above the horizon of `station` for each of the Earth-fixed satellite positions."""
-    _, sine = range_and_sine(positions_itrs_km([station]), up_vectors([station]), satellite_itrs_km)
-    return np.asarray(np.degrees(np.arcsin(np.clip(sine, -1.0, 1.0))))
-
-
 def _geodetic_coordinates(stations: Sequence[GroundStation]) -> tuple[FloatArray, FloatArray, FloatArray]:
     """Return the stations' latitudes and longitudes in radians, and their altitudes in km."""
     latitude = np.radians(np.array([station.latitude_deg for station in stations], dtype=np.float64))

@@ -10,9 +10,6 @@ from quorbit.network.arrays import FloatArray
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.frames import Epoch, itrs_from_teme
 
-SUN_RADIUS_RAD: Final = 0.00465
-"""Half of the angle that the Sun's disc spans from the Earth: 695,700 km (IAU 2015, resolution B3) at 1 au."""
-
 _AU_KM: Final = 149_597_870.7  # IAU 2012, resolution B2
 _J2000_TT: Final = 2_451_545.0
 
@@ -41,8 +38,7 @@ def shadow_depth_rad(position_itrs_km: FloatArray, sun_km: FloatArray) -> FloatA
     The angle is positive if more than half of the Sun is hidden. For several times, pass positions indexed by
     [satellite, time, axis] and one row of `sun_km` per time.
     """
-    # Above `SUN_RADIUS_RAD` a satellite is in full shadow, and below `-SUN_RADIUS_RAD` in full light. The Earth is
-    # treated as a sphere without an atmosphere, as in Skyfield's `is_sunlit`.
+    # The Earth is treated as a sphere without an atmosphere, as in Skyfield's `is_sunlit`.
     x, y, z = np.moveaxis(position_itrs_km, -1, 0)
     sun_x, sun_y, sun_z = sun_km.T
     radius_km = np.sqrt(x * x + y * y + z * z)

@@ -30,7 +30,6 @@ SGP4_DAY_ZERO: Final = datetime(1949, 12, 31)
 """Origin of the epochs that `sgp4init` takes. It cannot detect an epoch counted from another origin."""
 
 
-SUN_SYNCHRONOUS: Final = "sun_synchronous"
 HIGHEST_SUN_SYNCHRONOUS_KM: Final = 5_900.0
 """Highest altitude of a circular sun-synchronous orbit. Above it, J2 precession is too slow at any inclination."""
 NODE_RAD_MIN: Final = tau / (365.2422 * 1440)
@@ -55,7 +54,7 @@ class WalkerShell:
     altitudes, each has `planes` planes, numbered consecutively. Each altitude's satellites lead those of the previous
     altitude by a fraction of their spacing."""
     inclination_deg: float | str
-    """A number, or `SUN_SYNCHRONOUS`."""
+    """A number, or "sun_synchronous"."""
     first_raan_deg: float = 0.0
     plane_spacing_deg: float | None = None
     """The angle between the ascending nodes of neighbouring planes, if the planes do not span the full circle."""
@@ -151,7 +150,7 @@ def walker_models(shell: WalkerShell, start: datetime, some: Iterable[int] | Non
 def inclination_at(inclination_deg: float | str, altitude_km: float) -> float:
     """Return the inclination in degrees of a circular orbit at `altitude_km`.
 
-    A numeric `inclination_deg` is returned unchanged. For `SUN_SYNCHRONOUS`, compute the inclination at which SGP4
+    A numeric `inclination_deg` is returned unchanged. For "sun_synchronous", compute the inclination at which SGP4
     turns the orbital plane once per year, in step with the Sun.
     """
     if not isinstance(inclination_deg, str):

@@ -58,9 +58,7 @@ ELSEWHERE = {
     "scenario/load.py",  # test_layers.py follows its advice
     "report/chain_sentences.py",  # test_advice_and_blame.py follows its advice
     "commands/study.py",  # test_placements.py runs its command
-    "commands/preset_comparison.py",  # test_preset_comparison.py runs its command
     "commands/forecasts.py",  # test_cost_forecast.py follows its advice
-    "virtual/cost_advice.py",  # test_cost_forecast.py runs its command
     *(
         "study/design/study_options.py",
         "study/sensitivity/changes.py",

@@ -9,7 +9,6 @@ from quorbit import load_scenario, make_scenario, simulate
 from quorbit.consensus.pace import pace_keys, pace_of, units_per_s
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.protocol import PACE, ProtocolFacts, Replica
-from quorbit.virtual.cost_advice import short_runs
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import scenario_pace
 
@@ -55,4 +54,3 @@ def test_slots_count_as_blocks():
     assert load_scenario("ethereum", ["duration_blocks=200"]).duration_s == 2400
     three_days = load_scenario("ethereum", ["duration_s=259200"])
     assert len(build_world(three_days).hosts) == 100, "the memory guard lets it pass"
-    assert short_runs(three_days, 12).options[1] == "duration_s=2000", "the first block is final after 1,536 s"

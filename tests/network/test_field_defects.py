@@ -18,11 +18,12 @@ from quorbit.network.space.constants import SPEED_OF_LIGHT_KM_S, propagation_ns
 from quorbit.network.space.constellation import Constellation, ElementShell
 from quorbit.network.space.elements import read_elements
 from quorbit.network.space.frames import itrs_from_teme, time_scale
-from quorbit.network.space.ground import GroundStation, elevation_deg, positions_itrs_km
+from quorbit.network.space.ground import GroundStation, positions_itrs_km
 from quorbit.network.space.gsl import GslPolicy
 from quorbit.network.space.isl import IslLimits, IslPolicy, closest_approach_km, lengths_km
 from quorbit.network.space.links import LinkRates, LinkRules, Topology
 from quorbit.network.space.walker import WalkerShell, walker_models
+from tests.network.elevations import elevation_deg
 
 START = datetime(2026, 11, 22, tzinfo=UTC)
 SHELL = WalkerShell("s1", "walker_delta", 72, 22, phasing=39, altitude_km=550, inclination_deg=53)

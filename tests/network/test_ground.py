@@ -6,11 +6,11 @@ import pytest
 from quorbit.network.space.ground import (
     GroundStation,
     above_horizon,
-    elevation_deg,
     positions_itrs_km,
     range_and_sine,
     up_vectors,
 )
+from tests.network.elevations import elevation_deg
 
 
 @pytest.mark.parametrize(

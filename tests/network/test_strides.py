@@ -9,12 +9,12 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.isl import IslLimits, IslPolicy, lengths_km, strides_of
 from quorbit.network.space.links import LinkRules, Topology
 from quorbit.network.space.strides import GATEWAY_PERIOD_S
-from quorbit.network.space.walker import SUN_SYNCHRONOUS, WalkerShell
+from quorbit.network.space.walker import WalkerShell
 
 START = datetime(2026, 3, 20, 12, tzinfo=UTC)
 LOW = WalkerShell("low", "walker_delta", 12, 30, 5, (500.0, 550.0, 600.0), 30.0)
 DAWN = WalkerShell(
-    "dawn", "walker_delta", 3, 40, 0, (505.0, 515.0), SUN_SYNCHRONOUS, plane_spacing_deg=7.5, node_local_time_h=17.5
+    "dawn", "walker_delta", 3, 40, 0, (505.0, 515.0), "sun_synchronous", plane_spacing_deg=7.5, node_local_time_h=17.5
 )
 POLICIES = {
     "low": IslPolicy("strides", cross_plane_strides=(1, 3), altitude_strides=(1, 2), links_to=("dawn",)),

@@ -20,9 +20,9 @@ from quorbit import load_scenario, simulate
 from quorbit.cli import main
 from quorbit.report.globe import live
 from quorbit.report.globe.live import LiveView
-from quorbit.report.globe.packed_columns import unpack
 from quorbit.virtual.event_loop import Progress
 from quorbit.world.build import World, build_world
+from tests.report.columns import unpack
 
 
 @pytest.fixture

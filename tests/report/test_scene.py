@@ -13,9 +13,10 @@ from quorbit import Result, load_scenario, simulate
 from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.report.figures import timeline
 from quorbit.report.globe import drawn_network, scene
-from quorbit.report.globe.packed_columns import PackedColumns, unpack
+from quorbit.report.globe.packed_columns import PackedColumns
 from quorbit.report.globe.scene import Scene, scene_of
 from quorbit.world.build import build_world
+from tests.report.columns import unpack
 
 CITIES = [
     "duration_s=17",

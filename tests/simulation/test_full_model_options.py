@@ -1,6 +1,5 @@
 """What surrounds `network.model = "full"`: its results, its refusals, and the advice that names it."""
 
-from collections import Counter
 from functools import cache
 
 import pytest
@@ -16,7 +15,6 @@ from quorbit.scenario.assumptions.network import full_model_settings
 from quorbit.scenario.load import changed_scenario, load_warnings
 from quorbit.scenario.unused.keys import unused_key_warnings
 from quorbit.study.worlds.network_variants import worlds_of
-from quorbit.virtual.cost_profile import PARTS, describe_cause
 from quorbit.world.build import build_world
 from tests.report.finality import finality_parts
 
@@ -125,11 +123,6 @@ def test_a_copy_that_lacks_the_transport_does_not_run_without_it():
     copy = plain.model_copy(update={"network": plain.network.model_copy(update={"model": "full"})})
     assert "load_scenario" in problems_of(build_world, copy)[0]
     assert changed_scenario(copy, ["seed=1"]) == smoke(FULL)
-
-
-def test_the_cost_of_the_transport_is_put_down_to_the_model():
-    (part,) = (each for each in PARTS if each.key == "network.transport.kind")
-    assert describe_cause(part, 0.5, Counter(), smoke(FULL)).endswith("(network.model)")
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,6 @@ import json
 import shlex
 import signal
 import sys
-from collections import Counter
-from dataclasses import replace
 from io import StringIO
 from itertools import count
 from pathlib import Path
@@ -16,19 +14,17 @@ import pytest
 
 from quorbit import load_scenario, load_study, make_scenario, simulate
 from quorbit.cli import main
-from quorbit.commands.forecasts import RunForecast, StudyForecast, advise_cheaper_study
+from quorbit.commands.forecasts import SHORTER, RunForecast, StudyForecast, advice_for_long_runs
 from quorbit.commands.progress import ProgressLine
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import OUT_OF_MEMORY, run_jobs
 from quorbit.study.runs.run_costs import RunCost, costs_file, read_costs
 from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter
-from quorbit.virtual.cost_advice import advise_standing_still, rough_duration, short_runs
 from quorbit.virtual.cost_meter import Cost, CostMeter, Deferred, Memory
-from quorbit.virtual.cost_profile import PARTS, ROUTES, CostProfile, describe_cause
+from quorbit.virtual.cost_text import rough_duration
 from quorbit.virtual.event_loop import Progress
 
-TRANSPORT = next(part for part in PARTS if part.key == "network.transport.kind")
 GB = 1e9
 LABORATORY = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 5}}
 
@@ -164,39 +160,12 @@ def test_a_study_counts_such_a_run_as_not_finished_and_tries_it_again(leaking):
 
 
 @pytest.mark.validate
-def test_a_forecast_only_warns_and_offers_short_runs(each_slice, monkeypatch, tmp_path, capsys):
+def test_a_forecast_only_warns(each_slice, monkeypatch, tmp_path, capsys):
     monkeypatch.setattr("quorbit.commands.forecasts.LONG_S", 0)
     monkeypatch.setattr("quorbit.commands.forecasts.AGAIN", 1e9)
-    monkeypatch.setattr("quorbit.virtual.cost_advice._SHORT_RUN_BLOCKS", 3)
-    assert main(["run", "smoke", "--set", "duration_s=40", "--out", str(tmp_path)]) == 0
+    assert main(["run", "smoke", "--set", "duration_s=5", "--out", str(tmp_path)]) == 0
     said = capsys.readouterr().err
-    assert said.count("this run will take") == 1
-    line = said.partition("of CPU time), but no tail or rare event:\n")[2].splitlines()[0]
-    assert line.startswith("    quorbit sweep smoke --set duration_s=")
-    assert "--over start,chance" in line, "the committee stays"
-    offered = line.partition("quorbit sweep ")[2].split()
-    assert main(["sweep", *offered[:-1], "2", "--workers", "1", "--out", str(tmp_path / "study")]) == 0
-
-
-@pytest.mark.validate
-def test_an_advised_duration_names_its_cost_and_decides_the_run(monkeypatch, tmp_path, capsys):
-    monkeypatch.setattr("quorbit.commands.forecasts.LONG_S", 0)
-    settings = ["consensus.protocol=longest_chain", "consensus.parameters={block_interval_s=1,confirmations=12}"]
-    command = ["run", "smoke", "--out", str(tmp_path), "--set", *settings]
-    main([*command, "duration_s=8"])
-    assert "--set duration_s=240 makes a long run (about " in capsys.readouterr().err
-    assert main([*command, "duration_s=240"]) == 0
-    assert "makes a long run" not in capsys.readouterr().err
-
-
-def test_short_runs_are_not_offered_where_they_ask_another_question():
-    tables = LABORATORY | {"duration_s": 600, "consensus": {"protocol": "pbft"}}
-    assert short_runs(make_scenario(tables), 0.1)[:2] == (
-        ["--set", "duration_s=2", "--over", "chance", "--repeat", "10"],
-        1 / 30,
-    )
-    assert short_runs(make_scenario(tables), 10) is None
-    assert short_runs(make_scenario(tables | {"fault": [{"kind": "crash", "target": "replica/0"}]}), 0.1) is None
+    assert said.count("this run will take") == said.count(SHORTER) == 1
 
 
 @pytest.mark.parametrize("burst_s", [8, 25, 70, 150])
@@ -219,38 +188,11 @@ def test_sample_blocks_after_the_run_are_forecast_too():
 
 
 @pytest.mark.validate
-def test_routes_are_named_where_they_cost_the_time_and_the_advice_gives_the_answer(
-    each_slice, monkeypatch, tmp_path, capsys
-):
-    monkeypatch.setattr("quorbit.commands.forecasts.LONG_S", 0)
-    monkeypatch.chdir(tmp_path)
-    moved = ["constellation=starlink", "committee.on=orbit", "committee.select=random", "committee.count=20"]
-    settings = [*moved, "duration_blocks=20"]
-    assert main(["run", "cardano", "--out", "moving", "--set", *settings]) == 0
-    said = capsys.readouterr().err
-    assert "was for links and routes" in said
-    assert said.count("still satellites") == 1
-    assert "build_ms" not in said
-    assert "which assumptions decide it (about " in said
-    advised = shlex.split(said.rpartition("add --set")[2].splitlines()[0])
-    still = simulate(load_scenario("cardano", [*settings, *advised]))
-    moving_ms = json.loads(Path("moving/result.json").read_text())["propagation"]["pooled_ms"]["p50"]
-    assert still.propagation.pooled_ms.p50 == pytest.approx(moving_ms, rel=0.15)
-
-
-@pytest.mark.validate
 def test_the_suggested_study_of_assumptions_gives_an_answer(monkeypatch, tmp_path, capsys):
     monkeypatch.chdir(tmp_path)
     assert main(["run", "smoke", "--set", "duration_s=1"]) == 0
     suggested = shlex.split(capsys.readouterr().err.rpartition(": quorbit ")[2])
     assert main([*suggested, "--repeat", "1", "--workers", "1"]) == 0
-
-
-def test_no_cause_is_named_without_a_measurement(monkeypatch):
-    monkeypatch.delattr(signal, "setitimer")
-    causes = set()
-    simulate(make_scenario(LABORATORY | {"duration_s": 1}), progress=lambda progress: causes.add(progress.costliest))
-    assert causes == {""}
 
 
 def test_sigterm_stores_a_partial_result(monkeypatch, tmp_path):
@@ -261,16 +203,15 @@ def test_sigterm_stores_a_partial_result(monkeypatch, tmp_path):
 
 def test_a_study_says_its_cost_before_its_first_run_ends():
     stream = StringIO()
-    cheaper = advise_cheaper_study(plan_study(Path("smoke"), {}))
+    cheaper = advice_for_long_runs(plan_study(Path("smoke"), {}))
     forecast = StudyForecast(ProgressLine("", stream), at_once=2, cheaper=cheaper)
-    costs = {"big": RunCost("big", 7200, 30 * GB, 16 * GB, "most of it is for 100 replicas (committee.count)")}
+    costs = {"big": RunCost("big", 7200, 30 * GB, 16 * GB)}
     for passed_s in (6.0, 7.0):
         forecast.update(passed_s, 1, {"big": 10, "small": 9}, costs)
     assert stream.getvalue().splitlines() == [
         "19 more runs, about 10 h",
         '  a run of "big" takes about 2 h and 30 GB, but will be stopped at the limit of 16 GB',
-        "  most of it is for 100 replicas (committee.count)",
-        "  more repetitions with a shorter duration_s are cheaper",
+        f"  {SHORTER}",
         "  Ctrl-C stops the study, and the same command resumes it",
     ]
 
@@ -280,33 +221,18 @@ MINING = ("consensus.protocol=longest_chain", "consensus.parameters.block_interv
 
 @pytest.mark.validate
 @pytest.mark.parametrize(
-    ("given", "reason"),
-    [
-        ({"vary": ("at_s=0,600",), "settings": ("duration_s=1",)}, "a lead-in of 15 s"),
-        ({"settings": (*MINING, "duration_blocks=500")}, "predict the stale rate"),
-        ({"settings": (*MINING, "duration_blocks=1000", "consensus.parameters.confirmations=30")}, "predict the stale"),
-    ],
+    "length", [("duration_blocks=500",), ("duration_blocks=1000", "consensus.parameters.confirmations=30")]
 )
-def test_the_advice_for_a_long_study_shortens_its_runs_and_keeps_a_value(given, reason, tmp_path, monkeypatch, capsys):
+def test_the_advice_for_a_long_study_shortens_its_runs_and_keeps_a_value(length, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    plan = plan_study(Path("smoke"), given)
-    sentence, option = advise_cheaper_study(plan).split("\nadd ")
-    assert reason in sentence
-    vary = ["--vary", *given["vary"]] if "vary" in given else []
-    asked = ["sweep", "smoke", *vary, "--repeat", "2", "--workers", "1", "--format", "json"]
-    assert main([*asked, "--set", *given["settings"], *option.split()]) == 0
+    plan = plan_study(Path("smoke"), {"settings": (*MINING, *length)})
+    sentence, option = advice_for_long_runs(plan).split("\nadd ")
+    assert "predict the stale rate" in sentence
+    asked = ["sweep", "smoke", "--repeat", "2", "--workers", "1", "--format", "json"]
+    assert main([*asked, "--set", *MINING, *length, *option.split()]) == 0
     assert all(each["mean"] > 0 for each in json.loads(capsys.readouterr().out)["variants"])
     lengths_s = [row["engine.virtual_s"] for row in load_study("studies/smoke").runs.to_pylist()]
     assert max(lengths_s) < max(each.run_s for each in plan.sweep.variants.values()) / 10
-
-
-@pytest.mark.parametrize(("restarts", "is_advised"), [("false,true", False), ("true,false", False), ("false", True)])
-def test_windows_keep_their_lead_in_if_their_first_blocks_would_be_in_slow_start(restarts, is_advised):
-    """Shorter repetitions are no way out then, because each has a lead-in."""
-    vary = ("at_s=0,600", f"network.transport.restart_after_idle={restarts}")
-    plan = plan_study(Path("smoke"), {"vary": vary, "settings": ("duration_s=1", "network.model=full")})
-    advice = advise_cheaper_study(plan)
-    assert "lead-in" in advice if is_advised else advice == ""
 
 
 @pytest.mark.parametrize(
@@ -315,119 +241,39 @@ def test_windows_keep_their_lead_in_if_their_first_blocks_would_be_in_slow_start
 )
 def test_a_stale_rate_that_theory_does_not_cover_gets_no_such_advice(setting):
     settings = (*MINING, setting)
-    assert not advise_cheaper_study(plan_study(Path("smoke"), {"settings": settings}))
+    assert not advice_for_long_runs(plan_study(Path("smoke"), {"settings": settings}))
 
 
 @pytest.mark.validate
 def test_a_study_ignores_the_forecasts_that_a_killed_one_has_left(tmp_path, capsys):
-    left = RunCost("pbft", 7200, GB, None, "its cause")
+    left = RunCost("pbft", 7200, GB, None)
     costs_file(tmp_path / "runs.jsonl").write_bytes(msgspec.json.encode(left) + b"\n")
     options = ["--set", "duration_s=0.5", "--repeat", "2", "--workers", "1", "--out", str(tmp_path)]
     assert main(["sweep", "smoke", "--vary", "consensus.protocol=pbft,raft", *options]) == 0
-    assert "its cause" not in capsys.readouterr().err
+    assert "about 2 h" not in capsys.readouterr().err
 
 
-def world_of(scenario, *, all_in_sight=True):
-    """Return a stand-in for a world on Starlink."""
-    ground = SimpleNamespace(all_in_sight=all_in_sight)
-    topology = SimpleNamespace(constellation=range(1584), stations=scenario.ground_station, ground=ground)
-    network = SimpleNamespace(orbits=SimpleNamespace(constant=False, topology=topology), contacts=None)
-    hosts = ["gs/" if table.on == "ground" else "sat/" for table in scenario.committee for _ in range(table.count)]
-    return SimpleNamespace(scenario=scenario, network=network, hosts=hosts)
-
-
-@pytest.mark.parametrize(
-    ("counts", "all_in_sight", "is_offered"),
-    [
-        ({"orbit": 20}, True, True),
-        ({"ground": 3}, True, True),
-        ({"orbit": 1, "ground": 3}, True, False),
-        ({"orbit": 4}, True, False),
-        ({"ground": 3}, False, False),
-    ],
-)
-def test_still_satellites_are_offered_only_where_they_are_harmless(counts, all_in_sight, is_offered):
-    committee = [{"on": on, "count": count} for on, count in counts.items()]
-    tables = {
-        "constellation": "starlink_shell1",
-        "ground_stations": ["Paris", "Tokyo", "Miami"],
-        "committee": committee,
-    }
-    assert bool(advise_standing_still(world_of(make_scenario(tables), all_in_sight=all_in_sight), ROUTES)) == is_offered
-
-
-@pytest.mark.parametrize(
-    ("settings", "options"),
-    [
-        ({}, "--vary at_s=0..82800:3600 --set duration_s=20"),
-        ({"duration_s": 1000}, "--vary at_s=0..900:150 --set duration_s=20"),
-        ({"duration_s": 500}, "--set duration_s=20 --over start,chance --repeat 10"),
-        ({"network.store_and_forward": True}, "--set duration_s=20 --over start,chance --repeat 10"),
-    ],
-)
-def test_a_moving_network_is_offered_windows_if_they_are_cheap_and_allowed(settings, options):
-    tables = {"constellation": "iridium", "committee": [{"on": "orbit", "count": 4}], "duration_s": 86_400}
-    assert " ".join(short_runs(make_scenario(tables, set=settings), 1.0).options) == options
-
-
-def forecast_miners(*walls_s):
-    """Return what a run on moving satellites says at forecasts of `walls_s`, and its advice once it is over."""
-    miners = {"constellation": "starlink_shell1", "committee": [{"on": "orbit", "count": 20}], "duration_s": 7500}
-    scenario = make_scenario(miners | {"consensus": {"protocol": "longest_chain"}})
-    world = world_of(scenario)
-    watch, stream = SimpleNamespace(block_log=SimpleNamespace(blocks=[])), StringIO()
-    progress = Progress(150, 7500, 10, 0, 3, watch, False, None, describe_cause(ROUTES, 1, Counter(), scenario), ROUTES)
-    forecast = RunForecast(ProgressLine("", stream), world, ["quorbit", "sweep", "miners.toml"])
+def forecast_lines(*walls_s):
+    """Return what a run says at forecasts of `walls_s`."""
+    stream = StringIO()
+    forecast = RunForecast(ProgressLine("", stream))
     for wall_s in walls_s:
-        forecast.update(replace(progress, cost=Cost(wall_s, 0.22 * GB, 16 * GB)))
-    forecast.update(replace(progress, over=True))
-    return stream.getvalue().splitlines(), forecast.cheaper
+        forecast.update(Progress(150, 7500, 10, 0, 3, None, False, Cost(wall_s, 0.22 * GB, 16 * GB)))
+    return stream.getvalue().splitlines()
 
 
-def test_a_forecast_gives_the_estimate_then_its_cause_and_remedies_once():
-    lines, cheaper = forecast_miners(120, 130, 600)
-    assert lines == [
+def test_a_forecast_is_repeated_without_its_advice_if_it_has_grown():
+    assert forecast_lines(30, 120, 130, 600) == [
         "this run will take about 2 min and 0.22 GB",
-        "  100 % of the time so far was for links and routes (network.reconfiguration_interval_s)",
-        "  short runs at different start times give the median sooner, but no tail or rare event:",
-        "    quorbit sweep miners.toml --set duration_s=300 --over start,chance --repeat 10",
-        "  still satellites save the time for routes, but can be 5 % too fast and miss an orbit's tail:",
-        "    add --set network.update_interval_s=inf network.reconfiguration_interval_s=inf",
+        "  a few blocks often give the same answer: see duration_blocks in docs/speed.md",
         "this run will take about 10 min and 0.22 GB",
     ]
-    assert not cheaper
 
 
-def test_a_narrow_terminal_wraps_a_forecast_between_words_but_not_its_commands(monkeypatch):
-    piped, _ = forecast_miners(120)
+def test_a_narrow_terminal_wraps_a_forecast_between_words(monkeypatch):
+    piped = forecast_lines(120)
     monkeypatch.setenv("COLUMNS", "60")
     monkeypatch.setattr(sys, "stderr", SimpleNamespace(isatty=lambda: True))
-    lines, _ = forecast_miners(120)
-    assert [line for line in lines if len(line) > 60] == [line for line in piped if "--set" in line]
+    lines = forecast_lines(120)
+    assert max(map(len, lines)) <= 60 < max(map(len, piped))
     assert " ".join(lines).split() == " ".join(piped).split()
-
-
-def test_a_run_without_a_forecast_keeps_its_remedy_for_the_end():
-    lines, cheaper = forecast_miners(30)
-    assert not lines
-    assert cheaper.startswith("still satellites save the time for routes, but")
-
-
-@pytest.mark.validate
-@pytest.mark.parametrize(("routes_s", "named"), [(3, None), (4, (ROUTES, 0.4))])
-def test_a_cause_is_named_only_if_it_takes_a_third_of_the_time(routes_s, named):
-    profile = CostProfile()
-    profile._spent_s.update({ROUTES: routes_s, None: 10 - routes_s})
-    assert profile.costliest() == named
-
-
-@pytest.mark.parametrize(
-    ("part", "messages", "cause"),
-    [
-        (TRANSPORT, {"batch": 85, "transaction": 5, "block": 10}, "90 % of the messages so far carry transactions"),
-        (TRANSPORT, {"batch": 40, "block": 60}, "50 % of the time so far was for the transport"),
-        (ROUTES, {"batch": 90, "block": 10}, "50 % of the time so far was for links and routes"),
-    ],
-)
-def test_the_load_is_named_if_most_messages_carry_it(part, messages, cause):
-    assert describe_cause(part, 0.5, Counter(messages), make_scenario(LABORATORY)).startswith(cause)

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Mapping
 from typing import Any, Final
 
 import numpy as np
@@ -81,18 +80,6 @@ class PackedColumns:
     def blob(self) -> bytes:
         """Return all columns as one zlib-compressed byte string."""
         return zlib.compress(b"".join(self._parts), 9)
-
-
-def unpack(manifest: Mapping[str, Mapping[str, Any]], blob: bytes, name: str) -> npt.NDArray[Any]:
-    """Read one column from a blob. A quantised column is returned as floats, with NaN for missing values."""
-    column, content = manifest[name], zlib.decompress(blob)
-    count = int(np.prod(column["shape"], dtype=np.int64))
-    values = np.frombuffer(content, f"<{column['type']}", count, column["at"]).reshape(column["shape"])
-    if "scale" not in column:
-        return values
-    scale = column["scale"]
-    factor = unpack(manifest, blob, scale)[:, None] if isinstance(scale, str) else scale
-    return np.where(values == column["none"], np.nan, values * factor)
 
 
 def _coded(steps: FloatArray, kind: str) -> npt.NDArray[Any]:
