@@ -21,11 +21,11 @@ from public_surface import listing, promises, surface
 
 RELEASES = Path(__file__).parent
 STORED = {
-    "run_on_satellites": "run scenarios/satellites_hotstuff.toml --cross-check",
-    "run_with_queues": "run scenarios/queues_tendermint.toml",
-    "run_of_preset": "run small_hub.toml",
-    "study": "sweep study.toml --cross-check --workers 1",
-    "emulation": "emulate small_hub.toml --set duration_s=2 -- bash -c 'echo {number}; sleep 0.5'",
+    "window": "run scenarios/window_pbft.toml",
+    "run_with_crashed_leader": "run scenarios/leader_raft.toml --cross-check",
+    "run_with_values": "run nearest.toml",
+    "study": "sweep study.toml --workers 1",
+    "emulation": "emulate scenarios/leader_raft.toml --set fault=[] duration_s=2 -- bash -c 'echo {number}; sleep 0.5'",
 }
 """Commands whose folders are kept, by name: the kinds of stored data that the newest release added or changed."""
 

@@ -97,8 +97,8 @@ def misread(tree, stored, copies):
 
 @pytest.fixture(
     scope="module",
-    params=[None, *(pytest.param(commit, marks=pytest.mark.full) for commit in ("492c1ab", "d7510b1"))],
-    ids=["last", "1.1.0", "1.2.0"],
+    params=[None, *(pytest.param(commit, marks=pytest.mark.full) for commit in ("492c1ab", "d7510b1", "70831b1"))],
+    ids=["last", "1.1.0", "1.2.0", "1.3.0"],
 )
 def earlier(request, release):
     return release(request.param)

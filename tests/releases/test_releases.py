@@ -20,7 +20,7 @@ from tests.releases.outcomes import SEEDS, outcome, write_by_line
 from tests.releases.played_commands import check, check_program, parts_of
 
 RELEASES = Path(__file__).parent
-OLDEST, NEWEST = "c8e8b30", "70831b1"
+OLDEST, NEWEST = "c8e8b30", "d9e8544"
 PINS = RELEASES / "first_seeds.json"
 """Today's numbers with the first seed, for the scenarios in which they differ from the release's."""
 
@@ -142,7 +142,7 @@ def parts():
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases(f"{OLDEST}-what_fails", "ae17e35-a_run_and_*", f"{NEWEST}-the_cross-check*")
+@pytest.mark.ci_cases(f"{OLDEST}-what_fails", "ae17e35-a_run_and_*", f"{NEWEST}-a_window*")
 @pytest.mark.parametrize(("release", "steps"), [*parts()])
 def test_commands_do_what_they_did(release, steps, as_user, play):
     as_user(release)
@@ -151,7 +151,7 @@ def test_commands_do_what_they_did(release, steps, as_user, play):
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases("*-modules_of_before", "*-derived_protocols", "*-hooks", f"{NEWEST}-*-cross_check*")
+@pytest.mark.ci_cases("*-modules_of_before", "*-derived_protocols", "*-hooks", f"{NEWEST}-*")
 @pytest.mark.parametrize("program", cases("programs/*.py"))
 def test_a_program_runs(program, as_user):
     as_user(program.parents[1])
@@ -249,7 +249,7 @@ def test_a_stored_run_is_repeated_with_the_protocol_that_it_keeps(protocol, as_u
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases(f"{OLDEST}-stored-run-*", f"{NEWEST}-stored-run_with_queues-*")
+@pytest.mark.ci_cases(f"{OLDEST}-stored-run-*", f"{NEWEST}-stored-run_with_values-*")
 @pytest.mark.parametrize("run", cases("stored/*/result.json"))
 def test_commands_take_a_stored_run(run, as_user, play):
     as_user(run.parents[2])
