@@ -6,15 +6,14 @@ warning says that the latency covers only the transactions that became final.
 
 from __future__ import annotations
 
-import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Annotated
 
 import numpy as np
 
 from quorbit.consensus.float_sums import sum_in_order
+from quorbit.measure.backlog import SEGMENTS, STUDENT, estimate_backlog_growth
 from quorbit.measure.censorship import Censorship
 from quorbit.measure.confirmation import LatencyParts
 from quorbit.measure.metrics import BlockMetrics
@@ -30,30 +29,16 @@ from quorbit.measure.result_structs import (
     Unit,
 )
 from quorbit.measure.statistics import MS, Summary, summary
-from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.arrays import FloatArray
 from quorbit.node.transactions.mempool import FullBlocks, Pool
 from quorbit.time_units import three_digits
 
 FULL = "mempool_full"
-SEGMENTS = 10
-"""Number of equal segments into which the second half of a run is divided to estimate backlog growth."""
-CONFIDENCE = 2.262
-"""Standard errors above which growth is significant: Student's t, 9 degrees of freedom, 0.975."""
 RFC2647 = Source("goodput as in RFC 2647, section 3.17")
 LITTLE61 = Source(
     "Little, Operations Research 9, 1961: only without growth is there a mean number waiting, and a mean wait"
 )
 LAW_KELTON = Source("batch means, Law and Kelton, Simulation Modeling and Analysis, chapter 9")
-
-
-@dataclass(frozen=True)
-class Growth:
-    """Growth rate of the transaction backlog in the second half of a run. Refused transactions count as backlog."""
-
-    per_s: float
-    se: float
-    stable: bool | None
-    """True if the growth is not statistically significant; None if the run is inconclusive."""
 
 
 class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
@@ -88,14 +73,17 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     """Number of transactions that are neither dropped nor final when the run ends."""
     backlog_growth_per_s: Annotated[float | None, Unit("1/s"), LITTLE61, LESS, SIGNED]
     """Growth of the number of transactions that are neither lost nor final, including transactions that full mempools
-    refused: mean over ten equal segments of the run's second half."""
+    refused, over the run's second half. It is read just after commits; in a stall, with too few commits, or if blocks
+    are mined, at fixed times."""
     backlog_growth_se: Annotated[float | None, Unit("1/s"), LAW_KELTON, NEITHER]
-    """Standard error of the backlog's growth, from the scatter of the ten segments."""
+    """Standard error of the backlog's growth, from the scatter of the segments between the readings."""
     stable: Annotated[bool | None, LAW_KELTON, NEITHER]
-    """True if the backlog grows by at most 2.262 standard errors (Student's t, 97.5 %, 9 degrees of freedom), apart
-    from its rise between two commits. If mined blocks have room, its rise with their random wait for confirmations does
-    not count either. It is null if no block was final before the second half, or if the data is too noisy to detect
-    even a complete stall."""
+    """True unless the 95 % interval of the backlog's growth (Student's t) is above zero. For mined blocks, its rise
+    between two commits does not count, nor, if they have room, its rise with their random wait for confirmations. It is
+    null if no block was final before the second half, or if the commits are too few or the data too noisy to tell."""
+    backlog_growth_segments: Annotated[int | None, LAW_KELTON, NEITHER] = None
+    """Number of segments between the readings of the backlog, from three to ten. `backlog_growth_se` has one degree of
+    freedom less."""
     steady_transactions_per_s: Annotated[float | None, Unit("1/s"), MORE] = None
     """Throughput after a warm-up: transactions that became final per second, from the first commit after a third of
     the run. A stall at the end of the run counts."""
@@ -133,7 +121,7 @@ def workload_metrics(
     submitted = arrived - (all_final - final) - sum((dropped_before or {}).values())
     offered = final if isinstance(pool, FullBlocks) else arrived - (metrics.since_ns and pool.arrived(metrics.since_ns))
     size_bytes = metrics.payload_bytes
-    growth = _estimate_backlog_growth(metrics, pool, reached_ns)
+    growth = estimate_backlog_growth(metrics, pool, reached_ns)
     to_replica, in_mempool, in_consensus = _split_latencies_ms(metrics, pool)
     steady_per_s, steady_ms = _steady_state(metrics, reached_ns, (to_replica, in_mempool, in_consensus))
     return WorkloadMetrics(
@@ -152,6 +140,7 @@ def workload_metrics(
         backlog=arrived - pool.lost(reached_ns) - pool.drops[FULL] - all_final,
         backlog_growth_per_s=None if growth is None else growth.per_s,
         backlog_growth_se=None if growth is None else growth.se,
+        backlog_growth_segments=None if growth is None else growth.segments,
         stable=None if growth is None else growth.stable,
     )
 
@@ -171,7 +160,8 @@ def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Itera
 
 def format_growth(found: WorkloadMetrics) -> str:
     """Format how fast the transaction backlog grew, with a 95 % confidence interval, from the metrics `found`."""
-    growth, most = found.backlog_growth_per_s or 0.0, CONFIDENCE * (found.backlog_growth_se or 0.0)
+    segments = found.backlog_growth_segments or SEGMENTS  # older results always had that many
+    growth, most = found.backlog_growth_per_s or 0.0, STUDENT[segments] * (found.backlog_growth_se or 0.0)
     value, low, high = map(three_digits, (growth, growth - most, growth + most))
     return f"{value} per second (95 % interval {low} to {high})"
 
@@ -218,69 +208,3 @@ def _steady_state(
         chosen = np.repeat(measured, counts)
         latency_ms = round(sum_in_order(float(part.sum(where=chosen)) for part in parts_ms) / count, 3)
     return count * 1e9 / float(end_ns - commits_ns[0]), latency_ms
-
-
-def _estimate_backlog_growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> Growth | None:
-    """Estimate how fast the backlog of transactions grew in the run's second half, and whether that is significant.
-
-    Return None if no transaction was submitted.
-    """
-    # The standard error comes from the growth in `SEGMENTS` equal periods. It is conservative under a stable load,
-    # because neighbouring periods are then negatively correlated. The test was calibrated on 400 queues with Poisson
-    # arrivals, each served by a block of 100 transactions every 0.1 s for 60 s. It reported growth in none of them at
-    # 98 % of capacity, in 2 % at 100 %, in 86 % at 102 %, and in all at 105 %.
-    since_ns, length_ns, metrics = metrics.since_ns, reached_ns - metrics.since_ns, metrics.whole
-    edges = [since_ns + length_ns // 2 + length_ns * k // (2 * SEGMENTS) for k in range(SEGMENTS + 1)]
-    lengths_s = np.diff(edges) / 1e9
-    arrived = np.array([pool.arrived(at_ns) for at_ns in edges], dtype=np.float64)
-    if not arrived[-1] or not lengths_s.all():
-        return None
-    _, final_ns = metrics.final_ns
-    order = np.argsort(final_ns, kind="stable")
-    final = np.concatenate([[0.0], np.cumsum(metrics.final_counts[order])])
-    finished = final[np.searchsorted(final_ns[order], edges, side="right")]
-    lost = np.array([pool.lost(at_ns) for at_ns in edges], dtype=np.float64)
-    growths = np.diff(arrived - lost - finished) / lengths_s
-    mean, se = float(growths.mean()), float(growths.std(ddof=1)) / math.sqrt(SEGMENTS)
-    rate = float(arrived[-1] - arrived[0]) / float(lengths_s.sum())
-    # Inconclusive if no block was final yet (the backlog must grow then), or if noise would hide even a full stall.
-    telling = len(final_ns) > 0 and int(final_ns.min()) <= edges[0] and CONFIDENCE * se < rate
-    rise = _rise_between_commits(final_ns, edges[0], edges[-1], float(finished[-1] - finished[0]))
-    if metrics.mined and telling and _blocks_have_room(metrics, pool):
-        rise += math.ceil(rate * _longer_confirmation_s(metrics, edges[0], edges[-1]))
-    is_stable = mean - rise / float(lengths_s.sum()) <= CONFIDENCE * se
-    return Growth(mean, se, is_stable if telling else None)
-
-
-def _rise_between_commits(final_ns: IntArray, begin_ns: int, end_ns: int, finished: float) -> int:
-    """Return how much even a steady backlog grows because a period ends longer after a commit than it began.
-
-    The scatter of the segments does not show this error if each has as many commits as the next. `finished` is the
-    number of transactions that became final in the period.
-    """
-    commits_ns = np.unique(final_ns)
-    if len(commits_ns) < 2 or commits_ns[0] > begin_ns:
-        return 0
-    times_ns = np.array([begin_ns, end_ns])
-    waited_ns = times_ns - commits_ns[np.searchsorted(commits_ns, times_ns, side="right") - 1]
-    before_ns, after_ns = np.minimum(waited_ns, np.median(np.diff(commits_ns)))  # a stall is no part of the rhythm
-    longer_ns = max(0.0, float(after_ns - before_ns))
-    # Those transactions arrived between the two commits, and `longer_ns` adds more at the same rate.
-    return math.ceil(finished * longer_ns / max(1.0, end_ns - begin_ns - longer_ns))
-
-
-def _blocks_have_room(metrics: BlockMetrics, pool: Pool) -> bool:
-    """Return True if the last final block left fewer transactions waiting than an average block holds."""
-    proposed_ns = int(metrics.block_log.proposed_ns[metrics.final_ns[0][-1]])
-    left = pool.arrived(proposed_ns) - pool.lost(proposed_ns) - metrics.final_counts.sum()
-    return bool(left < metrics.final_counts.mean())
-
-
-def _longer_confirmation_s(metrics: BlockMetrics, begin_ns: int, end_ns: int) -> float:
-    """Return how much longer the latest final block waited for its confirmations at the end than at the beginning.
-
-    That wait is a sum of random block intervals, so it can drift in one direction through all segments.
-    """
-    final_ns, waited_ns = metrics.final_ns[1], metrics.finality_ns[1]
-    before_ns, after_ns = (waited_ns[final_ns <= at_ns][-1] for at_ns in (begin_ns, end_ns))
-    return max(0.0, float(after_ns - before_ns)) / 1e9

@@ -9,9 +9,10 @@ import pytest
 
 from quorbit import load_scenario, simulate
 from quorbit.consensus.protocols.longest_chain import Mined
+from quorbit.measure.backlog import STUDENT
 from quorbit.measure.block_log import BlockLog
 from quorbit.measure.metrics import BlockMetrics
-from quorbit.measure.throughput import CONFIDENCE, WorkloadMetrics, workload_metrics, workload_warnings
+from quorbit.measure.throughput import WorkloadMetrics, workload_metrics, workload_warnings
 from quorbit.node.transactions.mempool import Mempool
 from quorbit.protocol import GENESIS, Block, Height, Payload, ReplicaId, View
 from tests.laboratory import MS
@@ -48,6 +49,7 @@ def test_a_stable_load_by_hand() -> None:
         "backlog_growth_per_s": 0.0,
         "backlog_growth_se": 0.0,
         "stable": True,
+        "backlog_growth_segments": 10,
         "steady_transactions_per_s": 100.0,
     }
     assert report.to_replica_ms is not None
@@ -104,7 +106,7 @@ def test_a_drift_in_the_wait_for_confirmations_is_no_overload_unless_blocks_are_
     found = simulate(
         load_scenario("smoke", [*mining, f"seed={seed}", f"workload.block_max_bytes={block_max_bytes}"])
     ).workload
-    assert found.backlog_growth_per_s > CONFIDENCE * found.backlog_growth_se
+    assert found.backlog_growth_per_s > STUDENT[found.backlog_growth_segments] * found.backlog_growth_se
     assert found.stable is stable
 
 

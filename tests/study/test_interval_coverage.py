@@ -1,16 +1,15 @@
 """Every kind of 95 % interval that Quorbit prints holds the true value about that often, on known distributions."""
 
 import math
-from dataclasses import astuple
 from types import SimpleNamespace
 
 import numpy as np
 import pytest
 from scipy.stats import binom
 
+from quorbit.measure.backlog import STUDENT, estimate_backlog_growth
 from quorbit.measure.reversals import miner_revenues
 from quorbit.measure.statistics import proportion
-from quorbit.measure.throughput import CONFIDENCE, _estimate_backlog_growth
 from quorbit.study.metrics.ranking import Contender, compare_paired, estimate, pool_rate
 from quorbit.study.metrics.success import estimate_success, widen_ratio
 from quorbit.study.runs.row import Row
@@ -115,17 +114,20 @@ def test_a_revenue_that_comes_in_bursts():
     assert coverage(0.3, draw) > 0.93
 
 
+@pytest.mark.parametrize("blocks", [6, 10, 15, 200])
 @pytest.mark.parametrize("burst", [1, 20])
-def test_the_growth_of_a_backlog(burst):
-    """400 transactions arrive per second, alone or in bursts, and a block of 10 becomes final every 0.1 s."""
-    final_ns = np.arange(1, 201) * 10**8
-    metrics = SimpleNamespace(final_ns=(None, final_ns), final_counts=np.full(200, 10), since_ns=0, mined=False)
+def test_the_growth_of_a_backlog(burst, blocks):
+    """400 transactions arrive per second, alone or in bursts, and 100 become final, in `blocks` blocks over 20 s."""
+    final_ns = np.arange(1, blocks + 1) * 20 * 10**9 // blocks
+    counts = np.full(blocks, 2000 / blocks)
+    metrics = SimpleNamespace(final_ns=(None, final_ns), final_counts=counts, since_ns=0, mined=False)
     metrics.whole = metrics
 
     def draw(rng):
         arrived = burst * rng.poisson(0.4 / burst, 20_001).cumsum()
         pool = SimpleNamespace(arrived=lambda at_ns: arrived[at_ns // 10**6], lost=lambda at_ns: 0)
-        mean, error, _ = astuple(_estimate_backlog_growth(metrics, pool, 20 * 10**9))
-        return SimpleNamespace(low=mean - CONFIDENCE * error, high=mean + CONFIDENCE * error)
+        growth = estimate_backlog_growth(metrics, pool, 20 * 10**9)
+        margin = STUDENT[growth.segments] * growth.se
+        return SimpleNamespace(low=growth.per_s - margin, high=growth.per_s + margin)
 
-    assert coverage(300, draw) > 0.92
+    assert 0.92 < coverage(300, draw) < 0.98

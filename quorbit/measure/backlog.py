@@ -1,0 +1,171 @@
+"""Estimates how fast the backlog of transactions grows, and tests whether it grows at all.
+
+The backlog is a sawtooth: it rises between two commits and drops at each. It is therefore read just after commits.
+Under overload these readings are a random walk with a drift, whose steps are independent, so Student's t applies.
+Below capacity they are stationary: their steps cancel, and the test errs on the side of "stable".
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, replace
+from typing import Final
+
+import numpy as np
+
+from quorbit.measure.metrics import BlockMetrics
+from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.node.transactions.mempool import Pool
+
+SEGMENTS: Final = 10
+"""Largest number of segments into which the second half of a run is divided."""
+FEWEST_SEGMENTS: Final = 3
+"""With two, the interval is 13 standard errors wide on each side, and hides most overloads."""
+STUDENT: Final = dict(enumerate((4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262), start=FEWEST_SEGMENTS))
+"""Half the width of a 95 % interval in standard errors, by the number of segments. scipy would be slow to import."""
+STALL: Final = 2
+"""A pause is a stall if it is more than this many times as long as the longest pause that recurs."""
+
+
+@dataclass(frozen=True)
+class Growth:
+    """Growth rate of the transaction backlog in the second half of a run. Refused transactions count as backlog."""
+
+    per_s: float
+    se: float
+    segments: int
+    stable: bool | None
+    """True if the growth is not statistically significant; None if the run is inconclusive."""
+
+
+def estimate_backlog_growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> Growth | None:
+    """Estimate how fast the backlog of transactions grew in the run's second half, and whether that is significant.
+
+    Return None if no transaction was submitted.
+    """
+    since_ns, length_ns, metrics = metrics.since_ns, reached_ns - metrics.since_ns, metrics.whole
+    edges_ns = np.array([since_ns + length_ns // 2 + length_ns * k // (2 * SEGMENTS) for k in range(SEGMENTS + 1)])
+    if not pool.arrived(int(edges_ns[-1])) or not np.diff(edges_ns).all():
+        return None
+    if metrics.mined:
+        return _growth_when_mined(metrics, pool, edges_ns)
+    edges_ns[-1] = reached_ns  # not rounded down, because a run may end at the instant of a commit
+    commits_ns = np.unique(metrics.final_ns[1])
+    readings_ns = _move_to_commits(edges_ns, commits_ns, reached_ns)
+    at_edges = _growth_between(metrics, pool, edges_ns)
+    has_enough = len(readings_ns) > FEWEST_SEGMENTS
+    growth = _growth_between(metrics, pool, readings_ns) if has_enough else replace(at_edges, stable=None)
+    # Fixed times still show an overload of few commits, or the last of several stalls. But if every segment has a
+    # commit, all may rise alike along the teeth, without any overload.
+    commits = np.diff(np.searchsorted(commits_ns, edges_ns, side="right"))
+    if growth.stable is not False and at_edges.stable is False and not commits.all():
+        return at_edges
+    return growth
+
+
+def _move_to_commits(edges_ns: IntArray, commits_ns: IntArray, reached_ns: int) -> IntArray:
+    """Move each time back to the latest commit, unless it is in a stall, and return the distinct times in order."""
+    if len(commits_ns) < 2:
+        return edges_ns
+    recurring_ns = _recurring_pause_ns(commits_ns, int(edges_ns[0]))
+    pauses_ns = np.diff(commits_ns, append=reached_ns)
+    latest = np.searchsorted(commits_ns, edges_ns, side="right") - 1
+    in_rhythm = (latest >= 0) & (pauses_ns[latest] <= STALL * recurring_ns)
+    # Commits may come in bursts, as between timeouts. The backlog is then lowest after a burst's last commit.
+    ends_burst = 2 * pauses_ns >= recurring_ns
+    ends_burst[-1] |= ends_burst[:-1].all()  # the end of the run has cut the last pause short
+    burst_end = np.maximum.accumulate(np.where(ends_burst, np.arange(len(commits_ns)), -1))[latest]
+    is_recent = (burst_end >= 0) & (commits_ns[latest] - commits_ns[burst_end] <= STALL * recurring_ns)
+    moved_ns = commits_ns[np.where(is_recent, burst_end, latest)]
+    return np.unique(np.where(in_rhythm, moved_ns, edges_ns))
+
+
+def _recurring_pause_ns(commits_ns: IntArray, begin_ns: int) -> int:
+    """Return the longest pause between commits that occurred twice, at least once after `begin_ns`."""
+    # Not the median pause: a crashed leader's timeout in every rotation is part of the chain's rhythm.
+    pauses_ns = np.diff(commits_ns)
+    second_longest_ns = np.sort(pauses_ns)[-2:][0]
+    return int(min(second_longest_ns, pauses_ns[commits_ns[1:] > begin_ns].max(initial=0)))
+
+
+def _growth_between(metrics: BlockMetrics, pool: Pool, times_ns: IntArray) -> Growth:
+    """Estimate the growth from readings of the backlog at `times_ns`."""
+    arrived = np.array([pool.arrived(at_ns) for at_ns in times_ns.tolist()], dtype=np.float64)
+    lost = np.array([pool.lost(at_ns) for at_ns in times_ns.tolist()], dtype=np.float64)
+    steps = np.diff(arrived - lost - _final_by(metrics, times_ns))
+    lengths_ns = np.diff(times_ns)
+    segments = len(steps)
+    # The ratio estimator: a segment counts by its length. For equal segments, it is the mean of their growths.
+    growths = steps / (lengths_ns / 1e9)
+    differ_by_rounding = np.ptp(lengths_ns) <= 1
+    weights = np.ones(segments) if differ_by_rounding else lengths_ns / lengths_ns.mean()
+    per_s = float((weights * growths).mean())
+    scatter = math.sqrt(float(np.square(weights * (growths - per_s)).sum()) / (segments - 1))
+    se = scatter / math.sqrt(segments)
+    margin = STUDENT[segments] * se
+    # Inconclusive if no block was final yet (the backlog must grow then), or if noise would hide even a full stall.
+    telling = bool((metrics.final_ns[1] <= times_ns[0]).any()) and margin < _offered_per_s(pool, times_ns)
+    return Growth(per_s, se, segments, per_s <= margin if telling else None)
+
+
+def _final_by(metrics: BlockMetrics, times_ns: IntArray) -> FloatArray:
+    """Return the number of transactions that were final at each time, with those of a commit at that instant."""
+    _, final_ns = metrics.final_ns
+    order = np.argsort(final_ns, kind="stable")
+    final = np.concatenate([[0.0], np.cumsum(metrics.final_counts[order])])
+    return final[np.searchsorted(final_ns[order], times_ns, side="right")]
+
+
+def _offered_per_s(pool: Pool, times_ns: IntArray) -> float:
+    return (pool.arrived(int(times_ns[-1])) - pool.arrived(int(times_ns[0]))) / float((np.diff(times_ns) / 1e9).sum())
+
+
+def _growth_when_mined(metrics: BlockMetrics, pool: Pool, edges_ns: IntArray) -> Growth:
+    """Estimate the growth at the fixed times `edges_ns`, and excuse the part that is due to the luck of mining.
+
+    Mined blocks have no rhythm, and the backlog after a commit varies with the block's wait for confirmations.
+    """
+    growth = _growth_between(metrics, pool, edges_ns)
+    if growth.stable is not False:
+        return growth
+    begin_ns, end_ns = int(edges_ns[0]), int(edges_ns[-1])
+    finished = _final_by(metrics, edges_ns)
+    rise = _rise_between_commits(metrics.final_ns[1], begin_ns, end_ns, float(finished[-1] - finished[0]))
+    if _blocks_have_room(metrics, pool):
+        rise += math.ceil(_offered_per_s(pool, edges_ns) * _longer_confirmation_s(metrics, begin_ns, end_ns))
+    excused_per_s = rise * 1e9 / (end_ns - begin_ns)
+    return replace(growth, stable=growth.per_s - excused_per_s <= STUDENT[growth.segments] * growth.se)
+
+
+def _rise_between_commits(final_ns: IntArray, begin_ns: int, end_ns: int, finished: float) -> int:
+    """Return how much even a steady backlog grows because a period ends longer after a commit than it began.
+
+    The scatter of the segments does not show this error if each has as many commits as the next. `finished` is the
+    number of transactions that became final in the period.
+    """
+    commits_ns = np.unique(final_ns)
+    if len(commits_ns) < 2:
+        return 0
+    times_ns = np.array([begin_ns, end_ns])
+    waited_ns = times_ns - commits_ns[np.searchsorted(commits_ns, times_ns, side="right") - 1]
+    before_ns, after_ns = np.minimum(waited_ns, np.median(np.diff(commits_ns)))  # a stall is no part of the rhythm
+    longer_ns = max(0.0, float(after_ns - before_ns))
+    # Those transactions arrived between the two commits, and `longer_ns` adds more at the same rate.
+    return math.ceil(finished * longer_ns / max(1.0, end_ns - begin_ns - longer_ns))
+
+
+def _blocks_have_room(metrics: BlockMetrics, pool: Pool) -> bool:
+    """Return True if the last final block left fewer transactions waiting than an average block holds."""
+    proposed_ns = int(metrics.block_log.proposed_ns[metrics.final_ns[0][-1]])
+    left = pool.arrived(proposed_ns) - pool.lost(proposed_ns) - metrics.final_counts.sum()
+    return bool(left < metrics.final_counts.mean())
+
+
+def _longer_confirmation_s(metrics: BlockMetrics, begin_ns: int, end_ns: int) -> float:
+    """Return how much longer the latest final block waited for its confirmations at the end than at the beginning.
+
+    That wait is a sum of random block intervals, so it can drift in one direction through all segments.
+    """
+    final_ns, waited_ns = metrics.final_ns[1], metrics.finality_ns[1]
+    before_ns, after_ns = (waited_ns[final_ns <= at_ns][-1] for at_ns in (begin_ns, end_ns))
+    return max(0.0, float(after_ns - before_ns)) / 1e9
