@@ -2,13 +2,13 @@
 
 import re
 import unicodedata
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeGuard
+from typing import TypeGuard
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -17,7 +17,7 @@ from quorbit.escaping import command_line
 from quorbit.example_menu import FOLDER, Example, example_names, shipped_study
 from quorbit.network.tables.json_and_toml import NestingError, parse_toml
 from quorbit.network.tables.text_files import read_text
-from quorbit.node.protocol_registry import BUILT_IN, built_in_base, load_protocol
+from quorbit.node.protocol_registry import BUILT_IN, built_in_base
 from quorbit.scenario.access_presets import fill_in_access
 from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES, fill_in_abci_name
 from quorbit.scenario.chains import advice_on_name, join_hosts_to_satellites
@@ -37,20 +37,21 @@ from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_validation import Reader
 from quorbit.scenario.merge.conflicts import PROTOCOL, advise_on_relays, settle_conflicts
-from quorbit.scenario.merge.layers import Input, Layers, name_shells, table_at, tables_at, value_at
+from quorbit.scenario.merge.layers import Input, Layers, name_shells, tables_at, value_at
 from quorbit.scenario.merge.model_transport import imply_transport, lost_transport_warnings
 from quorbit.scenario.merge.moved_hosts import keep_host_values
 from quorbit.scenario.merge.origin import DELTA, DURATION, LATENESS, TABLE, VERIFICATION, Origin, record_origin
-from quorbit.scenario.merge.protocol_swap import adapt_to_protocol, read_shared_pace
+from quorbit.scenario.merge.protocol_swap import adapt_to_protocol
 from quorbit.scenario.merge.stored_layer import is_stored, read_record, reopen
-from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
-from quorbit.scenario.models import DEFAULT_START, Consensus, Scenario
+from quorbit.scenario.mistakes import ScenarioError, Sources
+from quorbit.scenario.models import DEFAULT_START, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.scenario.overrides import Setting, settings_of
 from quorbit.scenario.place_names import PlaceNames, city_key, without_number
 from quorbit.scenario.programs import expand_scenario_folder
-from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT, Horizon, did_you_mean, existing_file
+from quorbit.scenario.quantities import Horizon, did_you_mean, existing_file
+from quorbit.scenario.run_length import convert_duration
 from quorbit.scenario.station_table import expand_station_table
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 from quorbit.scenario.unused.keys import SHORTHANDS, copied_keys
@@ -65,7 +66,6 @@ _ENDPOINT_KEYS = {
     "program": ("at",),
 }
 """For each array of tables, the keys whose values can name endpoints."""
-_BLOCKS: Final = "duration_blocks"
 
 
 def load_scenario(
@@ -253,7 +253,7 @@ def _locate_code(tables: dict[str, object], folder: Path) -> None:
 
 def _hide_unexpanded(draft: Scenario, tables: dict[str, object]) -> None:
     """Skip the checks that need what a key should have been expanded to. That key is invalid, and has been reported."""
-    expanded = {"ground_stations": "ground_station", "constellation": "shell", _BLOCKS: "duration_s"}
+    expanded = {"ground_stations": "ground_station", "constellation": "shell", "duration_blocks": "duration_s"}
     for key in expanded.keys() & tables.keys():
         draft.__dict__.pop(expanded[key], None)
     if "chain" in tables or any("cities" in table for table in tables_at(tables, "committee")):
@@ -490,32 +490,3 @@ def fill_in_block_size(tables: dict[str, object]) -> None:
         workload.setdefault("transactions_per_s", None)
         if isinstance(size := workload["block_bytes"], int | float) and 1 <= size <= 1e12 and size == int(size):
             workload.setdefault("block_max_bytes", int(size))
-
-
-def convert_duration(tables: dict[str, object], protocol: type[Replica] | None) -> Iterator[Mistake]:
-    """Replace `duration_blocks` by the equivalent `duration_s`, or yield the mistake that prevents the conversion.
-
-    An invalid number or protocol parameter is left in place for other checks to report.
-    """
-    blocks = tables.get(_BLOCKS)
-    if isinstance(blocks, bool) or not isinstance(blocks, int | float) or not 1 <= blocks <= 1e12 or blocks % 1:
-        return
-    if "duration_s" in tables:
-        yield Mistake((_BLOCKS,), "takes the place of duration_s; give one", blocks)
-        return
-    if table_at(tables, "consensus").keys().isdisjoint({"protocol", "command"}):
-        protocol = load_protocol(Consensus.model_construct().protocol)
-    if protocol is None:
-        return
-    if (pace := read_shared_pace(tables, protocol)) is None:
-        return
-    key = pace.key
-    duration_s = blocks * pace.interval_s
-    if not duration_s:
-        remedy = "give duration_s" if key is None else f"set consensus.parameters.{key}, or give duration_s"
-        yield Mistake((_BLOCKS,), f"needs a block interval, and {protocol.facts.name} has none; {remedy}", blocks)
-    elif duration_s > MAX_TIME_S:
-        yield Mistake((_BLOCKS,), f"makes a run of {duration_s:g} s, and the longest is {MAX_TIME_TEXT}", blocks)
-    else:
-        tables["duration_s"] = float(f"{duration_s:.12g}")
-        del tables[_BLOCKS]

@@ -27,9 +27,9 @@ from quorbit.scenario.checks.epochs import check_epochs, check_follower, check_m
 from quorbit.scenario.checks.exclusions import check_exclusions
 from quorbit.scenario.checks.faults import check_fault
 from quorbit.scenario.checks.fibre import check_customers, check_fibre, check_gateways
-from quorbit.scenario.checks.flight_window import check_flight_window
 from quorbit.scenario.checks.programs import check_program
 from quorbit.scenario.checks.protocol import check_leaders, check_protocol, check_quorum, check_reversals
+from quorbit.scenario.checks.timeline import check_timeline
 from quorbit.scenario.compute import VERIFICATION_KEYS
 from quorbit.scenario.files.data_files import read_peers, read_regions, read_rtts
 from quorbit.scenario.mistakes import ABSENT, Mistake, until_unreadable
@@ -73,7 +73,7 @@ def check_across_keys(draft: Scenario) -> Iterator[Mistake]:
         check_workload,
         check_batches,
         check_exclusions,
-        check_flight_window,
+        check_timeline,
         check_epochs,
         check_membership,
         check_application,

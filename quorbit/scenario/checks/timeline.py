@@ -15,7 +15,7 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 _NEW_CHAIN: Final = "a window starts a new chain, which cannot show what happened before it"
 
 
-def check_flight_window(places: Places) -> Iterator[Mistake]:
+def check_timeline(places: Places) -> Iterator[Mistake]:
     if places.draft.at_s:
         for path, value, reason in _find_timed_keys(places):
             yield Mistake(path, f"cannot be combined with at_s: {reason}", value, "remove one of them")
