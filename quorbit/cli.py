@@ -197,18 +197,36 @@ def spread_options(words: Sequence[str]) -> list[str]:
     """Repeat options that take several values: `--set a=1 b=2` becomes `--set a=1 --set b=2`. Arguments after `--` are
     unchanged."""
     spread: list[str] = []
-    option = ""
+    option, option_at = "", 0
     end = words.index("--") if "--" in words else len(words)
     for word in words[:end]:
         if word in _MULTI_VALUE_OPTIONS:
-            option = word
+            option, option_at = word, len(spread)
         elif option and spread[-1] != option:  # the first value already follows the option
             if _MULTI_VALUE_OPTIONS[option](word):
                 spread.append(option)
             else:
                 option = ""
+        if option == "--set" and _is_length(word):
+            earlier = _without_lengths(spread[:option_at])
+            spread, option_at = [*earlier, *spread[option_at:]], len(earlier)
         spread.append(word)
     return [*spread, *words[end:]]
+
+
+def _is_length(word: str) -> bool:
+    return word.partition("=")[0].strip() in ("duration_s", "duration_blocks")
+
+
+def _without_lengths(words: Sequence[str]) -> list[str]:
+    """Remove the run's length from earlier `--set` options, because `duration_s` limits only the blocks beside it."""
+    kept: list[str] = []
+    for word in words:
+        if kept[-1:] == ["--set"] and _is_length(word):
+            kept.pop()
+        else:
+            kept.append(word)
+    return kept
 
 
 def _is_setting(word: str) -> bool:

@@ -9,17 +9,17 @@ import numpy as np
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.link_table import LinkTable
-from quorbit.network.delivery.traffic import Loads, window_ns
+from quorbit.network.delivery.traffic import Loads
 
 
 class LinkLoads:
     """Counts the messages and bytes on each link per time window, until `until_ns`."""
 
-    def __init__(self, clock: VirtualClock, wiring: LinkTable, until_ns: int) -> None:
+    def __init__(self, clock: VirtualClock, wiring: LinkTable, until_ns: int, window_ns: int) -> None:
         self._clock = clock
         self._wiring = wiring
         self._until_ns = until_ns
-        self._window_ns = window_ns(until_ns)
+        self._window_ns = window_ns
         self._counted = np.zeros((0, 2), dtype=np.int64)
         """Each link's message and byte counters at the last reading. Links may have been added since."""
         self._windows: list[tuple[int, IntArray, IntArray]] = []

@@ -48,7 +48,7 @@ from quorbit.network.delivery.link_loads import LinkLoads
 from quorbit.network.delivery.link_skipping import LinkSkipping
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.delivery.meter import Meter
-from quorbit.network.delivery.traffic import Loads
+from quorbit.network.delivery.traffic import Loads, window_ns
 from quorbit.network.routes.mesh import LinkClass, MeshSource
 
 
@@ -61,6 +61,7 @@ class Fabric:
         delays: MeshSource,
         until_ns: int,
         *,
+        expected_ns: int | None = None,
         mtu_bytes: int = 9000,
         buffer_bytes: Callable[[LinkClass], float] = unlimited_buffer,
         processing_ns_per_hop: int = 0,
@@ -94,7 +95,7 @@ class Fabric:
         self._exponential = (rng or random.Random(0)).expovariate
         self._changes_ns = iter(delays.changes_ns(until_ns))
         self._schedule_link_change()
-        self.link_loads = LinkLoads(clock, self.wiring, until_ns)
+        self.link_loads = LinkLoads(clock, self.wiring, until_ns, window_ns(expected_ns or until_ns))
         self.aside = 0
         """Number of in-flight copies that a batched engine handles and counts outside the fabric."""
 

@@ -39,6 +39,8 @@ class Condition(ABC):
     """The condition's name in a scenario file."""
     does: ClassVar[str]
     """Clause for the reference page that says when the condition holds for a satellite."""
+    periods: ClassVar[str]
+    """What the periods in which it holds are called."""
 
     @abstractmethod
     def excess_at(self, position_km: FloatArray, epoch: Epoch, at_s: float | FloatArray) -> FloatArray:
@@ -66,6 +68,7 @@ class Shadow(Condition):
 
     name = "shadow"
     does = "the Earth hides at least half of the Sun from it"
+    periods = "eclipses"
 
     def excess_at(self, position_km: FloatArray, epoch: Epoch, at_s: float | FloatArray) -> FloatArray:
         """Return how deep each satellite is in the Earth's shadow, as an angle in radians; negative in sunlight."""
@@ -81,6 +84,7 @@ class Belt(Condition):
 
     name = "belt"
     does = "it is in strong radiation, as over the South Atlantic"
+    periods = "passes through the radiation belt"
 
     protons_per_cm2_s: Annotated[FromOne, "Proton flux threshold"] = 100
     """Flux of trapped protons over 30 MeV, per cm² and second, above which radiation counts as strong."""

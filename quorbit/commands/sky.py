@@ -148,6 +148,10 @@ def _load_for_times(
     from quorbit.scenario.quantities import MAX_TIME_S
 
     loaded, more = load_scenario(file, settings, to_run=domains), []
+    if loaded.duration_blocks is not None:  # only a run can tell how long its blocks take
+        length_s = loaded.given_limit_s or type(loaded).model_fields["duration_s"].default
+        settings = (*(each for each in settings if not each.startswith("duration_")), f"duration_s={length_s:.12g}")
+        loaded = load_scenario(file, settings, to_run=domains)
     if loaded.at_s:  # a window only supplies the default time
         at_s = at_s or (loaded.at_s,)
         more.append("at_s=0")

@@ -68,7 +68,7 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
     kind: str
     """One of overloaded_link, no_transport, handover_gaps, cold_connections, warm_connections, clustered,
     no_access_delay, unlimited_antennas, unreachable, undelivered, split_gossip, unscaled_peers, full_uplinks,
-    full_buffers and short_timeout."""
+    full_buffers, short_timeout, missed_events and few_blocks."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str
@@ -281,7 +281,7 @@ def _cold_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat
             summary="cold connections decide the result",
             detail=f"{found.blocks:,} of {found.total:,} final blocks were the first on theirs, where a block takes"
             f" about {_format_time(found.cold_ns)} instead of {_format_time(found.warm_ns)}",
-            remedy="set network.transport.warm = true to start them as after long use, or raise duration_s",
+            remedy="set network.transport.warm = true to start them as after long use, or run for longer",
         )
 
 

@@ -15,13 +15,17 @@ if TYPE_CHECKING:
     from pyarrow import Table
 
 
-def idle_fault_warnings(setup: Setup, begun: Iterable[FaultEffect]) -> Iterator[str]:
-    """Yield a warning for each fault that began but had no effect on the run."""
+def idle_fault_warnings(setup: Setup, begun: Iterable[FaultEffect], *, too_short: bool = False) -> Iterator[str]:
+    """Yield a warning for each fault that began but had no effect on the run.
+
+    `too_short` says that a caveat already names the recurring faults that the run has missed.
+    """
     rerouted = {each.targets for each in setup.world.faults if each.avoid_after_s is not None}
+    may_strike_later = too_short or setup.scenario.at_s is not None
     for fault in begun:
         from quorbit.node.external.protocol import why_inapplicable
 
-        if fault.of_dish or (fault.struck_ns == () and setup.scenario.at_s is not None):  # it may strike elsewhere
+        if fault.of_dish or (fault.struck_ns == () and may_strike_later):
             continue
         if fault.struck_ns == ():
             yield f"fault {fault.name} changed nothing: it affected no target"
@@ -46,7 +50,7 @@ def idle_fault_warnings(setup: Setup, begun: Iterable[FaultEffect]) -> Iterator[
 def earlier_fault_warning(setup: Setup, block_log: BlockLog) -> Iterator[str]:
     """Warn in a window if its leader is stable, because a fault before the window may have replaced that leader."""
     scenario = setup.scenario
-    is_stable = setup.facts.has_leaders and len(block_log.views) <= 1 + len(block_log.view_changes_ns)
+    is_stable = setup.facts.has_leaders and block_log.has_stable_leader
     recurring = (each for each in scenario.active_faults if each.recurs and not each.of_dish)
     if is_stable and any(each.begin_s < scenario.flown_s for each in recurring):
         yield (

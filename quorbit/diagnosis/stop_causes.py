@@ -25,18 +25,21 @@ from quorbit.diagnosis.cuts import (
     lost_hosts,
     sides_at,
 )
+from quorbit.diagnosis.run_length import advise_length
 from quorbit.diagnosis.stall_warnings import find_short_run
 from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
+from quorbit.measure.throughput import count_backlog
 from quorbit.network.arrays import NEVER_NS
 from quorbit.world.missing_routes import explain_missing_isls, largest_connected_group
-from quorbit.world.run_settings import view_ns_of
+from quorbit.world.run_settings import protocol_parameters, view_ns_of
 from quorbit.world.stakes import format_stake
 
 if TYPE_CHECKING:
     from quorbit.diagnosis.cuts import Sides
     from quorbit.measure.metrics import BlockMetrics
     from quorbit.network.arrays import BoolArray, IntArray
+    from quorbit.node.transactions.mempool import Pool
     from quorbit.world.run_settings import Setup
 
 LOCKSTEP_LEADERS: Final = 3
@@ -62,12 +65,17 @@ class Stop(NamedTuple):
     lacks_votes: bool = False
     needed_s: float | None = None
     """If the chain may yet go on, a duration of the run that should tell."""
+    is_proven: bool = False
+    """True if the cause rules out further blocks, however long the run lasts."""
 
 
-def find_stop(setup: Setup, metrics: BlockMetrics, *, may_idle: bool, busy_share: float) -> Stop | None:
+def find_stop(
+    setup: Setup, metrics: BlockMetrics, *, may_idle: bool, busy_share: float, needed_blocks: int | None = None
+) -> Stop | None:
     """Return when and why the chain stopped, or None if it went on to the end.
 
     `may_idle` says that leaders had nothing to propose at the end. `busy_share` is the median CPU's utilisation.
+    `needed_blocks` is the remedy for a run that is too short to tell, if it may count blocks.
     """
     *before_ns, last_ns = metrics.pauses_ns.tolist()
     at_ns, timeout_ns = metrics.duration_ns - last_ns, view_ns_of(setup.scenario, setup.facts)
@@ -77,7 +85,7 @@ def find_stop(setup: Setup, metrics: BlockMetrics, *, may_idle: bool, busy_share
     # A fault that began long after the last commit is named only if no earlier one explains the stop.
     for since_ns in sorted({lasting_begins_ns(setup, each)[-1] for each in (by_ns - 1, metrics.duration_ns - 1)}):
         if (stop := _stop_for_good(setup, metrics, at_s, since_ns)) is not None:
-            return stop
+            return stop._replace(is_proven=True)
     if before_ns and (may_idle or last_ns <= _familiar_pause_ns(setup, metrics)):
         return None
     patience_ns = _patience_ns(setup, metrics, at_ns, by_ns)
@@ -94,8 +102,24 @@ def find_stop(setup: Setup, metrics: BlockMetrics, *, may_idle: bool, busy_share
     if (short := find_short_run(setup, metrics)) is not None:  # its warning gives the same advice
         _, needed_s = short
     is_cut_short = metrics.duration_ns < setup.config.duration_ns and needed_s <= setup.scenario.duration_s
-    remedy = "repeat it, and let it run to its end" if is_cut_short else f"try --set duration_s={needed_s}"
+    longer = advise_length(needed_s, needed_blocks, setup.scenario.duration_blocks)
+    remedy = "repeat it, and let it run to its end" if is_cut_short else longer
     return Stop(at_s, Cause(remedy=remedy), needed_s=float(needed_s))
+
+
+def is_idle(setup: Setup, metrics: BlockMetrics, pool: Pool) -> bool:
+    """Return True if leaders do not propose empty blocks, and no transaction is overdue at the end."""
+    if getattr(protocol_parameters(setup.scenario, setup.protocol), "propose_empty", True):
+        return False
+    end_ns = metrics.duration_ns
+    due_ns = round(STALL_FACTOR * usual_pause_ns((), metrics.finality_ms))
+    recent = pool.arrived(end_ns) - pool.arrived(max(0, end_ns - due_ns))
+    return count_backlog(metrics, pool, end_ns) <= recent
+
+
+def lacks_hosts(setup: Setup, metrics: BlockMetrics) -> bool:
+    """Return True if too few hosts are up and connected at the end, even if only briefly."""
+    return _patience_ns(setup, metrics, metrics.duration_ns, metrics.duration_ns) is None
 
 
 def _unusual_pause_ns(setup: Setup, metrics: BlockMetrics, pauses_ns: Sequence[int]) -> float:

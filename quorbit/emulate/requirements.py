@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from quorbit.scenario.checks.programs import check_program
-from quorbit.scenario.features import Feature, features_of
+from quorbit.scenario.features import IN_SECONDS, Feature, features_of
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import LEADER
 from quorbit.scenario.name_lookup import Places
@@ -43,6 +43,7 @@ UP_TO_PROGRAMS: Final = _OF_REPLICAS | {
 
 _REFUSALS: Final = {
     Feature.FULL_NETWORK: 'real programs bring their own TCP or QUIC: for the queues, use "links"',
+    Feature.BLOCK_COUNT: f"Quorbit cannot count the blocks of real programs: {IN_SECONDS}",
     Feature.CLIENTS: "real programs take no modelled clients: leave them out",
     Feature.BYZANTINE: "real programs cannot be made to misbehave: use another kind",
     Feature.STORE_AND_FORWARD: (

@@ -21,12 +21,14 @@ from quorbit.network.space.conditions import CONDITIONS
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import python_random
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import Scenario, ScenarioError, make_scenario
 from quorbit.scenario.checks.protocol import is_lottery, reverts
+from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.reference import JsonSchema, scenario_schema
 from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.world.build import World, build_world
+from quorbit.world.run_settings import scenario_pace
 
 RngFactory = Callable[[str], random.Random]
 """Returns a separate random generator for each name, so that drawing a new key leaves all other draws unchanged."""
@@ -42,6 +44,8 @@ LENGTHS = (20, 60)
 """The minimum and maximum duration of a run, in multiples of the Δ that `draw` chose. Mining runs are `MINING` times as
 long."""
 MINING = 5
+COUNTING_BLOCKS = 0.15
+"""The share of scenarios that lose their timed faults, so that they can count blocks."""
 TRANSPORTS = ("tcp", "tcp", "quic", *[None] * 7)
 """The choices for a scenario's transport. With None, the transport is drawn from the schema like any other key."""
 NOT_FROM_SCHEMA = (
@@ -106,7 +110,12 @@ def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
     _add_orbital_fault(rng_for("orbit"), tables)
     share = rng_for("share").choice(SHARES)
     _set_keys(rng_for, share, tables)
+    counts_blocks = rng_for("length").random() < COUNTING_BLOCKS
+    if counts_blocks:
+        tables["fault"] = [fault for fault in tables["fault"] if "window_s" not in fault]
     world = _repair(rng_for("mending"), tables)
+    if counts_blocks and not needs_timeline(world.scenario):
+        _count_blocks(rng_for("blocks"), tables, world.scenario)
     tables["consensus"]["delta_ms"] = max(tables["consensus"]["delta_ms"], _broadcast_ms(world))
     return {"workload": {}, "compute": {}, **tables, "expect": {}}
 
@@ -211,6 +220,12 @@ def _add_faults(rng_for: RngFactory, tables: Tables) -> None:
             **kind.draw(rng, tables["consensus"]["delta_ms"], in_time=False),
         }
         tables["fault"].append(fault)
+
+
+def _count_blocks(rng: random.Random, tables: Tables, scenario: Scenario) -> None:
+    """End the run after a few blocks, with `duration_s` as its limit, unless it has a block interval."""
+    if not scenario_pace(scenario, load_protocol(scenario.consensus.protocol)).interval_s:
+        tables["duration_blocks"] = rng.randint(*PLAIN)
 
 
 def _add_censor(rng: random.Random, tables: Tables) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from quorbit.scenario.features import Feature, features_of
+from quorbit.scenario.features import IN_SECONDS, Feature, features_of
 from quorbit.scenario.mistakes import Mistake
 from quorbit.world.client_settings import refuse_external_application
 from quorbit.world.resource_estimate import check_needs
@@ -30,6 +30,7 @@ MAX_BLOCK_BYTES: Final = 2_000_000
 """The largest block with content. An answer to a fetch has up to 8 MB plus one block, and must fit into a frame."""
 
 _REMEDIES: Final = {
+    "duration_blocks": IN_SECONDS,
     "network.model": 'use "latency"',
     "network.dissemination": 'use "unicast" or "gossip"',
     "network.compact.enabled": "set it to false, so that blocks travel whole",

@@ -164,6 +164,11 @@ class BlockLog(Observer):
         return np.diff(np.minimum(begins_ns, end_ns), append=end_ns), ~np.stack(self._up_masks)
 
     @property
+    def has_stable_leader(self) -> bool:
+        """True if views have changed only by timeouts so far, as in PBFT."""
+        return len(self.views) <= 1 + len(self.view_changes_ns)
+
+    @property
     def branch_ends(self) -> list[int]:
         """The row of the last block of each branch that some replica followed, including abandoned ones."""
         # Each was a replica's chain head when that replica switched to another branch, or when the run ended.

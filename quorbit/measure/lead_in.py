@@ -1,4 +1,4 @@
-"""Takes the lead-in of a window (`at_s`) out of a run's counters."""
+"""Takes the lead-in of a window (`at_s`), or of a run that counts blocks, out of a run's counters."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
@@ -85,7 +85,8 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     views_per_block: Annotated[float | None, LESS]
     """Number of views entered, divided by the number of final blocks."""
     transactions_per_s: Annotated[float | None, Unit("1/s"), MORE, AtMost("workload.submitted_per_s")]
-    """Number of transactions on the final chain per second of virtual time."""
+    """Number of transactions on the final chain per second of virtual time. In a run that counts blocks, this and
+    the other rates of the chain are measured from one commit to another."""
     transaction_latency_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS]
     """Time from a transaction's submission to the commit of its block by the median replica, over the transactions that
     became final."""
@@ -203,6 +204,17 @@ class FinalChain:
         return len(self.stale_rows)
 
 
+class RateSpan(NamedTuple):
+    """A period, and the rows of the blocks that became final in it."""
+
+    rows: IntArray
+    begin_ns: int
+    end_ns: int
+
+    def per_s(self, amount: float) -> float | None:
+        return amount / ((self.end_ns - self.begin_ns) / 1e9) if self.end_ns > self.begin_ns else None
+
+
 @dataclass(frozen=True, eq=False)
 class Seating:
     """The members of the committee at each block, in a run whose committee changes, and which of them are honest."""
@@ -259,18 +271,20 @@ class BlockMetrics:
         self.duration_ns = duration_ns
         self.since_ns = 0
         """Blocks that were proposed earlier do not count."""
+        self.between_commits = False
+        """True if rates are measured from one commit to another."""
         self.whole = self
         """The metrics of all blocks of the run."""
         self._base: BoolArray = block_log.base & honest if block_log.blocks else np.zeros((0, block_log.n), dtype=bool)
 
-    def since(self, since_ns: int) -> BlockMetrics:
+    def since(self, since_ns: int, *, between_commits: bool = False) -> BlockMetrics:
         """Return the metrics of the blocks that were proposed from `since_ns` on. The committee must not change."""
         if not since_ns:
             return self
         later = BlockMetrics(
             self.block_log, self.honest, self._weights, self.duration_ns, by_head=self._by_head, mined=self.mined
         )
-        later.since_ns, later.whole = since_ns, self
+        later.since_ns, later.between_commits, later.whole = since_ns, between_commits, self
         later._base = self._base & later.counted[:, None]
         return later
 
@@ -438,9 +452,26 @@ class BlockMetrics:
     @property
     def payload_bytes(self) -> int:
         """Bytes of transactions on the final chain."""
-        return sum(
-            self.block_log.transaction_bytes(self.block_log.blocks[row].payload) for row in self.chain.rows.tolist()
-        )
+        return self.bytes_of(self.chain.rows)
+
+    def bytes_of(self, rows: IntArray) -> int:
+        return sum(self.block_log.transaction_bytes(self.block_log.blocks[row].payload) for row in rows.tolist())
+
+    def transactions_of(self, rows: IntArray) -> int:
+        return sum(self.block_log.blocks[row].payload.count for row in rows.tolist())
+
+    @cached_property
+    def rate_span(self) -> RateSpan:
+        """The blocks and the period from which rates per second are computed."""
+        if not self.between_commits or not len(self.final_ns[0]):
+            return RateSpan(self.chain.rows, self.since_ns, self.duration_ns)
+        rows, final_ns = self.whole.final_ns
+        last_ns = int(self.final_ns[1].max())
+        begin_ns = int(final_ns[~self.counted[rows] & (final_ns < last_ns)].max(initial=0))
+        later = final_ns > begin_ns
+        # A last pause counts as far as it exceeds all others, because the chain has then stalled.
+        longest_ns = int(np.diff(np.sort(final_ns[later]), prepend=begin_ns).max())
+        return RateSpan(rows[later], begin_ns, max(int(final_ns.max()), self.duration_ns - longest_ns))
 
     def blocks(self, rows: IntArray, times_ns: IntArray) -> Iterator[tuple[Block, int, int]]:
         """Yield (block, proposal time, `times_ns[i]`) for each block `rows[i]` of the block log."""
@@ -486,8 +517,7 @@ class BlockMetrics:
         block_log, chain = self.block_log, self.chain
         sizes = self._base[chain.rows].sum(axis=1)
         first_ns, last_ns = (_at_rank(self._commits_ns, ranks) for ranks in (np.ones_like(sizes), sizes))
-        duration_s = (self.duration_ns - self.since_ns) / 1e9
-        transactions = sum(block_log.blocks[row].payload.count for row in chain.rows.tolist())
+        span = self.rate_span
         speculative_ms, undone = self._speculation()
         ratios, inequality = fairness(self.proposers, self._weights)
         honest_hosts, host_weights = self.honest, self._weights
@@ -510,10 +540,10 @@ class BlockMetrics:
             speculative_finality_ms=speculative_ms,
             speculations_undone=undone,
             block_interval_ms=summary(np.diff(np.sort(block_log.proposed_ns[chain.rows]).astype(np.float64)) / MS),
-            chain_growth_per_s=len(chain.rows) / duration_s if duration_s else None,
+            chain_growth_per_s=span.per_s(len(span.rows)),
             view_changes=timed_out,
             views_per_block=views / len(chain.rows) if (views or block_log.views) and len(chain.rows) else None,
-            transactions_per_s=transactions / duration_s if duration_s else None,
+            transactions_per_s=span.per_s(self.transactions_of(span.rows)),
             transaction_latency_ms=summary(self.transaction_latencies_ms(mempool), digits=3),
             chain_quality=chain_quality(honest_hosts[self.proposing_hosts]),
             leader_share_ratio=ratios,

@@ -86,7 +86,7 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     freedom less."""
     steady_transactions_per_s: Annotated[float | None, Unit("1/s"), MORE] = None
     """Throughput after a warm-up: transactions that became final per second, from the first commit after a third of
-    the run. A stall at the end of the run counts."""
+    the run. A stall at the end of the run counts. In a run that counts blocks, the warm-up is its lead-in."""
     steady_latency_ms: Annotated[float | None, Unit("ms"), LESS] = None
     """Mean time from submission to finality of the transactions that became final after that warm-up."""
     confirmation_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS._replace(got="")] = None
@@ -113,14 +113,15 @@ def workload_metrics(
 
     `dropped_before` has the drops of a lead-in. They and the transactions of its blocks do not count as submitted.
     """
-    seconds = (reached_ns - metrics.since_ns) / 1e9
+    span = metrics.rate_span
     final, all_final = (int(each.final_counts.sum()) for each in (metrics, metrics.whole))
     dropped = Counter(pool.drops)
     dropped.subtract(dropped_before or {})
     arrived = all_final if isinstance(pool, FullBlocks) else pool.arrived(reached_ns)
     submitted = arrived - (all_final - final) - sum((dropped_before or {}).values())
-    offered = final if isinstance(pool, FullBlocks) else arrived - (metrics.since_ns and pool.arrived(metrics.since_ns))
-    size_bytes = metrics.payload_bytes
+    offered = pool.arrived(span.end_ns) - (span.begin_ns and pool.arrived(span.begin_ns))
+    if isinstance(pool, FullBlocks):
+        offered = int(metrics.whole.final_counts[np.isin(metrics.whole.final_ns[0], span.rows)].sum())
     growth = estimate_backlog_growth(metrics, pool, reached_ns)
     to_replica, in_mempool, in_consensus = _split_latencies_ms(metrics, pool)
     steady_per_s, steady_ms = _steady_state(metrics, reached_ns, (to_replica, in_mempool, in_consensus))
@@ -128,21 +129,28 @@ def workload_metrics(
         steady_transactions_per_s=steady_per_s,
         steady_latency_ms=steady_ms,
         submitted=submitted,
-        submitted_per_s=offered / seconds if seconds else None,
+        submitted_per_s=span.per_s(offered),
         dropped=dict(sorted(dropped.items())),
         final=final,
         final_share=final / submitted if submitted else None,
         to_replica_ms=summary(to_replica, digits=3),
         in_mempool_ms=summary(in_mempool, digits=3),
         in_consensus_ms=summary(in_consensus, digits=3),
-        goodput_bytes_per_s=size_bytes / seconds if seconds else None,
-        goodput_share=size_bytes / bytes_sent if bytes_sent else None,
-        backlog=arrived - pool.lost(reached_ns) - pool.drops[FULL] - all_final,
+        goodput_bytes_per_s=span.per_s(metrics.bytes_of(span.rows)),
+        goodput_share=metrics.payload_bytes / bytes_sent if bytes_sent else None,
+        backlog=count_backlog(metrics, pool, reached_ns),
         backlog_growth_per_s=None if growth is None else growth.per_s,
         backlog_growth_se=None if growth is None else growth.se,
         backlog_growth_segments=None if growth is None else growth.segments,
         stable=None if growth is None else growth.stable,
     )
+
+
+def count_backlog(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> int:
+    """Return the number of transactions that are neither dropped nor final, also of those from a lead-in."""
+    final = int(metrics.whole.final_counts.sum())
+    arrived = final if isinstance(pool, FullBlocks) else pool.arrived(reached_ns)
+    return arrived - pool.lost(reached_ns) - pool.drops[FULL] - final
 
 
 def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Iterator[str]:
@@ -195,6 +203,10 @@ def _steady_state(
     `reached_ns` is the run's length. `parts_ms` has one array per stage of latency, with an entry per final
     transaction. Returns (None, None) if fewer than two commits follow the warm-up.
     """
+    if metrics.between_commits:  # its lead-in is the warm-up, and a part of its blocks may miss a faulty leader
+        span, final = metrics.rate_span, len(parts_ms[0])
+        latency_ms = round(sum_in_order(float(part.sum()) for part in parts_ms) / final, 3) if final else None
+        return span.per_s(metrics.transactions_of(span.rows)), latency_ms
     # The measurement begins at a commit, to avoid a partial block interval.
     final_ns, counts = metrics.final_ns[1], metrics.final_counts
     commits_ns = np.unique(final_ns[final_ns >= max(metrics.since_ns, reached_ns // 3)])

@@ -213,9 +213,10 @@ def facts_table(result: Result) -> Table:
 
 
 def lead_in_rows(result: Result) -> Iterator[tuple[str, str]]:
-    if result.engine.lead_in_s:
-        origin = f"times of events count from its start, at {result.scenario.flown_s:,.10g} s of flight"
-        yield "Lead-in", f"{format_duration(result.engine.lead_in_s)}, which no metric counts; {origin}"
+    if lead_in_s := result.engine.lead_in_s:
+        length = format_duration(lead_in_s if result.engine.counted_blocks is None else float(f"{lead_in_s:.3g}"))
+        flight = f", at {result.scenario.flown_s:,.10g} s of flight" if result.scenario.at_s else ""
+        yield "Lead-in", f"{length}, which no metric counts; times of events count from its start{flight}"
 
 
 def leader_rows(result: Result) -> Iterator[tuple[str, str]]:

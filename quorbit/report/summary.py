@@ -13,6 +13,7 @@ from quorbit.report.answer import (
     answer,
     client_wait_parts,
     describe_depth,
+    describe_length,
     describe_long_stall,
     has_reversals,
     shown_propagation,
@@ -40,7 +41,6 @@ from quorbit.report.run_tables import (
 from quorbit.report.stake_rows import stake_rows
 from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import SPLIT
-from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
     from quorbit.measure.statistics import Summary
@@ -132,8 +132,10 @@ def _title(result: Result) -> Text:
 
 
 def describe_period(result: Result) -> str:
-    """Name the time that a run's metrics cover: "60 s", or for a window "15 s from 240 s of flight"."""
-    at_s, length = result.scenario.at_s, format_duration(result.counted_s)
+    """Name the time that a run's metrics cover: "60 s", "20 blocks in 7.1 s", or "15 s from 240 s of flight"."""
+    at_s, length = result.scenario.at_s, describe_length(result)
+    if (blocks := result.engine.counted_blocks) is not None:
+        length = f"{counted(blocks, 'block' if result.consensus.round_interval_ms is None else 'round')} in {length}"
     if not at_s:
         return length
     is_in_lead_in = result.partial and result.scenario.lead_in_s and not result.engine.lead_in_s

@@ -18,7 +18,7 @@ from quorbit.measure.statistics import wilson
 from quorbit.result.columns import messages_table, values_table
 from quorbit.result.outcome import beside_main_chain, decide_outcome
 from quorbit.result.stored_run import LazyTable
-from quorbit.stored_format import Migration
+from quorbit.stored_format import Migration, unchanged
 
 if TYPE_CHECKING:
     from pyarrow import Table
@@ -226,5 +226,6 @@ MIGRATIONS: Final[Mapping[int, Migration]] = {
     7: lambda found: _with_running_chain(_with_sent_bytes(_with_check_kinds(found))),
     8: _with_stale_blocks,
     9: lambda found: _with_most_utilised_link(found) | {"values": values_table({})},
+    10: unchanged,
 }
 """Maps each earlier version of the result format to the function that upgrades it by one version."""

@@ -46,6 +46,9 @@ class Outcome(ReportPart, frozen=True, kw_only=True):
     """What would let the chain go on, or decide the run; empty if that is not known."""
     needed_s: Annotated[float | None, Unit("s"), NEITHER] = None
     """A duration that should tell whether the chain goes on. Only if the run is undecided."""
+    needed_blocks: Annotated[int | None, NEITHER] = None
+    """A value for `duration_blocks`. Only if a run in seconds had fewer blocks, and needs neither a timeline nor a
+    block interval."""
 
     @property
     def ends_in_pause(self) -> bool:

@@ -47,7 +47,7 @@ from quorbit.scenario.mistakes import ScenarioError, Sources
 from quorbit.scenario.models import DEFAULT_START, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
-from quorbit.scenario.overrides import Setting, settings_of
+from quorbit.scenario.overrides import Setting, join_settings, settings_of
 from quorbit.scenario.place_names import PlaceNames, city_key, without_number
 from quorbit.scenario.programs import expand_scenario_folder
 from quorbit.scenario.quantities import Horizon, did_you_mean, existing_file
@@ -139,7 +139,7 @@ def changed_scenario(scenario: Scenario, overrides: Sequence[str | Setting]) -> 
     """Apply `overrides` to a loaded scenario, as if they had been given when it was loaded. Raises ScenarioError."""
     given = scenario._input
     if given is not None and _still_gives(given, scenario):
-        return _build(given._replace(settings=[*given.settings, *_read_settings(overrides)], to_run=True))
+        return _build(given._replace(settings=join_settings(given.settings, _read_settings(overrides)), to_run=True))
     tables = parse_toml(scenario.toml())
     changed = make_scenario(tables, overrides)
     # The text has every key, so it no longer tells which of them the user wrote.
@@ -253,9 +253,12 @@ def _locate_code(tables: dict[str, object], folder: Path) -> None:
 
 def _hide_unexpanded(draft: Scenario, tables: dict[str, object]) -> None:
     """Skip the checks that need what a key should have been expanded to. That key is invalid, and has been reported."""
-    expanded = {"ground_stations": "ground_station", "constellation": "shell", "duration_blocks": "duration_s"}
+    expanded = {"ground_stations": "ground_station", "constellation": "shell"}
     for key in expanded.keys() & tables.keys():
         draft.__dict__.pop(expanded[key], None)
+    if "duration_s" not in tables and "duration_blocks" in tables:
+        draft.__dict__.pop("duration_s", None)
+        draft.__dict__.pop("duration_blocks", None)
     if "chain" in tables or any("cities" in table for table in tables_at(tables, "committee")):
         draft.__dict__.pop("committee", None)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -39,6 +39,8 @@ class Setting(NamedTuple):
     is_text: bool = False
     is_quiet: bool = False
     """True if Quorbit made the override on purpose, so that the keys which it replaces are not reported."""
+    list_number: int = 0
+    """The same for overrides that were given together, as in one `--set`."""
 
     @classmethod
     def read(cls, written: str, option: str = "--set") -> Setting:
@@ -48,6 +50,15 @@ class Setting(NamedTuple):
         """
         key, equals, value = written.partition("=")
         return cls(key.strip() if equals else "", value.strip(), f"{option} {written}", is_text=True)
+
+
+def join_settings(*lists: Sequence[Setting]) -> list[Setting]:
+    """Join lists of overrides, and keep a record of which were given together."""
+    joined: list[Setting] = []
+    for settings in lists:
+        first = 1 + max((each.list_number for each in joined), default=-1)
+        joined += (each._replace(list_number=first + each.list_number) for each in settings)
+    return joined
 
 
 def settings_of(values: Mapping[str, object], seed: int | None) -> list[Setting]:

@@ -1,43 +1,56 @@
 """Settles a run's length from `duration_blocks` and `duration_s`."""
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, TypeGuard
 
 from quorbit.consensus.replica import Replica
 from quorbit.node.protocol_registry import load_protocol
+from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS
 from quorbit.scenario.merge.layers import table_at
+from quorbit.scenario.merge.paced_times import rounded
 from quorbit.scenario.merge.protocol_swap import read_shared_pace
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import Consensus
 from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT
 
 _BLOCKS: Final = "duration_blocks"
+_LEAST_LIMIT_S: Final = 3600
+_DELTAS_PER_BLOCK: Final = 16
+"""A run that counts blocks needs a limit, because links and faults are planned in advance. The default is an hour, and
+this many times Δ or the timeout for each block."""
 
 
 def convert_duration(tables: dict[str, object], protocol: type[Replica] | None) -> Iterator[Mistake]:
-    """Replace `duration_blocks` by the equivalent `duration_s`, or yield the mistake that prevents the conversion.
+    """Give the `tables` of a scenario with `duration_blocks` their `duration_s`, or yield the mistake that prevents it.
 
-    An invalid number or protocol parameter is left in place for other checks to report.
+    With a block interval, that replaces the key. Without one, the key stays, and `duration_s` is its limit. An invalid
+    number or protocol parameter is left in place for other checks to report.
     """
     blocks = tables.get(_BLOCKS)
-    if isinstance(blocks, bool) or not isinstance(blocks, int | float) or not 1 <= blocks <= 1e12 or blocks % 1:
-        return
-    if "duration_s" in tables:
-        yield Mistake((_BLOCKS,), "takes the place of duration_s; give one", blocks)
+    if not _is_positive(blocks) or blocks > 1e12 or blocks % 1:
         return
     if table_at(tables, "consensus").keys().isdisjoint({"protocol", "command"}):
         protocol = load_protocol(Consensus.model_construct().protocol)
-    if protocol is None:
+    pace = None if protocol is None else read_shared_pace(tables, protocol)
+    if pace is None:
         return
-    if (pace := read_shared_pace(tables, protocol)) is None:
+    if not pace.interval_s:
+        tables.setdefault("duration_s", _default_limit_s(blocks, table_at(tables, "consensus")))
         return
-    key = pace.key
-    duration_s = blocks * pace.interval_s
-    if not duration_s:
-        remedy = "give duration_s" if key is None else f"set consensus.parameters.{key}, or give duration_s"
-        yield Mistake((_BLOCKS,), f"needs a block interval, and {protocol.facts.name} has none; {remedy}", blocks)
-    elif duration_s > MAX_TIME_S:
+    duration_s = float(f"{blocks * pace.interval_s:.12g}")
+    limit_s = tables.get("duration_s", duration_s)
+    if _is_positive(limit_s) and min(duration_s, limit_s) > MAX_TIME_S:
         yield Mistake((_BLOCKS,), f"makes a run of {duration_s:g} s, and the longest is {MAX_TIME_TEXT}", blocks)
-    else:
-        tables["duration_s"] = float(f"{duration_s:.12g}")
-        del tables[_BLOCKS]
+        return
+    tables["duration_s"] = min(duration_s, limit_s) if _is_positive(limit_s) else limit_s
+    del tables[_BLOCKS]
+
+
+def _default_limit_s(blocks: float, consensus: dict[str, object]) -> float:
+    waits_ms = (consensus.get("delta_ms", DEFAULT_DELTA_MS), consensus.get("timeout_ms"))
+    longest_ms = max((each for each in waits_ms if _is_positive(each)), default=DEFAULT_DELTA_MS)
+    return float(rounded(min(MAX_TIME_S, _LEAST_LIMIT_S + blocks * _DELTAS_PER_BLOCK * longest_ms / 1e3)))
+
+
+def _is_positive(value: object) -> TypeGuard[float]:
+    return isinstance(value, int | float) and not isinstance(value, bool) and value > 0

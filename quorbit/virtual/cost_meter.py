@@ -80,7 +80,8 @@ class CostMeter:
         """`block_s` is the protocol's block interval. `later_blocks` are simulated after the clock has stopped."""
         self._block_s, self._is_mined = block_s, is_mined
         self._later_s = later_blocks * block_s
-        self._duration_s = duration_s
+        self.duration_s = duration_s
+        """The virtual time at which the run is expected to end."""
         self._clock, self._read = clock, read or read_memory
         self._limited = environment.get(LIMITS_VARIABLE) != "off"
         self._began_s = clock()
@@ -120,7 +121,7 @@ class CostMeter:
         # Work comes in bursts, one for each block, so only samples at the same point of a burst can be compared.
         if blocks > self._blocks or wall_s > _SETTLED[-1][0] + (self._samples[-1].wall_s if self._samples else 0):
             if blocks == self._blocks:  # amid a long burst the clock hardly moves, so assume that half of it is done
-                virtual_s = min(virtual_s + self._block_s / 2, self._duration_s)
+                virtual_s = min(virtual_s + self._block_s / 2, self.duration_s)
             self._blocks = blocks
             self._samples.append(_Sample(wall_s, virtual_s, self._now, deferred.wall_s))
         if any(wall_s >= least_s and len(self._samples) >= count for least_s, count in _SETTLED):
@@ -132,7 +133,7 @@ class CostMeter:
         early, middle = (self._sample_at(last.wall_s * part) for part in (1 / 3, 2 / 3))
         if last.virtual_s <= early.virtual_s or last.virtual_s < self._block_s / 2:
             return None
-        left_s = self._duration_s - last.virtual_s
+        left_s = self.duration_s - last.virtual_s
         early_s, last_s = early.wall_s + early.deferred_s, last.wall_s + last.deferred_s
         pace = (last_s - early_s) / (last.virtual_s - early.virtual_s)
         # A cache that fills up makes the memory grow in only one of the two other thirds.

@@ -41,7 +41,7 @@ def check_pace(setup: Setup, block_log: BlockLog, environment: Mapping[str, str]
         return
     scenario, duration_ns = setup.scenario, setup.config.duration_ns
     blocks = duration_ns * len(block_log.blocks) / max(1, int(block_log.proposed_ns.max()))
-    if blocks <= MAX_BLOCKS:
+    if min(blocks, scenario.duration_blocks or blocks) <= MAX_BLOCKS:
         return
     interval = f", or set consensus.parameters.{setup.pace.key}" if setup.pace.key else ""
     text = (
@@ -65,7 +65,8 @@ def check_short_timers(machine: Machine, environment: Mapping[str, str] = os.env
     if fired < MIN_TIMERS_TO_EXTRAPOLATE:
         return
     first_ns = min(replica.first_short_timer_ns for replica in replicas)
-    expected = fired * (machine.setup.config.duration_ns - first_ns) / max(1, machine.clock.now_ns - first_ns)
+    end_ns = machine.setup.config.duration_ns if machine.counter is None else machine.counter.expected_end_ns()
+    expected = fired * (end_ns - first_ns) / max(1, machine.clock.now_ns - first_ns)
     if expected > MAX_SHORT_TIMERS:
         text = (
             f"the program's timers below 0.1 ms would fire {three_digits(expected)} times, and {MAX_SHORT_TIMERS:,} are"

@@ -60,7 +60,7 @@ from quorbit.world.resource_estimate import check_needs
 MAX_SAMPLED_TIMES: Final = 20
 """Approximate limit on the number of times that are sampled to measure an outage's effect."""
 _NON_NETWORK_KEYS: Final = frozenset(
-    {"title", "question", "expectation", "duration_s", "times_from"}
+    {"title", "question", "expectation", "duration_s", "duration_blocks", "times_from"}
     | {"consensus", "workload", "compute", "expect", "mqtt", "program"}
 )
 """Top-level keys that do not affect the network, so scenarios that differ only in them can share a world."""
@@ -261,7 +261,7 @@ class World:
         struck = self.all_delays.struck(min(max(0, each.window.begin_ns) for each in self.episodes[number]))
         if struck is not None and (pairs := int(struck[:replicas].sum())):
             return pairs
-        times_ns = self._changes_ns(self.episodes[number])[struck is not None :]
+        times_ns = self._changes_ns(self.episodes[number], until_ns)[struck is not None :]
         delays = self._delays_without(number)
         for at_ns in times_ns:
             before, now = delays.measured(at_ns), self.all_delays.measured(at_ns)
@@ -277,7 +277,7 @@ class World:
         delays.reuse_links(self.all_delays, self.episodes[number][0].window.begin_ns)
         return delays
 
-    def _changes_ns(self, episodes: Episodes) -> list[int]:
+    def _changes_ns(self, episodes: Episodes, until_ns: int) -> list[int]:
         """Return the times at which to measure a fault's effect: its start, and a sample of later network changes.
 
         `episodes` are the periods in which the fault is active. Only changes within those periods are sampled.
@@ -285,6 +285,8 @@ class World:
         duration_ns = round(self.scenario.run_s * SECOND_NS)
         begins_ns = sorted({max(0, each.window.begin_ns) for each in episodes})
         end_ns = max((duration_ns if (end := each.window.end_ns) is None else end for each in episodes), default=0)
+        if until_ns < duration_ns:  # the run ended early
+            end_ns = min(end_ns, until_ns)
         later_ns = [at_ns for at_ns in self.all_delays.changes_ns(end_ns - 1) if at_ns > begins_ns[0]]
         later_ns = [at_ns for at_ns in later_ns if any(at_ns in each.window for each in episodes)]
         return [begins_ns[0], *later_ns[:: 1 + len(later_ns) // MAX_SAMPLED_TIMES]]

@@ -362,7 +362,7 @@ def _load_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
         each_bytes += size_bytes + replicas * _APPLIED_BYTES
         submission_s += replicas * _APPLIED_S
     for path, rate in rates.items():
-        count = (rate or 0.0) * scenario.run_s
+        count = (rate or 0.0) * _least_run_s(scenario)
         what, extreme = f"{_format_count(count)} transactions", (rate or 0.0) > _EXTREME_RATE_PER_S
         cpu_s = count * (_TRANSACTION_S if path == ("workload",) else submission_s)
         yield Need((*path, "transactions_per_s"), rate, what, count * each_bytes, cpu_s, extreme)
@@ -380,7 +380,7 @@ def _batch_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
         "max_bytes": rate * workload.transaction_bytes / batches.max_bytes,
     }
     key = max(per_s, key=per_s.__getitem__)
-    count = min(rate, per_s[key]) * scenario.run_s
+    count = min(rate, per_s[key]) * _least_run_s(scenario)
     path, what = ("workload", "batches", key), f"{_format_count(count)} batches, each for {replicas:,} replicas,"
     yield Need(path, getattr(batches, key), what, count * _TRANSACTION_BYTES, count * 2 * replicas * _SUBMISSION_S)
 
@@ -388,14 +388,16 @@ def _batch_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
 def _message_needs(scenario: Scenario, parameters: object, replicas: int, followers: int) -> Iterator[Need]:
     """Estimate the cost of blocks and their messages, assuming at most one block per round trip."""
     network = scenario.network
-    blocks = scenario.run_s / max(_pace(scenario, parameters).interval_s, 2 * _delay_s(scenario), _SHORTEST_PACE_S)
+    blocks = _least_run_s(scenario) / max(
+        _pace(scenario, parameters).interval_s, 2 * _delay_s(scenario), _SHORTEST_PACE_S
+    )
     held_bytes = blocks * (_BLOCK_BYTES + _HOLDER_BYTES * (replicas + followers))
     delivery_s = blocks * (replicas + followers) * _DELIVERY_S
     what = f"{blocks:,.0f} blocks" + (f", each for {followers:,} followers," if followers else "")
     yield Need(("duration_s",), scenario.duration_s, what, held_bytes, delivery_s)
     if network.dissemination == Gossip.name:
         gossip = network.rules(GossipRules)
-        rounds = min(gossip.rounds, 1 + scenario.run_s * 1e9 / gossip.round_ns) if gossip.round_ns else 1
+        rounds = min(gossip.rounds, 1 + _least_run_s(scenario) * 1e9 / gossip.round_ns) if gossip.round_ns else 1
         what = f"{rounds:,.0f} rounds for each message"
         pushed_s = delivery_s * rounds * min(gossip.push, replicas)
         yield Need(("network", "gossip", "rounds"), gossip.rounds, what, cpu_s=pushed_s)
@@ -442,7 +444,7 @@ def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, r
 
     def repeated(path: KeyPath, value: object, what: str, period_s: float, messages: int) -> Iterator[Need]:
         if period_s < _EXTREME_PERIOD_S:
-            times = scenario.run_s / max(period_s, signing_s)
+            times = _least_run_s(scenario) / max(period_s, signing_s)
             yield Need(
                 path, value, f"{_format_count(times)} {what}", cpu_s=times * messages * _REPEATED_S, extreme=True
             )
@@ -476,14 +478,22 @@ def _window_needs(scenario: Scenario, parameters: object) -> Iterator[Need]:
     window = getattr(parameters, "window", 1)
     if window == 1 or not _is_unpaced(scenario, parameters):
         return
-    round_trips = scenario.run_s / max(3 * _delay_s(scenario), _SHORTEST_PACE_S)
-    signed = scenario.run_s / max(_least_sign_us(scenario) / 1e6, 1e-9)
+    round_trips = _least_run_s(scenario) / max(3 * _delay_s(scenario), _SHORTEST_PACE_S)
+    signed = _least_run_s(scenario) / max(_least_sign_us(scenario) / 1e6, 1e-9)
     blocks = max(window, min(window * round_trips, signed))
     what, cpu_s = (
         f"{_format_count(blocks)} blocks, {window:,} of them in flight at once,",
         blocks * window * _IN_WINDOW_S,
     )
     yield Need((*PARAMETERS, "window"), window, what, window * _BLOCK_BYTES, cpu_s, window > _EXTREME_WINDOW)
+
+
+def _least_run_s(scenario: Scenario) -> float:
+    """Return the time that is simulated. If the run counts blocks, assume one per round trip."""
+    if scenario.duration_blocks is None:
+        return scenario.run_s
+    blocks_s = scenario.duration_blocks * max(2 * _delay_s(scenario), _SHORTEST_PACE_S)
+    return min(scenario.run_s, scenario.lead_in_s + blocks_s)
 
 
 def _pace(scenario: Scenario, parameters: object) -> Pace:

@@ -179,7 +179,7 @@ class LiveView:
         self._open_ended = open_ended
         self._until_s = 0.0
         """The time up to which orbits and links have been computed."""
-        if not open_ended:
+        if not open_ended and world.scenario.duration_blocks is None:
             self._prepare_until(float(world.scenario.run_s))
         setup = Setup(world, load_protocol(world.scenario.consensus.protocol))
         self._honest = np.array([replica in setup.honest for replica in range(setup.hosts)])

@@ -211,7 +211,7 @@ def dishes(scenario: Scenario) -> Assumption | None:
     else:
         source = "LeoCC's log only pauses, for 75 ms every 15 s."
         other = Alternative("a good dish link", [f"ground_station.{at}.dish={GOOD}" for at in own], source)
-    if scenario.duration_s < _ONE_GAP_S:
+    if _may_end_within(scenario, _ONE_GAP_S):
         doubt = f"These runs last {_ONE_GAP_S:g} s, longer than the others, because a dish pauses only every 15 s."
         other = other._replace(settings=[*other.settings, f"duration_s={_ONE_GAP_S:g}"], doubt=doubt)
     number, targets = sum(not each.of_dish for each in scenario.fault), [f"gs/{each.name}" for each in own.values()]
@@ -231,7 +231,7 @@ def handovers(scenario: Scenario) -> Assumption | None:
         return Assumption(text, key, [Alternative("instant handovers", [f"{key}=0"], "Quorbit's default.")])
     source = "In LEONetEM's log of 2024, a poor Starlink dish loses packets for 0.5 s at each reconfiguration."
     slow = _with_retransmission(scenario, Alternative("handovers of 0.5 s", [f"{key}=0.5"], source))
-    if scenario.duration_s < _SOME_HANDOVERS_S:
+    if _may_end_within(scenario, _SOME_HANDOVERS_S):
         doubt = f"These runs last {_SOME_HANDOVERS_S:g} s, longer than the others, so that they have handovers."
         slow = slow._replace(settings=[*slow.settings, f"duration_s={_SOME_HANDOVERS_S:g}"], doubt=doubt)
     first_s = network.reconfiguration_offset_s or network.reconfiguration_interval_s
@@ -239,8 +239,12 @@ def handovers(scenario: Scenario) -> Assumption | None:
     one_each = network.gsl_policy != "all" and network.gsl_best == 1
     stations = [each for each in scenario.ground_station if each.has_antenna and not each.dish]
     is_cut_off = any(one_each or each.antennas == 1 for each in stations)
-    may_matter = is_cut_off and first_s < max(scenario.duration_s, _SOME_HANDOVERS_S)
+    may_matter = is_cut_off and (first_s < _SOME_HANDOVERS_S or not _may_end_within(scenario, first_s))
     return Assumption("A new ground link carries traffic at once.", key, [slow] if may_matter else [])
+
+
+def _may_end_within(scenario: Scenario, time_s: float) -> bool:
+    return scenario.duration_blocks is not None or scenario.duration_s < time_s
 
 
 def duration_for_handovers_s(scenario: Scenario) -> float:

@@ -168,8 +168,8 @@ def _why_no_leader(places: Places, fault: Fault) -> str | None:
 def _check_window(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     if fault.of_dish:
         return  # a short run may end before the first pause
-    if fault.every_s is not None and places.draft.at_s is not None:
-        # A window is only a part of the flight, so the fault may lie outside it.
+    if places.draft.duration_blocks is not None or (fault.every_s is not None and places.draft.at_s is not None):
+        # The end of such a run is not known, and a window is only a part of the flight. The fault may lie outside.
         if fault.end_s is not None and fault.end_s <= fault.begin_s:
             yield Mistake((*path, "window_s"), "must begin before it ends", fault.window_s)
         return

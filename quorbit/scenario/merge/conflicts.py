@@ -63,6 +63,8 @@ def advise_on_relays(layers: Layers, mistake: Mistake) -> Mistake:
 
 
 def _settle_duration(layers: Layers) -> None:
+    if layers.are_from_one_list(("duration_s",), ("duration_blocks",)):  # the time is then a limit
+        return
     for later, earlier in (("duration_s", "duration_blocks"), ("duration_blocks", "duration_s")):
         if layers.is_later((later,), (earlier,)):
             layers.drop((earlier,))

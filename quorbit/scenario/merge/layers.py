@@ -55,6 +55,7 @@ class Layers:
     warnings: list[str] = field(default_factory=list)
     _ranks: dict[KeyPath, int] = field(default_factory=dict)
     _quiet_ranks: set[int] = field(default_factory=set)
+    _list_by_rank: dict[int, int] = field(default_factory=dict)
 
     @classmethod
     def stack(
@@ -84,6 +85,11 @@ class Layers:
     def is_later(self, path: KeyPath, other: KeyPath) -> bool:
         """Return True if both keys have a value, and the first comes from a later layer."""
         return self.rank(path) > self.rank(other) and self.get(path) is not None and self.get(other) is not None
+
+    def are_from_one_list(self, path: KeyPath, other: KeyPath) -> bool:
+        """Return True if both keys come from overrides that were given together, as in one `--set`."""
+        one, two = (self._list_by_rank.get(self.rank(each)) for each in (path, other))
+        return one is not None and one == two
 
     def is_own(self, path: KeyPath) -> bool:
         """Return True if the user has written this key."""
@@ -186,6 +192,7 @@ class Layers:
             return
         rank = len(self.consensus_by_rank)
         self.consensus_by_rank.append(deepcopy(table_at(self.tables, "consensus")))
+        self._list_by_rank[rank] = setting.list_number
         if setting.is_quiet:
             self._quiet_ranks.add(rank)
         self._ranks = {each: old for each, old in self._ranks.items() if each[: len(path)] != path}

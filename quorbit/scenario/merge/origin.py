@@ -36,6 +36,8 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
     """That of the stored `[consensus]`. Once that is edited, the stored times hold as they are written."""
     duration_blocks: float | None = None
     """The number from which `duration_s` was computed."""
+    duration_limit_s: float | None = None
+    """The `duration_s` that was given beside that number."""
     swapped: bool = False
     """True if a real chain runs with another protocol than its own."""
     extends: dict[str, str] = {}
@@ -74,7 +76,8 @@ def take_origin(tables: dict[str, Any]) -> Origin | None:
     del tables[TABLE]
     if origin.consensus_hash == _hash_consensus(tables):
         return origin
-    return replace(origin, consensus_hash="", duration_blocks=None, swapped=False, unadapted={}, derived={})
+    lengths = {"duration_blocks": None, "duration_limit_s": None}
+    return replace(origin, consensus_hash="", swapped=False, unadapted={}, derived={}, **lengths)
 
 
 def following_keys(tables: Mapping[str, Any]) -> list[KeyPath]:
@@ -92,6 +95,7 @@ def record_origin(layers: Layers, *, swapped: bool, extends: Mapping[str, str]) 
     chosen = [path for path in following_keys(layers.tables) if not layers.is_own(path)]
     return Origin(
         duration_blocks=layers.get(BLOCKS),
+        duration_limit_s=None if layers.get(BLOCKS) is None else layers.get(DURATION),
         swapped=swapped,
         extends=dict(extends),
         inherited={key_text(path): layers.get(path) for path in chosen if path in layers.inherited},
@@ -111,6 +115,8 @@ def undo_choices(tables: dict[str, Any], origin: Origin, overridden: Iterable[st
         del table_at(tables, *path[:-1])[str(path[-1])]
         if path == DURATION and origin.duration_blocks is not None:
             tables.setdefault("duration_blocks", origin.duration_blocks)
+            if origin.duration_limit_s is not None:
+                tables["duration_s"] = origin.duration_limit_s
     inherited = find_unedited(tables, origin.inherited)
     # An override of one entry means the list as it is stored.
     edits_a_weight = any(".weight." in key or ".weight[" in key for key in overridden)

@@ -87,9 +87,9 @@ def read_shared_pace(tables: Mapping[str, Any], protocol: type[Replica]) -> Pace
 
 
 def advise_no_pace(keys: Iterable[str]) -> str:
-    """Return a clause on switching off the parameters `keys`. A shorter run then has enough blocks."""
+    """Return a clause on switching off the parameters `keys`. The old duration would then hold too many blocks."""
     settings = " ".join(f"{key_text((*PARAMETERS, key))}=0" for key in dict.fromkeys(keys))
-    return f"to compare without a pace, add --set {settings} duration_s=10"
+    return f"to compare without a pace, add --set {settings} duration_blocks=20"
 
 
 def _swap_rank(layers: Layers) -> int:

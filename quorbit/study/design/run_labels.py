@@ -29,7 +29,7 @@ _FIRST_LETTER: Final = re.compile(r"^[a-z](?=[a-z'-]*([ ,:]|$))")
 """Matches the first letter of an ordinary word, and not that of a file's name."""
 _DATE: Final = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 _PROTOCOL: Final = ("consensus", "protocol")
-_INCIDENTAL: Final = ("seed", "start", "duration_s", "mqtt", "real_chain")
+_INCIDENTAL: Final = ("seed", "start", "duration_s", "duration_blocks", "mqtt", "real_chain")
 _ARRAYS: Final = {
     "shell": ("satellites", "shell"),
     "ground_station": ("ground stations", "ground station"),

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from quorbit.network.tables.json_and_toml import parse_toml
 from quorbit.scenario import Scenario, ScenarioError, load_scenario
 from quorbit.scenario.load import changed_scenario
-from quorbit.scenario.overrides import Setting
+from quorbit.scenario.overrides import Setting, join_settings
 from quorbit.study.design.study_file import Study
 from quorbit.study.design.variants import Variant, Varied, drop_repeated_steps, variants_of
 
@@ -73,7 +73,7 @@ class MergedStudy:
             for heading, each in study.named_variants.items()
         }
         merged = {"vary": (*vary, *new.values()), "variants": variants, "settings": (*study.settings, *sets)}
-        return cls(replace(study, **{**given, **merged}), [*own, *map(Setting.read, sets)], tables, load)
+        return cls(replace(study, **{**given, **merged}), join_settings(own, [*map(Setting.read, sets)]), tables, load)
 
     def variants(self) -> list[Variant]:
         """Return all variants of the study. Raises ValueError that lists every mistake."""
@@ -88,14 +88,13 @@ class MergedStudy:
             key = _key(setting.key, self._tables)
             inside = any(key[:length] in varied for length in range(1, len(key)))
             (after if inside and not self._gives(variant, key) else before).append(setting)
-        settings = before
+        settings = list[Setting]()
         for setting in variant.settings:
             if setting.key == "consensus.protocol":  # it replaces the study's other protocols, whose parameters then go
                 settings += self._protocols
             settings.append(setting)
-        settings += after
-        settings += [Setting.read(each, "with")._replace(is_quiet=True) for each in changes]
-        return self._load(settings)
+        changed = [Setting.read(each, "with")._replace(is_quiet=True) for each in changes]
+        return self._load(join_settings(before, settings, after, changed))
 
     @cached_property
     def _protocols(self) -> list[Setting]:

@@ -26,6 +26,8 @@ _NAMES: Final = {
     "consensus.downtime.at_once": "replicas down at once",
     "consensus.downtime.without_quorum_s": "time without a quorum",
     "consensus.byzantine_revenue_total": "revenue of the attackers",
+    "outcome.needed_blocks": "number of blocks that the run should count",
+    "engine.counted_blocks": "counted blocks",
     "outcome.needed_s": "duration that would decide the run",
     "outcome.at_s": "time of the stop or violation",
     "timers.wait_ms": "wait for timers",

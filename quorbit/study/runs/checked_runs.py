@@ -134,7 +134,8 @@ def _for_all(check: CrossCheck, varied: Collection[str]) -> CrossCheck:
     def shared(rerun: Rerun | None) -> Rerun | None:
         if rerun is None:
             return None
-        settings = [each for each in rerun.settings if "duration_s" not in varied or not each.startswith("duration_s=")]
+        varies_length = any(key.startswith("duration_") for key in varied)
+        settings = [each for each in rerun.settings if not (varies_length and each.startswith("duration_"))]
         keys = (each.partition("=")[0] for each in settings)
         return msgspec.structs.replace(rerun, settings=settings, varied=next(filter(varied.__contains__, keys), None))
 

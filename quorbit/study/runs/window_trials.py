@@ -76,6 +76,8 @@ def describe_waste(variants: Mapping[str, Scenario], design: Design, repetitions
     for index in (index for index, factor in enumerate(design.factors) if factor.key == "at_s" and factor.numeric):
         for group in design.groups(index):
             windows = sorted((variants[name] for name in group), key=lambda each: each.at_s or 0.0)
+            if windows[0].duration_blocks:  # their lengths are not known, and they are short
+                continue
             ends_s = [(each.at_s or 0.0) + each.duration_s for each in windows]
             whole = f"one run with duration_s={ends_s[-1]:.10g}"
             simulated_s = repetitions * sum(each.run_s for each in windows)

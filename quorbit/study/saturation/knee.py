@@ -129,9 +129,10 @@ def _run_until_steady(scenario: Scenario) -> Search[tuple[float, float]]:
     """Find a run length at which the throughput with full blocks is steady. Returns (seconds, throughput).
 
     This generator yields up to three ever longer scenarios. The caller runs each one and sends back the run's summary.
+    A scenario that counts blocks keeps its length.
     """
     duration_s = scenario.duration_s
-    for attempts_left in (2, 1, 0):
+    for attempts_left in (0,) if scenario.duration_blocks else (2, 1, 0):
         row = yield with_load(scenario, None, duration_s)
         blocks = row.numbers.get("consensus.committed_blocks", 0.0)
         lacking = max(LEAST_BLOCKS / max(blocks, 8), 10 * _startup_s(row, duration_s) / duration_s)

@@ -53,6 +53,10 @@ def cross_with_changes(
             name = f"{variant} {change}" if kept else change
             # The user wrote none of the changes, so they add no warnings about keys without effect.
             scenario = changed.get(variant, written[variant])
+            if scenario.duration_blocks and (needed_s := duration_for_handovers_s(written[variant])):
+                scenario = scenario.with_duration_s(needed_s)
+                doubt = f"These runs last {needed_s:g} s instead of counting blocks, so that they have handovers."
+                notes.append(Caveat("model", [name], doubt, doubt, comparable=True))
             scenarios[name] = excuse(scenario, unused_keys(scenario).keys() - unused_keys(written[variant]).keys())
             indices[name] = [*(old.variants[variant][factor] for factor in kept), len(levels)]
             values[name] = dict(old.values.get(variant, {}))
@@ -119,7 +123,8 @@ def shorten_runs(
     `run` makes trial runs of the first repetition. A change starts from the length of its variant as written, and gets
     longer runs only if it has less than half of the blocks.
     """
-    groups = [group for group in design.groups() if all(is_steady(sweep.variants[name]) for name in group)]
+    steady = {name for name, each in sweep.variants.items() if is_steady(each) and each.duration_blocks is None}
+    groups = [group for group in design.groups() if steady.issuperset(group)]
     if not groups or not metric.is_steady:
         return sweep, []
     durations_s = _lengthen(sweep, {group[0]: FIRST_TRIAL_S for group in groups}, metric, run, 1.0)
@@ -174,4 +179,4 @@ def _find_needs_s(row: Row, metric: Metric, share: float) -> Iterator[float]:
 
 
 def _with_durations(sweep: Sweep, durations_s: Mapping[str, float]) -> dict[str, Scenario]:
-    return {name: sweep.variants[name].model_copy(update={"duration_s": each}) for name, each in durations_s.items()}
+    return {name: sweep.variants[name].with_duration_s(each) for name, each in durations_s.items()}

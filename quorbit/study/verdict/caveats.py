@@ -15,6 +15,7 @@ from statistics import mean, median
 from typing import Final
 
 from quorbit.diagnosis.caveats import CLUSTERED, UNDELIVERED, UNREACHABLE_REPLICA, RunCaveat
+from quorbit.diagnosis.run_length import advise_length
 from quorbit.measure.lead_in import counted_s
 from quorbit.measure.result_structs import OutOf
 from quorbit.report.number_format import counted, named_replicas
@@ -120,7 +121,8 @@ class _Progress:
     """The share of all blocks or transactions that were submitted early enough to finish before the run ended."""
     overloaded: bool
     is_steady: bool = False
-    """True if the metric leaves out a warm-up that all runs have completed."""
+    """True if the metric leaves out a warm-up or lead-in that all runs have completed."""
+    needed_blocks: float = 0.0
 
     @property
     def of_due(self) -> float:
@@ -141,7 +143,9 @@ def _measure_progress(metric: Metric, rows: Sequence[Row], key: str, among: OutO
     overloaded = among.things == "transactions" and 2 * sum(row.overloaded for row in rows) > len(rows)
     overloaded |= all(_is_busy(row) and 1 - _last_final_share(row) >= STOPPED_TAIL_SHARE for row in rows)
     is_steady = metric.key.startswith("running.") and all(row.numbers.get("running.warm_up_s") for row in rows)
-    return _Progress(sum(row.numbers[key] for row in rows) / total, due / total, overloaded, is_steady)
+    is_steady |= all("engine.counted_blocks" in row.numbers and "engine.lead_in_s" in row.numbers for row in rows)
+    share = sum(row.numbers[key] for row in rows) / total
+    return _Progress(share, due / total, overloaded, is_steady, _needed_blocks(rows))
 
 
 def _count_due(numbers: Numbers, key: str, among: OutOf) -> float:
@@ -167,6 +171,8 @@ def _describe_incomplete(progress: Mapping[str, _Progress], among: OutOf) -> Ite
     for kind, shares in kinds.items():
         if shares:
             some = f"{_format_shares(shares.values())} of the {among.things}"
+            blocks = min(progress[name].needed_blocks for name in shares)
+            advice = f"; {advise_length(0, blocks)}" if blocks else ""
             covered = f"cover only the {some} that finished."
             summary, text = {
                 "overloaded": ("the chain is overloaded", f"Overloaded: the backlog grows. Times {covered}"),
@@ -174,7 +180,7 @@ def _describe_incomplete(progress: Mapping[str, _Progress], among: OutOf) -> Ite
                 "short": (
                     "the runs are too short for a steady state",
                     f"Runs too short: only the first {_format_shares(shares.values())} of a run leaves"
-                    f" {among.things} enough time to finish.",
+                    f" {among.things} enough time to finish{advice}.",
                 ),
             }[kind]
             yield Caveat(kind, list(shares), summary, text)
@@ -273,10 +279,16 @@ def is_open(row: Row, metric: Metric) -> bool:
 
 
 def advise_duration(undecided: Iterable[Row]) -> str:
-    """Return the advice of a duration that should decide all these runs, rounded up to three digits."""
-    needed_s = math.ceil(max(row.numbers["outcome.needed_s"] for row in undecided))
+    """Return the advice of a length that should decide all these runs. A time is rounded up to three digits."""
+    rows = list(undecided)
+    needed_s = math.ceil(max(row.numbers["outcome.needed_s"] for row in rows))
     step_s = 10 ** max(0, len(str(needed_s)) - 3)
-    return f"try --set duration_s={step_s * math.ceil(needed_s / step_s)}"
+    return advise_length(step_s * math.ceil(needed_s / step_s), _needed_blocks(rows))
+
+
+def _needed_blocks(rows: Sequence[Row]) -> float:
+    """Return the number of blocks that these runs should count; 0 unless that is the remedy for all of them."""
+    return min(row.numbers.get("outcome.needed_blocks", 0.0) for row in rows)
 
 
 # Other reasons to doubt a value

@@ -93,7 +93,8 @@ def finish_move(scenario: Scenario, study: Study) -> Scenario:
 def stands_still(scenario: Scenario) -> bool:
     if scenario.at_s is not None:  # windows are about movement
         return False
-    return scenario.duration_s > STILL_FROM_S and scenario.network.model_fields_set.isdisjoint(_MOTION)
+    is_long = scenario.duration_blocks is None and scenario.duration_s > STILL_FROM_S
+    return is_long and scenario.network.model_fields_set.isdisjoint(_MOTION)
 
 
 def check_movable(scenario: Scenario, share: float | None, *, relay: bool = False) -> None:

@@ -21,6 +21,7 @@ import numpy as np
 
 from quorbit.diagnosis.caveats import as_notes
 from quorbit.diagnosis.cross_check import MEAN_DELAY, NOTABLE_RATIO, CrossCheck, Rerun, ScaledLoss, ScaledTime
+from quorbit.diagnosis.run_length import ENOUGH_BLOCKS, may_count_blocks
 from quorbit.diagnosis.stall_warnings import blame_transport
 from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.measure.result_structs import flat_numbers
@@ -286,6 +287,7 @@ class _Reruns:
         return scenario.model_copy(
             update={
                 "duration_s": duration_s,
+                "duration_blocks": None,
                 "network": scenario.network.model_copy(update=still),
                 "fault": tuple(self._steady(fault, duration_s) for fault in scenario.fault),
             }
@@ -304,7 +306,12 @@ class _Reruns:
         plan = self._plan
         other_s, own_s = (each.run.block_log.proposed_ns[plan.blocks - 1] / SECOND_NS for each in (other, self._own))
         needed_s = 1.5 * other_s
-        if not plan.forks and other_s > own_s and needed_s > self._scenario.duration_s:
+        scenario = self._scenario
+        if plan.forks or scenario.duration_blocks or other_s <= own_s or needed_s <= scenario.duration_s:
+            return
+        if may_count_blocks(scenario, other.run.machine.setup.pace.interval_s):
+            yield f"duration_blocks={ENOUGH_BLOCKS}"
+        else:
             step_s = 10 ** math.floor(math.log10(needed_s))
             yield f"duration_s={step_s * math.ceil(needed_s / step_s):.10g}"
 

@@ -1,0 +1,120 @@
+"""Says what a run's length has left out, and which key gives it enough blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from math import ceil
+from typing import TYPE_CHECKING, Final
+
+from quorbit.consensus.replica import Dag
+from quorbit.diagnosis.caveats import RunCaveat
+from quorbit.network.space.constants import DAY_S
+from quorbit.scenario.assumptions.network import duration_for_handovers_s
+from quorbit.scenario.checks.timeline import needs_timeline
+from quorbit.time_units import format_duration
+
+if TYPE_CHECKING:
+    from quorbit.measure.metrics import BlockMetrics
+    from quorbit.scenario import Scenario
+    from quorbit.world.run_settings import Setup
+
+MISSED_EVENTS: Final = "missed_events"
+FEW_BLOCKS: Final = "few_blocks"
+ENOUGH_BLOCKS: Final = 20
+"""So many blocks give a median within a few per cent."""
+ORBIT_S: Final = 5400
+"""About the shortest orbit. A shorter run sees only a part of a condition such as the eclipse."""
+MOST_INTERVALS: Final = 0.75
+"""A run is reported if its final blocks are fewer than this share of its block intervals."""
+
+
+def may_count_blocks(scenario: Scenario, interval_s: float) -> bool:
+    """Return True if `duration_blocks` would count the blocks of a run in seconds, and miss nothing by that."""
+    has_events = duration_for_handovers_s(scenario) or any(each.recurs for each in scenario.active_faults)
+    return not (scenario.duration_blocks or interval_s or has_events or needs_timeline(scenario))
+
+
+def find_needed_blocks(setup: Setup, metrics: BlockMetrics) -> int | None:
+    """Return the value of `duration_blocks` for a run in seconds that saw too few; None if that is no remedy."""
+    is_short = _count_final(setup, metrics) < ENOUGH_BLOCKS
+    return ENOUGH_BLOCKS if is_short and may_count_blocks(setup.scenario, setup.pace.interval_s) else None
+
+
+def advise_length(needed_s: float, needed_blocks: float | None = None, counted_blocks: float | None = None) -> str:
+    """Return the advice of a longer run. A run that has `counted_blocks` needs a higher limit."""
+    if needed_blocks:
+        return f"try --set duration_blocks={needed_blocks:.0f}"
+    count = f"duration_blocks={counted_blocks:.0f} " if counted_blocks else ""
+    return f"try --set {count}duration_s={needed_s:.0f}"
+
+
+def find_missed_events(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
+    """Yield a caveat if a run whose length is given in blocks ends before recurring events can show."""
+    if setup.scenario.given_blocks is None:
+        return
+    counted_s = (metrics.duration_ns - metrics.since_ns) / 1e9
+    missed = [(name, needed_s) for name, needed_s in _recurring_events(setup) if counted_s < needed_s]
+    if missed:
+        names = " and ".join(dict(missed))
+        yield RunCaveat(
+            kind=MISSED_EVENTS,
+            summary=f"the run ends before its {names} can show",
+            detail=f"it covers {_format_time(counted_s)}",
+            remedy=f"set duration_s={ceil(max(needed_s for _, needed_s in missed))} instead of duration_blocks",
+        )
+
+
+def _recurring_events(setup: Setup) -> Iterator[tuple[str, float]]:
+    """Yield the name of each kind of event, and the time in seconds within which it shows."""
+    scenario = setup.scenario
+    yield "handovers", duration_for_handovers_s(scenario)
+    for fault in scenario.active_faults:
+        if fault.every_s is not None:
+            first_s = (fault.end_s or 0.0) - scenario.flown_s
+            yield "dish pauses" if fault.of_dish else "repeated faults", max(fault.every_s, first_s)
+        elif fault.crashes_per_day:
+            replicas = max(1, len(setup.world.target(fault.targets).replicas))
+            yield "random crashes", max(DAY_S / fault.crashes_per_day / replicas, ORBIT_S if fault.during else 0)
+        elif fault.condition is not None and scenario.at_s is None:  # a window is meant to show a part of the orbit
+            yield fault.condition.periods, ORBIT_S
+
+
+def find_few_blocks(setup: Setup, metrics: BlockMetrics, counted: int | None) -> Iterator[RunCaveat]:
+    """Yield a caveat if a chain that went on has less than `duration_blocks` asks for.
+
+    `counted` is the number of blocks that the run has counted; None with a block interval.
+    """
+    scenario, wanted, pace = setup.scenario, setup.scenario.given_blocks, setup.pace
+    if wanted is None:
+        return
+    final = _count_final(setup, metrics) if counted is None else counted
+    found = f"{final:,} of {wanted:,} {'rounds' if isinstance(setup.facts.shape, Dag) else 'blocks'} became final"
+    if metrics.duration_ns >= setup.config.duration_ns and (scenario.duration_blocks or _is_cut(setup, wanted)):
+        yield RunCaveat(
+            kind=FEW_BLOCKS,
+            summary=f"the run reached its limit of {format_duration(scenario.duration_s)}",
+            detail=found if final < wanted else "its leaders had not finished their rotation",
+            remedy="give a longer duration_s in the same file or --set as duration_blocks",
+        )
+    elif counted is None and not setup.facts.forks and final + pace.finality_blocks < MOST_INTERVALS * wanted:
+        yield RunCaveat(
+            kind=FEW_BLOCKS,
+            summary="with a block interval, duration_blocks counts intervals, and blocks took longer",
+            detail=found,
+            remedy="raise it, or set the interval to 0",
+        )
+
+
+def _is_cut(setup: Setup, intervals: int) -> bool:
+    duration_s = setup.scenario.duration_s
+    return duration_s == setup.scenario.given_limit_s and duration_s < intervals * setup.pace.interval_s
+
+
+def _count_final(setup: Setup, metrics: BlockMetrics) -> int:
+    """Return the number of final blocks, or of a DAG's rounds."""
+    width = len(set(metrics.proposers.tolist())) if isinstance(setup.facts.shape, Dag) else 1
+    return len(metrics.finality_ns[0]) // max(1, width)
+
+
+def _format_time(time_s: float) -> str:
+    return format_duration(float(f"{time_s:.2g}"))
