@@ -15,6 +15,11 @@ LONG_AGO_NS: Final = -1e18
 """A time far in the past. It stands for "never" in fields that hold the time of the latest event of some kind."""
 
 
+def peak_window(loss: float) -> float:
+    """Return the window that a busy Reno sender reaches between two losses (Mathis et al., CCR 1997)."""
+    return math.sqrt(8 / (3 * loss))
+
+
 class Flight:
     """A group of segments (packets) of one message that are sent together, as the congestion window allows."""
 
@@ -80,6 +85,11 @@ class Reno:
         """The window for resuming bulk data after light traffic, which leaves Reno's window unchanged."""
         # The model does not update `window` for such messages. `Bbr` adds the growth that they would have caused.
         return self.window
+
+    def peak_window_with_pauses(self, segments: float) -> float:
+        """Return the window that messages of this size can regain after a loss, if it shrinks between them."""
+        # Each message leaves slow start at 3/4 of the last window W, and then adds twice its segments to the square.
+        return math.sqrt(2 * segments / (1 - 0.75**2))
 
     def pace(self, segments: int, round_trip_ns: float, waited: bool) -> tuple[int, float]:
         """Decide how to pace the `segments` packets that are ready to be sent.
@@ -163,6 +173,10 @@ class Cubic(Reno):
     def __init__(self, rules: TransportRules) -> None:
         super().__init__(rules)
         self._plateau = self._plateau_ns = self._reno_window = 0.0
+
+    def peak_window_with_pauses(self, segments: float) -> float:
+        """Return infinity, because the cubic curve goes on after a pause."""
+        return math.inf
 
     def on_idle(self, idle_ns: float, timeouts: float) -> None:
         """Shrink the window after an idle period as Reno does, and pause the cubic curve for `idle_ns`."""

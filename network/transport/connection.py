@@ -21,7 +21,7 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Final
 
-from quorbit.network.transport.congestion import CONTROLS, LONG_AGO_NS, Flight
+from quorbit.network.transport.congestion import CONTROLS, LONG_AGO_NS, Flight, peak_window
 from quorbit.network.transport.rules import TICK_NS, TransportRules
 
 SPARSE_PER_ROUND_TRIP: Final = 4
@@ -54,6 +54,8 @@ class Path:
     later: Callable[[float], Path] | None = None
     end_ns: float = math.inf
     """The time at which the simulation stops. A message still unsent by then gets an arbitrary later arrival time."""
+    earlier_loss: float = 1.0
+    """An upper limit on the loss before the run. It is below `loss` during a fault that began later."""
 
     def at(self, at_ns: float) -> Path:
         """Return this connection's network conditions (delay, rate and loss) at the time `at_ns`."""
@@ -77,6 +79,7 @@ class Connection:
         "_flights",
         "_gap_ns",
         "_handed_ns",
+        "_has_paused",
         "_in_flight",
         "_known_lost",
         "_largest_bytes",
@@ -103,8 +106,9 @@ class Connection:
         self.rules = rules
         self._rng = rng
         self.retransmitted_bytes = 0.0
-        self._largest_bytes = rules.initial_window_bytes / 2
+        self._largest_bytes = 0
         """The message size for which a warm connection's window was last prepared. It serves up to twice that size."""
+        self._has_paused = False
         self._close(LONG_AGO_NS)
 
     def _close(self, until_ns: float) -> None:
@@ -197,6 +201,7 @@ class Connection:
         if self.clock_ns > start_ns:
             start_ns = self.clock_ns
         longest_ns = size_bytes * ns_per_byte + round_trip_ns * (segments.bit_length() + rules.opening_trips + 1)
+        is_larger = size_bytes > 2 * self._largest_bytes and segments > rules.initial_window
         if (
             now_ns < sent_ns
             or (flights and (len(flights) > 1 or flights[0].first_ack_ns > start_ns or flights[0].first_lost))
@@ -205,7 +210,7 @@ class Connection:
             or segments > rules.buffer_segments
             or self.unsent_bytes
             or now_ns < self._broken_until_ns
-            or (rules.warm and size_bytes > 2 * self._largest_bytes)
+            or (is_larger and rules.warm and not self._has_paused)
         ):
             return None
         if sent_ns == LONG_AGO_NS:
@@ -290,39 +295,67 @@ class Connection:
         self._warm_up(size_bytes, is_first=False)
 
     def _note_pause(self, timeouts: float) -> None:
-        """End all warming up after a pause that shrinks the window, since nothing is then left of any earlier use.
+        """Remember a pause that shrinks the window, since nothing is then left of the window of any earlier use.
 
-        The pause must be remembered, because a small message often ends it just before a large one follows.
+        A small message often ends the pause just before a large one follows.
         """
         if timeouts > 0 and self.rules.restarts:
-            self._largest_bytes = math.inf
+            self._has_paused = True
 
     def _warm_up(self, size_bytes: int, *, is_first: bool) -> None:
-        """Give a warm connection the window that earlier messages of this size on the same path would have left."""
-        rules = self.rules
-        if not rules.warm or size_bytes <= 2 * self._largest_bytes or self.path.loss >= 1:
+        """Give a warm connection the state that earlier messages of this size on the same path would have left."""
+        rules, path = self.rules, self.path
+        if not rules.warm or size_bytes <= 2 * self._largest_bytes or path.loss >= 1:
             return
-        self._largest_bytes, path = size_bytes, replace(self.path, until_ns=math.inf)
-        # Long use leaves nothing of a window that shrinks in every pause. Only steady traffic keeps it open.
-        if rules.restarts and is_first:
+        loss, least_window = min(path.loss, path.earlier_loss), rules.initial_window
+        if loss:  # frequent losses keep the window below its initial size
+            least_window = min(least_window, math.ceil(peak_window(loss) / 2))
+        if size_bytes <= least_window * rules.segment_bytes:
             return
-        earlier, at_ns = Connection(replace(rules.cold, restart_after_idle=False), self._rng), LONG_AGO_NS / 1e3
-        losses = 25  # a new connection settles only after so many
-        if path.loss and not earlier.control.measures_rate:
-            # A loss at the peak of Reno's sawtooth (Mathis et al., CCR 1997) saves most of them. Small messages do not
-            # open the window that far.
-            earlier.control.window = min(math.sqrt(8 / (3 * path.loss)), 2 * size_bytes / rules.segment_bytes)
-            earlier.control.on_loss(at_ns, at_ns)
-            losses = 3
-        for_losses = math.ceil(losses * rules.segment_bytes / (path.loss * size_bytes)) if path.loss else 0
-        for _ in range(min(max(for_losses, FEWEST_REHEARSALS), MOST_REHEARSALS)):
+        self._largest_bytes = size_bytes
+        # Only steady traffic keeps the window open. But a pause does not undo the threshold that losses have left.
+        has_shrunk = self._has_paused or (rules.restarts and is_first)
+        if has_shrunk and not loss:
+            return
+        earlier = self._rehearse(size_bytes, replace(path, loss=loss, until_ns=math.inf), pauses=self._has_paused)
+        if earlier is None:
+            return
+        own_window, self.control, earlier.control.rules = self.control.window, earlier.control, rules
+        settled_window = self.control.window
+        self.control.on_idle(self.clock_ns - earlier.sent_ns, math.inf if has_shrunk else 0)
+        # Traffic since the last pause may have opened the window again.
+        self.control.window = max(self.control.window, min(own_window, settled_window))
+
+    def _rehearse(self, size_bytes: int, path: Path, *, pauses: bool) -> Connection | None:
+        """Return a connection that has settled under messages of this size, long ago; None if it gave up.
+
+        With `pauses`, its window has shrunk to the initial one before each message.
+        """
+        rules, at_ns = self.rules, LONG_AGO_NS / 1e3
+        earlier = Connection(replace(rules.cold, restart_after_idle=pauses), self._rng)
+        control, count = earlier.control, FEWEST_REHEARSALS
+        if path.loss:
+            segments = size_bytes / rules.segment_bytes
+            if control.measures_rate:
+                # BBR counts losses, and not the messages between them. So rare ones can be moved closer together.
+                losses = 25
+                path = replace(path, loss=max(path.loss, losses / (MOST_REHEARSALS * segments)))
+            else:
+                # A loss at the peak of the sawtooth saves most losses. Small messages do not open the window that far.
+                losses = 3
+                most = control.peak_window_with_pauses(segments) if pauses else math.inf
+                control.window = min(peak_window(path.loss), 2 * segments, most)
+                control.on_loss(at_ns, at_ns)
+            count = min(max(math.ceil(losses * rules.segment_bytes / (path.loss * size_bytes)), count), MOST_REHEARSALS)
+        for _ in range(count):
             at_ns = earlier.send(at_ns, size_bytes, path) + path.round_trip_ns
             if at_ns == math.inf:
-                return
+                return None
+            if pauses:
+                earlier.idle_timeouts = math.inf
         while earlier._flights:
             earlier._acknowledge()
-        self.control, earlier.control.rules = earlier.control, rules
-        self.control.on_idle(self.clock_ns - earlier.sent_ns, 0)
+        return earlier
 
     @property
     def awaited(self) -> Flight | None:

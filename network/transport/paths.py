@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -88,7 +88,22 @@ class Paths:
                 loss, round_trip_ns = 1.0 if each.loss >= 1 else loss, round_trip_ns + each.delay_ns
         later = self.later(source, target, ns_per_byte)
         round_trip_ns = max(round_trip_ns, LEAST_ROUND_TRIP_NS)
-        return Path(one_way_ns, round_trip_ns, ns_per_byte, loss, phase.until_ns, later, self.end_ns)
+        path = Path(one_way_ns, round_trip_ns, ns_per_byte, loss, phase.until_ns, later, self.end_ns)
+        if phase.impairments and 0 < loss < 1:
+            path.earlier_loss = self._loss_at_start(source, target)
+        return path
+
+    def _loss_at_start(self, source: int, target: int) -> float:
+        """Return the random loss at time 0, under which a warm connection is taken to have been used before."""
+        loss = self._loss
+        for each in self._impairments_at_start:
+            if each.loss < 1 and each.touched[source][target]:
+                loss = 1 - (1 - loss) * (1 - each.loss)
+        return loss
+
+    @cached_property
+    def _impairments_at_start(self) -> Sequence[Impairment]:
+        return [each for fault in self._faults for each in fault.impairments(0)]
 
     def _snapshot_at(self, now_ns: int) -> Snapshot:
         """Return the delays at `now_ns`, and empty the cache of pairs if it is full or belongs to other delays."""

@@ -67,7 +67,8 @@ class TransportTable(Table):
     warm: Annotated[Flag, Label("Warm connections"), Varied("Transport"), _CONNECTIONS] = False
     """If true, connections start as after long use: open, and with the congestion window that earlier messages of the
     same size would have left. With `restart_after_idle`, that is the initial window unless the connection is never
-    idle. A connection that is opened after a crash is new. When left out, it is true with `network.model = "full"`."""
+    idle. Under loss, earlier losses also limit how fast it grows. A connection that is opened after a crash is new.
+    When left out, it is true with `network.model = "full"`."""
     lanes: Annotated[
         Literal["one", "by_type"],
         Choice(),

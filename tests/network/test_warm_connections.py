@@ -6,6 +6,7 @@ from statistics import mean
 
 import pytest
 
+from quorbit import make_scenario, simulate
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.connections import Connections, TransportConfig
 from quorbit.network.transport.rules import TransportRules
@@ -50,6 +51,81 @@ def test_few_rehearsals_give_the_window_of_long_use_under_rare_loss(rules, loss,
     monkeypatch.setattr(Connection, "send", lambda *given: sent.append(given) or send(*given))
     last_of(1, warm, 10**6, loss)
     assert len(sent) < 6e-3 / loss + 2
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("rules", "size_bytes", "loss"),
+    [
+        pytest.param(TransportRules(), 500_000, 1e-3, id="default"),
+        pytest.param(TransportRules(), 100_000, 1e-2, id="default-frequent"),
+        pytest.param(TransportRules(), 2_000_000, 1e-5, id="default-rare"),
+        pytest.param(TransportRules(), 12_000, 2e-2, id="default-small"),
+        pytest.param(TUNED, 12_000, 2e-2, id="tuned-small"),
+        pytest.param(TransportRules(control="reno"), 500_000, 1e-4, id="reno"),
+        pytest.param(TransportRules(control="bbr"), 500_000, 1e-4, id="bbr"),
+        pytest.param(TransportRules(kind="quic"), 100_000, 1e-2, id="quic"),
+    ],
+)
+@pytest.mark.parametrize("after_vote", [False, True])
+def test_under_loss_a_block_after_a_pause_takes_as_long_as_after_long_use(rules, size_bytes, loss, after_vote):
+    path = Path(40e6, 80e6, 0.08, loss)
+
+    def block_ms(connection, at_ns):
+        return (connection.send(at_ns, size_bytes, path) - at_ns) / 1e6
+
+    used = Connection(rules, random.Random(0))
+    settled_ms = mean([block_ms(used, at_ns) for at_ns in range(0, 900 * 10**10, 10**10)][200:])
+    warm = [Connection(replace(rules, warm=True), random.Random(seed)) for seed in range(60)]
+    if after_vote:
+        for connection in warm:
+            connection.send(0, 200, path)
+    assert mean(block_ms(connection, 10**10) for connection in warm) == pytest.approx(settled_ms, rel=0.15)
+
+
+def finality_ms(*settings):
+    tables = {
+        "consensus": {"protocol": "pbft", "delta_ms": 5000},
+        "committee": [{"on": "laboratory", "count": 7}],
+        "network": {"model": "fixed", "delay_ms": 40, "transport": {"kind": "tcp", "warm": True}},
+        "workload": {"block_bytes": 500_000},
+        "compute": {"signatures": "modelled"},
+    }
+    return simulate(make_scenario(tables, settings)).consensus.finality_ms.p50
+
+
+ON_IRIDIUM = ("constellation=iridium", 'network={model="full"}', 'committee=[{on="orbit", count=7, select="spread"}]')
+
+
+@pytest.mark.validate
+@pytest.mark.ci_cases("pbft")
+@pytest.mark.parametrize(
+    "settings",
+    [
+        pytest.param(["network.loss=0.001"], id="pbft"),
+        pytest.param(['fault=[{kind="loss", target="all", rate=0.001}]'], id="lasting_fault"),
+        pytest.param(["network.loss=0.01", "workload.block_bytes=100000", "consensus.protocol=simplex"], id="simplex"),
+        pytest.param([*ON_IRIDIUM, "network.loss=0.001"], id="full"),
+    ],
+)
+def test_under_loss_short_runs_give_what_a_long_one_gives_and_tuning_does_no_harm(settings):
+    default_ms, tuned_ms = (
+        mean(finality_ms(*settings, restart, "duration_s=5", f"seed={seed}") for seed in range(8))
+        for restart in ("network.transport.restart_after_idle=true", "network.transport.restart_after_idle=false")
+    )
+    assert default_ms == pytest.approx(finality_ms(*settings, "duration_s=200"), rel=0.15)
+    assert 0.85 < default_ms / tuned_ms < 1.25
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("restart", ["true", "false"])
+def test_a_loss_that_begins_during_the_run_has_not_shrunk_the_windows_before(restart):
+    """Most leaders send their first block during the fault, which is too mild to hit many blocks."""
+    settings = "consensus.protocol=simplex", "duration_s=3", "network.transport.control=reno"
+    settings += (f"network.transport.restart_after_idle={restart}",)
+    fault = 'fault=[{kind="loss", target="all", rate=0.00001, window_s=[0.01, 3]}]'
+    larger = "workload.block_bytes=2000000"
+    assert finality_ms(*settings, larger, fault) == pytest.approx(finality_ms(*settings, larger), rel=0.01)
 
 
 @pytest.mark.parametrize(("gap_ns", "expected_ms"), [(100e6, 40), (1e9, 440)])
