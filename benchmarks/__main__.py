@@ -15,7 +15,7 @@ from subprocess import CalledProcessError
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from benchmarks import chains, engine, full_model, long_runs, realistic, stepped
+from benchmarks import chains, engine, full_model, long_runs, paper_jobs, realistic, stepped
 from benchmarks.figures import CONFIRMING_PAIRS, FIGURES, HEADER
 from benchmarks.trees import WORKING, Tree, check_out, last_release, machine
 
@@ -30,6 +30,12 @@ QUICK: Final[dict[str, Job]] = {
     "outages": engine.outages,
     "votes": engine.votes,
 }
+PAPER: Final[dict[str, Job]] = {
+    "paper-windows": paper_jobs.windows,
+    "paper-hotstuff": paper_jobs.hotstuff,
+    "paper-miners": paper_jobs.miners,
+}
+GROUPS: Final = {"quick": QUICK, "paper": PAPER}
 _INTERNAL: Final = "geometry sky links contacts schedules languages sweeps nodes globe"
 JOBS: Final[dict[str, Job]] = {
     **QUICK,
@@ -42,6 +48,7 @@ JOBS: Final[dict[str, Job]] = {
     "dag-memory": realistic.dag_memory,
     "blackholes": realistic.blackholes,
     "full-model": full_model.full_model,
+    **PAPER,
     "chains-in-orbit": chains.chains_in_orbit,
     "second-variant": chains.second_variant,
     "stepped": stepped.presets,
@@ -88,12 +95,12 @@ def _last_line(error: CalledProcessError) -> str:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
-    parser.add_argument("jobs", nargs="*", metavar="JOB", help=f"quick, or any of {', '.join(JOBS)} [default: all]")
+    parser.add_argument("jobs", nargs="*", metavar="JOB", help=f"any of {', '.join(GROUPS | JOBS)} [default: all]")
     parser.add_argument("--baseline", metavar="COMMIT", help="the commit to compare with [default: the last release]")
     given = parser.parse_args()
-    names = [name for word in given.jobs for name in (QUICK if word == "quick" else [word])] or list(JOBS)
+    names = [name for word in given.jobs for name in GROUPS.get(word, [word])] or list(JOBS)
     if unknown := [name for name in names if name not in JOBS]:
-        parser.error(f"{unknown[0]}: must be quick, or one of {', '.join(JOBS)}")
+        parser.error(f"{unknown[0]}: must be one of {', '.join(GROUPS | JOBS)}")
     code = 0
     with TemporaryDirectory() as folder:
         try:

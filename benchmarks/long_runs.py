@@ -37,30 +37,34 @@ import json, resource, sys, time
 import scipy.spatial
 from quorbit import load_scenario, make_scenario, simulate
 simulate(load_scenario("smoke", ["duration_s=0.2"]))  # loads the modules
-scenario, began_s = make_scenario(json.loads(sys.argv[1]), set=json.loads(sys.argv[2])), time.process_time()
-digest = simulate(scenario).digest
+scenarios = [make_scenario(json.loads(sys.argv[1]), set=changes) for changes in json.loads(sys.argv[2])]
+began_s = time.process_time()
+digest = [simulate(scenario).digest for scenario in scenarios][-1]
 print(time.process_time() - began_s, resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024, int(digest[:12], 16))
 """
 
 
-def _run(tree: Tree, scenario: dict[str, Any], changes: dict[str, Any] | None = None) -> list[float]:
-    """Return a run's CPU seconds, its peak memory in MiB, and the beginning of its digest as a number."""
-    printed, _ = tree.python("-c", _TIMED_RUN, json.dumps(scenario), json.dumps(changes or {}))
+def timed_runs(tree: Tree, scenario: dict[str, Any], *variants: dict[str, Any]) -> list[float]:
+    """Run a scenario once, or once with each of the changes `variants`, in one process.
+
+    Returns the CPU seconds, the peak memory in MiB, and the beginning of the last digest as a number.
+    """
+    printed, _ = tree.python("-c", _TIMED_RUN, json.dumps(scenario), json.dumps(variants or [{}]))
     return [float(word) for word in printed.split()]
 
 
 def miners(tree: Tree) -> dict[str, float]:
-    cpu_s, _, digest = _run(tree, _MINERS)
+    cpu_s, _, digest = timed_runs(tree, _MINERS)
     return {"miners-moving": cpu_s, "miners-moving-digest": digest}
 
 
 def meetings(tree: Tree) -> dict[str, float]:
-    cpu_s, _, digest = _run(tree, _MEETINGS)
+    cpu_s, _, digest = timed_runs(tree, _MEETINGS)
     return {"meetings": cpu_s, "meetings-digest": digest}
 
 
 def fleet_month(tree: Tree) -> dict[str, float]:
     if not (tree.root / "network/routes/link_periods.py").exists():
         return {}  # up to 1.3.0, it takes too long
-    cpu_s, peak_mib, _ = _run(tree, _MEETINGS, _MONTH)
+    cpu_s, peak_mib, _ = timed_runs(tree, _MEETINGS, _MONTH)
     return {"fleet-month": cpu_s, "fleet-month-memory": peak_mib}

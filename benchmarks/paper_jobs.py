@@ -1,0 +1,74 @@
+"""Benchmarks of a paper's size under the full model. They leave out start-up and the cross-check."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from benchmarks.long_runs import timed_runs
+from benchmarks.trees import Tree
+
+_STARLINK: Final = {"constellation": "starlink_shell1", "network": {"model": "full"}}
+_AT_RANDOM: Final = {"on": "orbit", "select": "random"}
+_PBFT: Final = _STARLINK | {
+    "consensus": {"protocol": "pbft"},
+    "committee": [_AT_RANDOM | {"count": 100}],
+    "workload": {"block_bytes": 500_000},
+    "network": {"model": "full", "isl_rate_gbps": 1},
+}
+_NEIGHBOURS: Final = _STARLINK | {
+    "consensus": {"protocol": "tendermint"},
+    "committee": [{"on": "orbit", "select": "compact", "near": "Paris", "count": 20}],
+    "workload": {"block_bytes": 200_000},
+}
+_HOTSTUFF: Final = _STARLINK | {
+    "duration_s": 30,
+    "consensus": {"protocol": "hotstuff", "delta_ms": 10_000},
+    "committee": [_AT_RANDOM | {"count": 128, "uplink_mbps": 25}],
+    "workload": {"block_bytes": 200_000, "transaction_bytes": 500},
+}
+_MINERS: Final = _STARLINK | {
+    "duration_s": 1000,
+    "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 10}},
+    "committee": [_AT_RANDOM | {"count": 100}],
+    "workload": {"block_bytes": 1_000_000},
+    "network": {"model": "full", "dissemination": "gossip"},
+}
+_ORBIT_S: Final = range(0, 5760, 240)
+"""The beginnings of 24 windows over one orbit at 550 km."""
+_COUNTS_BLOCKS: Final = """
+from quorbit import ScenarioError, load_scenario
+try:
+    load_scenario("smoke", ["consensus.protocol=pbft", "duration_blocks=5"])
+    print("yes")
+except ScenarioError:
+    pass
+"""
+
+
+def _counts_blocks(tree: Tree) -> bool:
+    """Return False up to 1.4.0, in which `duration_blocks` needs a block interval."""
+    return bool(tree.python("-c", _COUNTS_BLOCKS)[0])
+
+
+def _cost(name: str, tree: Tree, scenario: dict[str, Any], *variants: dict[str, Any]) -> dict[str, float]:
+    cpu_s, peak_mib, digest = timed_runs(tree, scenario, *variants)
+    figures = {name: cpu_s, f"{name}-memory": peak_mib}
+    return figures if variants else figures | {f"{name}-digest": digest}
+
+
+def windows(tree: Tree) -> dict[str, float]:
+    """Measure windows of a few blocks. A tree that cannot count blocks runs windows of about that many."""
+    if _counts_blocks(tree):
+        pbft, neighbours = {"duration_blocks": 5}, {"duration_blocks": 20}
+    else:
+        pbft, neighbours = {"duration_s": 2}, {"duration_s": 0.8}
+    orbit = _cost("paper-orbit", tree, _PBFT | pbft, *({"at_s": at_s} for at_s in _ORBIT_S))
+    return orbit | _cost("paper-neighbours", tree, _NEIGHBOURS | neighbours, {"at_s": 600})
+
+
+def hotstuff(tree: Tree) -> dict[str, float]:
+    return _cost("paper-hotstuff", tree, _HOTSTUFF)
+
+
+def miners(tree: Tree) -> dict[str, float]:
+    return _cost("paper-miners", tree, _MINERS)
