@@ -114,9 +114,7 @@ class LinkTable:
         """Return the route between two endpoints. It has no links if they share a node, or if none leads there."""
         found = self._routes.get((source, target))
         if found is None:
-            node = self.senders[source]
-            links = [] if node == self.senders[target] else list(self.follow(node, self.receivers[target]))
-            found = self._routes.put((source, target), Route(links))
+            found = self._routes.put((source, target), Route(self._links_between(source, target)))
         return found
 
     def tree(self, node: int, targets: IntArray) -> tuple[MulticastTree, list[int]]:
@@ -191,6 +189,15 @@ class LinkTable:
     def _update_delays(self) -> None:
         for link, delay_ns in zip(self._present, self.mesh.delay_ns.tolist(), strict=True):
             link.delay_ns = delay_ns
+
+    def _links_between(self, source: int, target: int) -> list[Link]:
+        node = self.senders[source]
+        if node == self.senders[target]:
+            return []
+        edges = self.mesh.known_route(source, target)
+        if edges is None:
+            return list(self.follow(node, self.receivers[target]))
+        return [self._present[edge] for edge in edges]
 
     def _build_tree(self, root: int, targets: Sequence[int]) -> tuple[MulticastTree, list[int]]:
         entered_by: list[int] = self.mesh.ways.tree(root).tolist()

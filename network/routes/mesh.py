@@ -54,6 +54,10 @@ class Mesh:
     def graph(self) -> Graph:
         return self.ways.graph
 
+    def known_route(self, source: int, target: int) -> list[int] | None:
+        """Return the edges that `ways` chooses between hosts at two endpoints; None if that takes a search."""
+        return None
+
 
 class MeshSource(Protocol):
     """Provides a network's graph of links (the mesh) at any time.

@@ -143,7 +143,13 @@ class LazyMesh(Mesh):
 
     def __init__(self, interval: OrbitInterval, measure: Callable[[], IntArray]) -> None:
         names = ("ways", "ns_per_byte", "link_class", "within_ns", "jitter_ns", "waits_ns")
-        vars(self).update({name: getattr(interval, name) for name in names}, _measure=measure)
+        vars(self).update({name: getattr(interval, name) for name in names}, _measure=measure, _interval=interval)
+
+    def known_route(self, source: int, target: int) -> list[int] | None:
+        interval: OrbitInterval = vars(self)["_interval"]
+        if "trees" not in vars(interval) or target >= len(interval.receivers):
+            return None
+        return interval.trees.edges(source, target)
 
     @cached_property
     def delay_ns(self) -> IntArray:

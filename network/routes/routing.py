@@ -109,6 +109,20 @@ class Graph:
             best[np.arange(len(targets)), targets] = 0.0
         return best
 
+    def detour_ns(self, sources: IntArray, targets: IntArray, cost: FloatArray) -> int | None:
+        """Return an upper bound on the delay from any of `sources` to any of `targets`, by routing through one hub.
+
+        This needs two searches instead of one per target. The bound is about twice the delay of the slowest route.
+        Returns None if some pair cannot be routed through the hub.
+        """
+        first = self.first_edge[sources[0]]
+        if first == self.first_edge[sources[0] + 1]:
+            return None
+        node = int(self.head[first])
+        there = self.costs_to(np.array([node]), cost)[0, sources].max()
+        onwards = self.costs_from(node, cost)[targets].max()
+        return int(there + onwards) // HOPS if np.isfinite(there + onwards) else None
+
 
 def bellman_ford(nodes: int, begin: IntArray, end: IntArray, cost: FloatArray, starts: IntArray) -> FloatArray:
     """Return the least total cost from each of `starts` to each node, computed by the Bellman-Ford algorithm.
@@ -181,11 +195,12 @@ class RouteTrees:
 
     def edges(self, source: int, target: int) -> list[int]:
         """Return the edges of the route from `source` to `target` in order, or an empty list if there is no route."""
-        state = int(self.state[source, target])
+        # Memory views give plain integers, and several times as fast as arrays do.
+        state, edges, following = self.state.item(source, target), self.edge.data, self.following.data
         found: list[int] = []
-        while state != NOWHERE and self.edge[state] != NOWHERE:
-            found.append(int(self.edge[state]))
-            state = int(self.following[state])
+        while state != NOWHERE and edges[state] != NOWHERE:
+            found.append(edges[state])
+            state = following[state]
         return found
 
     def edge_loads(self, amount: FloatArray) -> FloatArray:
@@ -216,19 +231,8 @@ class ShortestPaths:
         self._trees: dict[int, IntArray] = {}
 
     def detour_ns(self, sources: IntArray, targets: IntArray) -> int | None:
-        """Return an upper bound on the delay from any of `sources` to any of `targets`, by routing through one hub
-        node.
-
-        This needs two searches instead of one per target. The bound is about twice the delay of the slowest route.
-        Returns None if some pair cannot be routed through the hub.
-        """
-        first = self.graph.first_edge[sources[0]]
-        if first == self.graph.first_edge[sources[0] + 1]:
-            return None
-        node = int(self.graph.head[first])
-        there = self.graph.costs_to(np.array([node]), self._cost)[0, sources].max()
-        onwards = self.graph.costs_from(node, self._cost)[targets].max()
-        return int(there + onwards) // HOPS if np.isfinite(there + onwards) else None
+        """Return `Graph.detour_ns` for the delays of these paths."""
+        return self.graph.detour_ns(sources, targets, self._cost)
 
     def towards(self, target: int) -> IntArray:
         """Return each node's next edge towards `target`; `NOWHERE` for `target` and for nodes without a route."""

@@ -4,20 +4,22 @@ would need."""
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, NamedTuple
 
 import numpy as np
 
+from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.bounds.dag import DagRounds, leaders_of
-from quorbit.bounds.earliest_arrival import earliest_arrivals
+from quorbit.bounds.earliest_arrival import STEPS_AT_ONCE, PlanArrivals, RoutedArrivals, earliest_arrivals
 from quorbit.bounds.fork_rates import Prediction, fork_rates_of_run
 from quorbit.bounds.leaders import expected_leaders, sampled_leaders
 from quorbit.bounds.prediction import monte_carlo_bound, shape_of
 from quorbit.bounds.zero_load import (
     FAR,
     MAX_BATCH_ENTRIES,
+    Arrive,
     Proposals,
     batches,
     block_bounds,
@@ -200,12 +202,8 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics, epoch: int | None = No
     proposals = _proposals(setup, block_log, rows, final_ns, epoch_ns, _leader_schedule(setup, block_log, epoch or 0))
     rounds, numbers = _dag_rounds(setup, block_log), np.array([block_log.blocks[row].view for row in rows.tolist()])
     begin_ns = start_ns if rounds is None else rounds.made_ns[numbers].min(axis=1)
-    first, last = earliest.steps(begin_ns), earliest.steps(final_ns)
     bound_ns = np.full(len(rows), FAR)
-    for some in batches(first, last, MAX_BATCH_ENTRIES // block_log.n**2):
-        # Each replica sends about three messages per block.
-        times = 3 * block_log.n * (some.stop - some.start)
-        arrive = earliest.within(int(first[some].min()), int(last[some].max()), times)
+    for some, arrive in _batches(earliest, begin_ns, final_ns, block_log.n):
         if isinstance(setup.facts.shape, LaneCuts):
             base = metrics.base[rows[some]]
             commits_ns = lane_cuts(arrive, proposals.some(some), setup.committee, setup.facts.shape, base)
@@ -229,6 +227,21 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics, epoch: int | None = No
         measured_ns,
         _incidents(setup, block_log, rows, proposals, final_ns, missed, fetched),
     )
+
+
+def _batches(
+    earliest: PlanArrivals | ContactArrivals, begin_ns: IntArray, final_ns: IntArray, n: int
+) -> Iterator[tuple[slice, Arrive]]:
+    """Split blocks into batches, and yield each with the function that gives the arrivals of its messages."""
+    first, last = earliest.steps(begin_ns), earliest.steps(final_ns)
+    for some in batches(first, last, MAX_BATCH_ENTRIES // n**2):
+        times = 3 * n * (some.stop - some.start)  # each replica sends about three messages per block
+        arrive = earliest.within(int(first[some].min()), int(last[some].max()), times)
+        if isinstance(arrive, RoutedArrivals):
+            for part in batches(first[some], first[some], STEPS_AT_ONCE):
+                yield slice(some.start + part.start, some.start + part.stop), arrive
+        else:
+            yield some, arrive
 
 
 def _any_between(times_ns: Sequence[int], begin_ns: IntArray, end_ns: IntArray) -> BoolArray:

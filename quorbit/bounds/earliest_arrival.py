@@ -16,12 +16,13 @@ from typing import Final
 import numpy as np
 
 from quorbit.bounds.contact_arrivals import ContactArrivals
-from quorbit.bounds.zero_load import FAR
-from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
+from quorbit.bounds.fastest_links import UNKNOWN, FastestLinks
+from quorbit.bounds.zero_load import FAR, Arrive
+from quorbit.network.arrays import UNREACHABLE, BoolArray, IntArray
+from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Selected
 from quorbit.network.model import AHEAD_NS
-from quorbit.network.routes.mesh import Mesh, MeshSource
-from quorbit.network.routes.routing import HOPS, Graph
+from quorbit.network.routes.mesh import MeshSource
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario.name_lookup import ORBIT, place_of
 from quorbit.scenario.quantities import seconds
@@ -34,6 +35,12 @@ MIN_STEP_NS: Final = 10_000_000
 SLACK_NS: Final = 300
 """How far a link's delay within a merged step can be below its delay at both ends of the step. It is the light time for
 half the distance that two satellites close in one step, at 16 km/s."""
+ON_DEMAND_FROM: Final = 10_000
+"""Number of (replica, node) pairs from which several searches for a few routes cost less than one search for all."""
+STEPS_AT_ONCE: Final = 4
+"""`RoutedArrivals` should be asked about the blocks of at most this many steps at once."""
+GRAPHS_KEPT: Final = 4 * STEPS_AT_ONCE
+"""Each step has two graphs, and a block's messages reach into later steps."""
 
 
 class EarliestArrivals:
@@ -109,6 +116,54 @@ class SparseArrivals:
         return result.reshape(sent_ns.shape)
 
 
+class RoutedArrivals:
+    """Gives the same times as `EarliestArrivals` for messages that travel hop by hop, with fewer searches for routes.
+
+    It searches only the routes that are asked for, and those over several steps only if a message outlasts its step.
+    """
+
+    def __init__(self, plan: PlanArrivals, first: int, last: int) -> None:
+        self._plan, self._first, self._last = plan, first, last
+        self._begins_ns = plan.begins_ns[: last + 1]
+        self._tabulated: EarliestArrivals | None = None
+
+    def __call__(self, sent_ns: IntArray, source: IntArray, target: IntArray) -> IntArray:
+        """Return the earliest arrival at `target` of each message ready at `source` at `sent_ns`, or `FAR`."""
+        if self._tabulated is None:
+            if (arrival_ns := self._follow(sent_ns, source, target)) is not None:
+                return arrival_ns
+            # Otherwise every call would go through all the steps in which a replica is cut off.
+            self._tabulated = self._plan.tabulate(self._first, self._last)
+        return self._tabulated(sent_ns, source, target)
+
+    def _follow(self, sent_ns: IntArray, source: IntArray, target: IntArray) -> IntArray | None:
+        """Go through the steps until all messages have arrived. Return None if one has to wait for a route."""
+        plan, begins_ns = self._plan, self._begins_ns
+        arrival_ns = np.full(np.broadcast(sent_ns, source, target).shape, FAR)
+        sent_in = np.where(sent_ns < FAR, np.searchsorted(begins_ns, sent_ns, side="right") - 1, MANY)
+        latest = sent_in[sent_in < MANY].max(initial=0)
+        for step in range(sent_in.min(initial=MANY), self._last + 1):
+            end_ns = begins_ns[step + 1] if step < self._last else FAR
+            waiting = (sent_in < step) & (arrival_ns > begins_ns[step])
+            if waiting.any():
+                delay_ns = plan.least_ns(step, plan.last_in_flight(step), source, target, waiting)
+                np.minimum(arrival_ns, begins_ns[step] + delay_ns, out=arrival_ns, where=waiting)
+            elif step > latest:
+                break
+            new = np.broadcast_to(sent_in == step, arrival_ns.shape)
+            if not new.any():
+                continue
+            delay_ns = plan.least_ns(step, step, source, target, new)
+            np.minimum(arrival_ns, sent_ns + delay_ns, out=arrival_ns, where=new)
+            late = new & (arrival_ns > end_ns)
+            if late.any():
+                delay_ns = plan.least_ns(step, plan.last_in_flight(step), source, target, late)
+                np.minimum(arrival_ns, np.maximum(end_ns, sent_ns + delay_ns), out=arrival_ns, where=late)
+                if (late & (arrival_ns == FAR)).any():
+                    return None
+        return arrival_ns
+
+
 class PlanArrivals:
     """Builds functions that give the earliest arrival times of messages, each for one part of a run.
 
@@ -133,7 +188,7 @@ class PlanArrivals:
         - `jumps_ns`: the times of topology changes; by default any update of the delays may be one
         - `members`: the hosts in `delays` that are the replicas, in order; by default all
         """
-        self._members = len(delays.endpoints) if members is None else members
+        self._members = np.arange(len(delays.endpoints)) if members is None else np.array(members)
         delays = delays if members is None else Selected(delays, members)
         # Time is divided into steps: the periods between updates of the delays.
         every_ns = np.array([0, *delays.changes_ns(until_ns)], dtype=np.int64)
@@ -148,12 +203,17 @@ class PlanArrivals:
         self._passing_on = passing_on
         self._jumps = None if jumps_ns is None else self.steps(np.array(sorted(jumps_ns), dtype=np.int64))
         self._known: dict[tuple[int, int], IntArray] = {}
+        """Matrices of the least delays, by the first and the last step of their period."""
+        self._partial: dict[tuple[int, int], IntArray] = {}
+        """Likewise, those that may have `UNKNOWN` entries."""
+        self._graphs: Cache[tuple[int, int], FastestLinks] = Cache(limit=GRAPHS_KEPT)
+        self._last_in_flight: dict[int, int] = {}
 
     def steps(self, times_ns: IntArray) -> IntArray:
         """Return, for each time, the index of the step (period between delay updates) that contains it."""
         return np.searchsorted(self.begins_ns, times_ns, side="right") - 1
 
-    def within(self, first: int, last: int, times: int = MANY) -> EarliestArrivals | SparseArrivals:
+    def within(self, first: int, last: int, times: int = MANY) -> Arrive:
         """Return a function that gives the earliest arrival times of messages sent during the steps `first` to `last`.
 
         A step is a numbered period of constant delay. `times` is a hint for speed: how many different send times will
@@ -164,39 +224,72 @@ class PlanArrivals:
             jumps = self._jumps[(first < self._jumps) & (self._jumps <= last)]
             return SparseArrivals(self._delays, self.begins_ns[first : last + 1], jumps - first)
         self._known = {steps: delay_ns for steps, delay_ns in self._known.items() if steps[0] >= first}
+        self._partial = {steps: delay_ns for steps, delay_ns in self._partial.items() if steps[0] >= first}
+        self._last_in_flight.clear()
+        is_large = self._links is not None and len(self._members) * len(self._links.node_names) >= ON_DEMAND_FROM
+        if is_large and not self._passing_on:
+            return RoutedArrivals(self, first, last)
+        return self.tabulate(first, last)
+
+    def tabulate(self, first: int, last: int) -> EarliestArrivals:
+        """Compute the delays between all replicas for messages sent during the steps `first` to `last`."""
         begins_ns = self.begins_ns[first : last + 1]
         steps = range(first, last + 1)
-        least_ns = [self._least_ns(step, step) for step in steps]
+        least_ns = [self._matrix_ns(step, step) for step in steps]
         delay_ns = np.stack(least_ns) if len(steps) > 1 else least_ns[0][None]
-        if len(steps) == 1 or settled:
+        if len(steps) == 1 or (self._links is None and self._passing_on is None):
             return EarliestArrivals(begins_ns, delay_ns)
-        longer_ns = [
-            self._least_ns(step, self._last_step_in_flight(step, within_ns))
-            for step, within_ns in zip(steps, delay_ns, strict=True)
-        ]
+        longer_ns = [self._matrix_ns(step, self.last_in_flight(step)) for step in steps]
         return EarliestArrivals(begins_ns, delay_ns, np.stack(longer_ns))
 
-    def _last_step_in_flight(self, step: int, delay_ns: IntArray) -> int:
-        """Return the latest step in which a message sent in `step` can arrive. A step is a period of constant delay."""
+    def least_ns(self, first: int, last: int, source: IntArray, target: IntArray, wanted: BoolArray) -> IntArray:
+        """Return the lowest delays over links from `source` to `target` during the steps `first` to `last`.
+
+        Only the entries in the mask `wanted`, to which the replicas are broadcast, are sure not to be `UNKNOWN`.
+        """
+        delay_ns = self._known.get((first, last))
+        if delay_ns is None:
+            delay_ns = self._partial_ns(first, last)
+            missing = wanted & (delay_ns[source, target] == UNKNOWN)
+            if missing.any():
+                ends = (np.bincount(np.broadcast_to(each, missing.shape)[missing]) for each in (source, target))
+                self._fastest_links(first, last).fill(delay_ns, *map(np.flatnonzero, ends))
+        found_ns: IntArray = delay_ns[source, target]
+        return found_ns
+
+    def last_in_flight(self, step: int) -> int:
+        """Return the latest step in which a message that is sent in `step` can arrive."""
         if step + 1 == len(self.begins_ns):
             return step
-        longest_ns = delay_ns[delay_ns < FAR].max(initial=0)
-        return max(step + 1, int(self.steps(self.begins_ns[step + 1] + longest_ns)))
+        if step not in self._last_in_flight:
+            self._last_in_flight[step] = step + 1 if self._arrives_in_next(step) else self._slowest_arrival(step)
+        return self._last_in_flight[step]
 
-    def _least_ns(self, first: int, last: int) -> IntArray:
+    def _arrives_in_next(self, step: int) -> bool:
+        """Return True if a detour shows that no message outlasts the next step, which saves searching all routes."""
+        if self._links is None or (step, step) in self._known:
+            return False
+        detour_ns = self._fastest_links(step, step).detour_ns()
+        return detour_ns is not None and int(self.steps(self.begins_ns[step + 1] + detour_ns)) == step + 1
+
+    def _slowest_arrival(self, step: int) -> int:
+        """Return the step in which the slowest message arrives that is sent at the end of `step`."""
+        delay_ns = self._matrix_ns(step, step)
+        return int(self.steps(self.begins_ns[step + 1] + delay_ns[delay_ns < FAR].max(initial=0)))
+
+    def _matrix_ns(self, first: int, last: int) -> IntArray:
         """Return the lowest possible delay between each pair of replicas during the steps `first` to `last`."""
         # Every hop is given its lowest delay of these periods.
         delay_ns = self._known.get((first, last))
         if delay_ns is None:
-            times_ns: list[int] = self.begins_ns[first : last + 1].tolist()
             if self._links is not None:
-                if self._coarse:
-                    times_ns = sorted({*times_ns, *self._ends_ns[first : last + 1].tolist()})
-                meshes = [self._links.mesh(at_ns) for at_ns in times_ns]
-                slack_ns = SLACK_NS if self._coarse else 0
-                delay_ns = shortest_delays_ns(meshes, self._links, self._members, slack_ns)
+                delay_ns = self._partial_ns(first, last)
+                del self._partial[first, last]
+                if len(targets := np.flatnonzero((delay_ns == UNKNOWN).any(axis=0))):
+                    self._fastest_links(first, last).fill(delay_ns, np.arange(len(delay_ns)), targets)
+                self._graphs.pop((first, last), None)
             else:
-                found = [self._delays.at(at_ns).delay_ns for at_ns in times_ns]
+                found = [self._delays.at(at_ns).delay_ns for at_ns in self.begins_ns[first : last + 1].tolist()]
                 if len(found) == 1 and not self._passing_on and found[0].min(initial=0) >= 0:
                     return found[0]  # not copied: for 10,000 replicas it takes 800 MB
                 delay_ns = np.min([np.where(each == UNREACHABLE, FAR, each) for each in found], axis=0)
@@ -204,6 +297,22 @@ class PlanArrivals:
                 np.minimum(delay_ns, delay_ns[:, other, None] + delay_ns[other], out=delay_ns)
             self._known[first, last] = delay_ns
         return delay_ns
+
+    def _partial_ns(self, first: int, last: int) -> IntArray:
+        if (first, last) not in self._partial:
+            self._partial[first, last] = np.full((len(self._members),) * 2, UNKNOWN)
+        return self._partial[first, last]
+
+    def _fastest_links(self, first: int, last: int) -> FastestLinks:
+        assert self._links is not None
+        if (first, last) not in self._graphs:
+            times_ns: list[int] = self.begins_ns[first : last + 1].tolist()
+            if self._coarse:
+                times_ns = sorted({*times_ns, *self._ends_ns[first : last + 1].tolist()})
+            meshes = [self._links.mesh(at_ns) for at_ns in times_ns]
+            slack_ns = SLACK_NS if self._coarse else 0
+            self._graphs.put((first, last), FastestLinks(meshes, self._links, self._members, slack_ns))
+        return self._graphs[first, last]
 
 
 def earliest_arrivals(
@@ -232,33 +341,3 @@ def earliest_arrivals(
         passing_on=around if relayed else None,
         jumps_ns=None if orbits is None else orbits.link_changes_ns(until_ns),
     )
-
-
-def shortest_delays_ns(
-    meshes: Sequence[Mesh], delays: MeshSource, members: int | Sequence[int], slack_ns: int = 0
-) -> IntArray:
-    """Return a lower bound on the delay between each pair of replicas, valid for a whole period in which links change.
-
-    `meshes` are snapshots of the network `delays` during that period. `members` lists the replicas, or is their number.
-    """
-    # The snapshots are merged into one graph, in which each link has its lowest delay minus `slack_ns`. The bounds are
-    # the shortest paths in that graph, indexed [source, target].
-    nodes = len(delays.node_names)
-    ends = np.concatenate([mesh.graph.tail * nodes + mesh.graph.head for mesh in meshes])
-    links, place = np.unique(ends, return_inverse=True)
-    link_ns = np.full(len(links), FAR)
-    np.minimum.at(link_ns, place, np.concatenate([mesh.delay_ns for mesh in meshes]))
-    link_ns = np.maximum(link_ns - slack_ns, 0)
-    chosen = np.arange(members) if isinstance(members, int) else np.array(members)
-    senders, receivers = delays.senders[chosen], delays.receivers[chosen]
-    targets, row = np.unique(receivers, return_inverse=True)
-    cost: FloatArray = (link_ns * HOPS + 1).astype(np.float64)
-    best = Graph(nodes, *np.divmod(links, nodes)).costs_to(targets, cost)[row][:, senders].T
-    delay_ns = np.full(best.shape, FAR)
-    reached = np.isfinite(best)
-    delay_ns[reached] = best[reached].astype(np.int64) // HOPS
-    within = np.array([mesh.within_ns[chosen] for mesh in meshes])
-    within_ns = np.where(within == UNREACHABLE, FAR, within).min(axis=0)
-    delay_ns = np.where(senders[:, None] == senders, within_ns[:, None], delay_ns)
-    np.fill_diagonal(delay_ns, 0)
-    return delay_ns

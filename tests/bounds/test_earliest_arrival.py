@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from itertools import permutations
 
 import networkx as nx
 import numpy as np
@@ -10,15 +11,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorbit.bounds.earliest_arrival import PlanArrivals, shortest_delays_ns
+from quorbit.bounds import earliest_arrival
+from quorbit.bounds.earliest_arrival import PlanArrivals, RoutedArrivals
+from quorbit.bounds.fastest_links import UNKNOWN, FastestLinks
 from quorbit.bounds.zero_load import FAR
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.routes.orbit_delays import OrbitDelays
+from quorbit.network.routes.routing import Graph
 from quorbit.scenario import Scenario, make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.laboratory import ZERO_LOAD, Stepping
+from tests.network.meshes import HandMade
 
 
 @pytest.mark.validate
@@ -56,7 +61,67 @@ def test_steps_that_begin_when_everything_has_arrived_are_not_looked_at(monkeypa
     assert asked == {0, 10, 20, 5_000, 5_010, 5_020}
 
 
-def moving(update_interval_s, model="latency"):
+@pytest.fixture
+def on_demand(monkeypatch):
+    monkeypatch.setattr(earliest_arrival, "ON_DEMAND_FROM", 0)
+
+
+def changing_links(rng, step_ns, density):
+    """Return a plan of eight steps with many ties. Hosts 0 and 1 share a node."""
+    edges = [
+        {ends: (int(rng.integers(1, 4)) ** 3, 0.0) for ends in permutations(range(8), 2) if rng.random() < density}
+        for _ in range(8)
+    ]
+    later = [(step * step_ns, edges[step]) for step in range(1, 8)]
+    links = HandMade(8, edges[0], *later, senders=[0, 0, 1, 2, 3, 4], within_ns=2)
+    links.endpoints = "abcdef"
+    return PlanArrivals(links, 8 * step_ns, links=links)
+
+
+@pytest.mark.parametrize("density", [0.2, 0.7], ids=["with gaps", "connected"])
+@pytest.mark.parametrize("step_ns", [3, 12, 100])
+def test_routes_that_are_searched_on_demand_give_the_arrivals_of_all_routes(step_ns, density, on_demand):
+    for seed in range(4):
+        lazy, whole = (changing_links(np.random.default_rng(seed), step_ns, density) for _ in range(2))
+        rng, everybody = np.random.default_rng(seed), np.arange(6)
+        for first, last in ((0, 4), (3, 7)):
+            arrive, expected = lazy.within(first, last), whole.tabulate(first, last)
+            assert isinstance(arrive, RoutedArrivals)
+            for source, target in (
+                (everybody[2:3], everybody),
+                (everybody, everybody[:1]),
+                (everybody, everybody[:, None]),
+            ):
+                sent_ns = rng.integers(first * step_ns, (last + 2) * step_ns, (20, 1, len(source)))
+                sent_ns[0] = FAR
+                assert arrive(sent_ns, source, target).tolist() == expected(sent_ns, source, target).tolist()
+
+
+def test_a_broadcast_and_its_votes_take_one_search_each(on_demand, monkeypatch):
+    searched, forwards, backwards = [], Graph.costs_from, Graph.costs_to
+    monkeypatch.setattr(Graph, "costs_from", lambda *given: (searched.append([given[1]]), forwards(*given))[1])
+    monkeypatch.setattr(Graph, "costs_to", lambda *given: (searched.append(list(given[1])), backwards(*given))[1])
+    arrive = changing_links(np.random.default_rng(0), 1000, 0.7).within(0, 7)
+    for _ in range(2):
+        held_ns = arrive(np.array([2000]), np.array([2]), np.arange(6))
+        arrive(held_ns, np.arange(6), np.array([5]))
+    assert searched == [[1], [4]]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("protocol", ["hotstuff", "pbft", "mysticeti", "autobahn"])
+@pytest.mark.ci_cases("hotstuff")
+def test_a_run_has_the_same_bound_if_its_routes_are_searched_on_demand(protocol, monkeypatch):
+    outage = {"kind": "outage", "target": "replica/3", "window_s": [1.7, 1.8]}
+    changes = {"consensus.protocol": protocol, "duration_s": 2, "committee.0.count": 7, "fault": [outage]}
+    scenario = moving(0.1, "links", changes)
+    expected = simulate(scenario).bound
+    monkeypatch.setattr(earliest_arrival, "ON_DEMAND_FROM", 0)
+    assert expected.blocks > 1
+    assert simulate(scenario).bound == expected
+
+
+def moving(update_interval_s, model="latency", changes=None):
     shell = {"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 60}
     return make_scenario(
         {
@@ -66,7 +131,8 @@ def moving(update_interval_s, model="latency"):
             "committee": [{"on": "s1", "count": 4}],
             "shell": [shell],
             "network": {"model": model, "update_interval_s": update_interval_s, "reconfiguration_interval_s": 0.5},
-        }
+        },
+        set=changes or {},
     )
 
 
@@ -141,7 +207,8 @@ def test_over_links_the_shortest_way_takes_each_at_its_least_delay() -> None:
         [nx.dijkstra_path_length(graph, source, target) for target in plan.receivers.tolist()]
         for source in plan.senders.tolist()
     ]
-    found = shortest_delays_ns([plan.mesh(second * SECOND_NS) for second in seconds], plan, members=4)
+    found, members = np.full((4, 4), UNKNOWN), np.arange(4)
+    FastestLinks([plan.mesh(second * SECOND_NS) for second in seconds], plan, members).fill(found, members, members)
     assert found.tolist() == expected
     routed_ns = plan.at(seconds[1] * SECOND_NS).delay_ns
     assert (found <= routed_ns).all()

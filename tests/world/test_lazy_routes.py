@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import numpy as np
 import pytest
 
+from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.routes.orbit_delays import LazyOrbitDelays, OrbitDelays
 from quorbit.network.routes.routing import Graph, ShortestPaths, find_routes
 from quorbit.scenario import make_scenario
@@ -38,6 +41,22 @@ def test_a_senders_tree_breaks_ties_as_the_targets_trees_do(seed):
     for source in range(30):
         last_edges = [(trees.edges(source, target) or [-1])[-1] for target in range(30)]
         assert ways.routes_from(source).tolist() == last_edges
+
+
+@pytest.mark.parametrize("changes", [{}, POLAR])
+def test_connections_take_the_same_routes_from_the_delay_matrix_without_a_search(changes, monkeypatch):
+    world = build_world(make_scenario(MINERS, set=changes))
+
+    def links_between_all(delays):
+        table = LinkTable(delays, lambda _: 1e6)
+        routes = (table.route(*pair) for pair in product(range(24), repeat=2))
+        return [[(link.tail, link.head) for link in route.links] for route in routes]
+
+    fresh, with_matrix = (OrbitDelays(world.hosts, world.network.orbits.topology) for _ in range(2))
+    searched = links_between_all(fresh)
+    with_matrix.at(0)
+    monkeypatch.delattr(Graph, "costs_to")
+    assert links_between_all(with_matrix) == searched
 
 
 @pytest.mark.quick_cases(1)
