@@ -146,10 +146,11 @@ def _load_for_times(
     """Load a scenario whose run covers the times of flight `at_s`. Return it, its settings and the times to show."""
     from quorbit.scenario.load import load_scenario
     from quorbit.scenario.quantities import MAX_TIME_S
+    from quorbit.scenario.run_length import given_limit_s
 
     loaded, more = load_scenario(file, settings, to_run=domains), []
     if loaded.duration_blocks is not None:  # only a run can tell how long its blocks take
-        length_s = loaded.given_limit_s or type(loaded).model_fields["duration_s"].default
+        length_s = given_limit_s(loaded) or type(loaded).model_fields["duration_s"].default
         settings = (*(each for each in settings if not each.startswith("duration_")), f"duration_s={length_s:.12g}")
         loaded = load_scenario(file, settings, to_run=domains)
     if loaded.at_s:  # a window only supplies the default time

@@ -11,6 +11,7 @@ from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.network.space.constants import DAY_S
 from quorbit.scenario.assumptions.network import duration_for_handovers_s
 from quorbit.scenario.checks.timeline import needs_timeline
+from quorbit.scenario.run_length import given_blocks, given_limit_s
 from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
@@ -50,7 +51,7 @@ def advise_length(needed_s: float, needed_blocks: float | None = None, counted_b
 
 def find_missed_events(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
     """Yield a caveat if a run whose length is given in blocks ends before recurring events can show."""
-    if setup.scenario.given_blocks is None:
+    if given_blocks(setup.scenario) is None:
         return
     counted_s = (metrics.duration_ns - metrics.since_ns) / 1e9
     missed = [(name, needed_s) for name, needed_s in _recurring_events(setup) if counted_s < needed_s]
@@ -84,7 +85,7 @@ def find_few_blocks(setup: Setup, metrics: BlockMetrics, counted: int | None) ->
 
     `counted` is the number of blocks that the run has counted; None with a block interval.
     """
-    scenario, wanted, pace = setup.scenario, setup.scenario.given_blocks, setup.pace
+    scenario, wanted, pace = setup.scenario, given_blocks(setup.scenario), setup.pace
     if wanted is None:
         return
     final = _count_final(setup, metrics) if counted is None else counted
@@ -107,7 +108,7 @@ def find_few_blocks(setup: Setup, metrics: BlockMetrics, counted: int | None) ->
 
 def _is_cut(setup: Setup, intervals: int) -> bool:
     duration_s = setup.scenario.duration_s
-    return duration_s == setup.scenario.given_limit_s and duration_s < intervals * setup.pace.interval_s
+    return duration_s == given_limit_s(setup.scenario) and duration_s < intervals * setup.pace.interval_s
 
 
 def _count_final(setup: Setup, metrics: BlockMetrics) -> int:

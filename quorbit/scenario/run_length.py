@@ -10,7 +10,7 @@ from quorbit.scenario.merge.layers import table_at
 from quorbit.scenario.merge.paced_times import rounded
 from quorbit.scenario.merge.protocol_swap import read_shared_pace
 from quorbit.scenario.mistakes import Mistake
-from quorbit.scenario.models import Consensus
+from quorbit.scenario.models import Consensus, Scenario
 from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT
 
 _BLOCKS: Final = "duration_blocks"
@@ -44,6 +44,24 @@ def convert_duration(tables: dict[str, object], protocol: type[Replica] | None) 
         return
     tables["duration_s"] = min(duration_s, limit_s) if _is_positive(limit_s) else limit_s
     del tables[_BLOCKS]
+
+
+def given_blocks(scenario: Scenario) -> int | None:
+    """Return `duration_blocks` as it was given, also if loading has turned it into `duration_s`."""
+    origin = scenario._origin
+    if origin is not None and origin.duration_blocks and origin.derived.get("duration_s") == scenario.duration_s:
+        return scenario.duration_blocks or round(origin.duration_blocks)
+    return scenario.duration_blocks
+
+
+def given_limit_s(scenario: Scenario) -> float | None:
+    """Return the `duration_s` that was given beside `duration_blocks`."""
+    return None if scenario._origin is None else scenario._origin.duration_limit_s
+
+
+def with_duration_s(scenario: Scenario, duration_s: float) -> Scenario:
+    """Return a copy that runs for this time, even if the scenario counts blocks."""
+    return scenario.model_copy(update={"duration_s": duration_s, "duration_blocks": None})
 
 
 def _default_limit_s(blocks: float, consensus: dict[str, object]) -> float:

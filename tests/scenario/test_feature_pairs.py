@@ -87,6 +87,7 @@ def examples(place):
         Feature.EPOCHS: {"duration_s": 0.6, "consensus.epochs": {"length_s": 0.2, "lead_s": 0.05}},
         Feature.FOLLOWERS: {"follower": [{"on": place["on"], "select": "spread", "count": 2}]},
         Feature.WINDOW: {"at_s": 0.2},
+        Feature.BLOCK_COUNT: {"duration_blocks": 2, "duration_s": 0.6},
         Feature.CRASHES: {"fault": [{"kind": "crash", "target": "replica/1", "window_s": [0.2, 0.3]}]},
         Feature.NETWORK_FAULTS: {"fault": [{"kind": "partition", "target": "replica/2", "window_s": [0.2, 0.3]}]},
         Feature.DUPLICATES: {"fault": [{"kind": "duplicate", "target": "all", "rate": 0.5}]},
@@ -121,7 +122,10 @@ def settings_for(*features):
                 joined[key] = [*joined.get(key, ()), *(each for each in value if each not in joined.get(key, ()))]
             elif joined.setdefault(key, value) != value:
                 return None
-    if Feature.WINDOW in features:  # it has only faults that last or repeat
+    paced = {Trait.LONGEST_CHAIN, Trait.NO_VIEWS, Trait.CHANGING_HEAD, Feature.UNEQUAL_PARAMETERS}
+    if Feature.BLOCK_COUNT in features and paced.intersection(features):  # with an interval, the key is a duration
+        return None
+    if {Feature.WINDOW, Feature.BLOCK_COUNT}.intersection(features):  # these have only faults that last or repeat
         joined["fault"] = [each | {"every_s": 1} if "window_s" in each else each for each in joined.get("fault", ())]
     if Feature.UNEQUAL_PARAMETERS in features:
         if Trait.REPLICA_PROGRAM in features:  # a program declares no parameter that may differ

@@ -12,6 +12,7 @@ from quorbit.launch.supported_on_nodes import check_for_nodes, needs_stepping
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.node.trace_observers import Observer
 from quorbit.scenario.load import changed_scenario
+from quorbit.scenario.run_length import with_duration_s
 from quorbit.virtual.block_counter import LEAD_IN_BLOCKS
 from tests.cases import quickly
 
@@ -66,7 +67,7 @@ def test_no_metric_counts_the_lead_in():
 def test_its_events_are_the_first_of_a_longer_run():
     keys = {"consensus__protocol": "hotstuff", "network": {"model": "uniform", "delay_low_ms": 5, "delay_high_ms": 90}}
     counted = simulate(counting(**keys))
-    timed = simulate(counting(**keys).with_duration_s(counted.engine.virtual_s))
+    timed = simulate(with_duration_s(counting(**keys), counted.engine.virtual_s))
     assert counted.digest == timed.digest
 
 
@@ -112,7 +113,7 @@ def test_followers_do_not_count_as_replicas():
 
 def test_a_lost_quorum_ends_the_run_at_the_first_timeout():
     scenario = counting(fault=[{"kind": "crash", "target": ["replica/1", "replica/2"]}])
-    result, timed = simulate(scenario), simulate(scenario.with_duration_s(30))
+    result, timed = simulate(scenario), simulate(with_duration_s(scenario, 30))
     assert result.engine.virtual_s == 4
     assert result.outcome == timed.outcome
     assert result.outcome.detail == "2 of 4 votes are left, and it needs 3"

@@ -17,6 +17,7 @@ from quorbit.scenario.assumptions import TOPICS, list_assumptions
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption
 from quorbit.scenario.assumptions.network import duration_for_handovers_s
 from quorbit.scenario.labels import Label
+from quorbit.scenario.run_length import with_duration_s
 from quorbit.scenario.unused.keys import excuse, unused_keys
 from quorbit.study.design.factors import Design, Factor, Level
 from quorbit.study.design.study_options import MergedStudy
@@ -54,7 +55,7 @@ def cross_with_changes(
             # The user wrote none of the changes, so they add no warnings about keys without effect.
             scenario = changed.get(variant, written[variant])
             if scenario.duration_blocks and (needed_s := duration_for_handovers_s(written[variant])):
-                scenario = scenario.with_duration_s(needed_s)
+                scenario = with_duration_s(scenario, needed_s)
                 doubt = f"These runs last {needed_s:g} s instead of counting blocks, so that they have handovers."
                 notes.append(Caveat("model", [name], doubt, doubt, comparable=True))
             scenarios[name] = excuse(scenario, unused_keys(scenario).keys() - unused_keys(written[variant]).keys())
@@ -179,4 +180,4 @@ def _find_needs_s(row: Row, metric: Metric, share: float) -> Iterator[float]:
 
 
 def _with_durations(sweep: Sweep, durations_s: Mapping[str, float]) -> dict[str, Scenario]:
-    return {name: sweep.variants[name].with_duration_s(each) for name, each in durations_s.items()}
+    return {name: with_duration_s(sweep.variants[name], each) for name, each in durations_s.items()}
