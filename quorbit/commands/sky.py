@@ -145,8 +145,8 @@ def _load_for_times(
 ) -> "tuple[Scenario, tuple[str, ...], tuple[float, ...]]":
     """Load a scenario whose run covers the times of flight `at_s`. Return it, its settings and the times to show."""
     from quorbit.scenario.load import load_scenario
+    from quorbit.scenario.merge.run_length import given_limit_s
     from quorbit.scenario.quantities import MAX_TIME_S
-    from quorbit.scenario.run_length import given_limit_s
 
     loaded, more = load_scenario(file, settings, to_run=domains), []
     if loaded.duration_blocks is not None:  # only a run can tell how long its blocks take

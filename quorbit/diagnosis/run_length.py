@@ -11,7 +11,7 @@ from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.network.space.constants import DAY_S
 from quorbit.scenario.assumptions.network import duration_for_handovers_s
 from quorbit.scenario.checks.timeline import needs_timeline
-from quorbit.scenario.run_length import given_blocks, given_limit_s
+from quorbit.scenario.merge.run_length import given_blocks, given_limit_s
 from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
@@ -25,8 +25,6 @@ ENOUGH_BLOCKS: Final = 20
 """So many blocks give a median within a few per cent."""
 ORBIT_S: Final = 5400
 """About the shortest orbit. A shorter run sees only a part of a condition such as the eclipse."""
-MOST_INTERVALS: Final = 0.75
-"""A run is reported if its final blocks are fewer than this share of its block intervals."""
 
 
 def may_count_blocks(scenario: Scenario, interval_s: float) -> bool:
@@ -85,7 +83,7 @@ def find_few_blocks(setup: Setup, metrics: BlockMetrics, counted: int | None) ->
 
     `counted` is the number of blocks that the run has counted; None with a block interval.
     """
-    scenario, wanted, pace = setup.scenario, given_blocks(setup.scenario), setup.pace
+    scenario, wanted = setup.scenario, given_blocks(setup.scenario)
     if wanted is None:
         return
     final = _count_final(setup, metrics) if counted is None else counted
@@ -97,10 +95,10 @@ def find_few_blocks(setup: Setup, metrics: BlockMetrics, counted: int | None) ->
             detail=found if final < wanted else "its leaders had not finished their rotation",
             remedy="give a longer duration_s in the same file or --set as duration_blocks",
         )
-    elif counted is None and not setup.facts.forks and final + pace.finality_blocks < MOST_INTERVALS * wanted:
+    elif counted is None and not setup.facts.forks and 2 * final < wanted:
         yield RunCaveat(
             kind=FEW_BLOCKS,
-            summary="with a block interval, duration_blocks counts intervals, and blocks took longer",
+            summary="with a block interval, duration_blocks counts intervals, which held far fewer blocks",
             detail=found,
             remedy="raise it, or set the interval to 0",
         )

@@ -42,6 +42,7 @@ from quorbit.scenario.merge.model_transport import imply_transport, lost_transpo
 from quorbit.scenario.merge.moved_hosts import keep_host_values
 from quorbit.scenario.merge.origin import DELTA, DURATION, LATENESS, TABLE, VERIFICATION, Origin, record_origin
 from quorbit.scenario.merge.protocol_swap import adapt_to_protocol
+from quorbit.scenario.merge.run_length import convert_duration
 from quorbit.scenario.merge.stored_layer import is_stored, read_record, reopen
 from quorbit.scenario.mistakes import ScenarioError, Sources
 from quorbit.scenario.models import DEFAULT_START, Scenario
@@ -51,7 +52,6 @@ from quorbit.scenario.overrides import Setting, join_settings, settings_of
 from quorbit.scenario.place_names import PlaceNames, city_key, without_number
 from quorbit.scenario.programs import expand_scenario_folder
 from quorbit.scenario.quantities import Horizon, did_you_mean, existing_file
-from quorbit.scenario.run_length import convert_duration
 from quorbit.scenario.station_table import expand_station_table
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 from quorbit.scenario.unused.keys import SHORTHANDS, copied_keys

@@ -258,7 +258,7 @@ def test_a_run_of_format_6_gets_the_same_outcome(make, warnings, tmp_path):
     stored["consensus"].pop("mining_interval_ms", None)
     (tmp_path / "result.json").write_text(json.dumps(stored | {"schema": "quorbit/result/6", "warnings": warnings}))
     old = Result.read(tmp_path)
-    assert old.outcome.to_dict() == result.outcome.to_dict() | {"remedy": ""}
+    assert old.outcome.to_dict() == replace(result.outcome, remedy="", needed_blocks=None).to_dict()
     assert old.consensus.mining_interval_ms == result.consensus.mining_interval_ms
 
 

@@ -141,8 +141,7 @@ def test_a_duration_in_blocks_follows_a_pace_that_every_table_sets(shared):
 def test_a_duration_in_blocks_works_with_the_default_protocol():
     keys = {"consensus": {"parameters": {"block_interval_ms": 100}}, "duration_blocks": 10}
     assert make_scenario(LABORATORY | keys).duration_s == 1
-    with pytest.raises(ScenarioError, match="needs a block interval"):
-        make_scenario(LABORATORY | {"duration_blocks": 10})
+    assert make_scenario(LABORATORY | {"duration_blocks": 10}).duration_blocks == 10
 
 
 @pytest.mark.parametrize("change", ["parameters.block_interval_ms=30000", "protocol=longest_chain", "delta_ms=9000"])

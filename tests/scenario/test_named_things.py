@@ -72,8 +72,8 @@ def test_the_run_length_follows_the_block_interval(settings, duration_s):
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("duration_blocks = 5" + LABORATORY, "set consensus.parameters.block_interval_ms, or give duration_s"),
-        ("duration_blocks = 5\nduration_s = 1" + LABORATORY, "takes the place of duration_s"),
+        ("duration_blocks = 5\nexpect.progress_after_s = 1" + LABORATORY, "give duration_s instead"),
+        ("duration_blocks = 5\nduration_s = -1" + LABORATORY, "duration_s = -1"),
         ("duration_blocks = 0" + LABORATORY, "at least 1"),
         (LABORATORY + "workload = { block_bytes = 5, transactions_per_s = 1 }", "the place of transactions_per_s"),
         (LABORATORY + "workload = { block_bytes = 5, block_max_bytes = 9 }", "the place of block_max_bytes"),

@@ -12,7 +12,7 @@ from quorbit.launch.supported_on_nodes import check_for_nodes, needs_stepping
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.node.trace_observers import Observer
 from quorbit.scenario.load import changed_scenario
-from quorbit.scenario.run_length import with_duration_s
+from quorbit.scenario.merge.run_length import with_duration_s
 from quorbit.virtual.block_counter import LEAD_IN_BLOCKS
 from tests.cases import quickly
 

@@ -190,6 +190,7 @@ def test_what_only_real_nodes_report_is_defined_too() -> None:
         **common,
         name="nodes",
         lead_in_s=0.5,
+        counted_blocks=20,
         broker="amqtt",
         clock="model",
         time_scale=1.0,

@@ -17,7 +17,7 @@ from quorbit.scenario.assumptions import TOPICS, list_assumptions
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption
 from quorbit.scenario.assumptions.network import duration_for_handovers_s
 from quorbit.scenario.labels import Label
-from quorbit.scenario.run_length import with_duration_s
+from quorbit.scenario.merge.run_length import with_duration_s
 from quorbit.scenario.unused.keys import excuse, unused_keys
 from quorbit.study.design.factors import Design, Factor, Level
 from quorbit.study.design.study_options import MergedStudy

@@ -91,10 +91,9 @@ def finish_move(scenario: Scenario, study: Study) -> Scenario:
 
 
 def stands_still(scenario: Scenario) -> bool:
-    if scenario.at_s is not None:  # windows are about movement
+    if scenario.at_s is not None or scenario.duration_blocks:  # windows are about movement, and a few blocks are cheap
         return False
-    is_long = scenario.duration_blocks is None and scenario.duration_s > STILL_FROM_S
-    return is_long and scenario.network.model_fields_set.isdisjoint(_MOTION)
+    return scenario.duration_s > STILL_FROM_S and scenario.network.model_fields_set.isdisjoint(_MOTION)
 
 
 def check_movable(scenario: Scenario, share: float | None, *, relay: bool = False) -> None:
