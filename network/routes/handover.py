@@ -3,14 +3,14 @@
 Links are chosen at the start, at regular intervals, and when an outage begins or ends. A newly chosen inter-satellite
 link (ISL) or ground link (GSL) is usable only after acquisition, the time that its terminals need to lock onto each
 other. Results depend only on the time and the geometry. Earlier links are recomputed if needed, so times can be queried
-in any order.
+in any order. In a run that joins a flight, the start lies before time 0.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import chain
 from typing import Final, NamedTuple
@@ -29,13 +29,13 @@ CHECK_CONSTANT_FROM: Final = 50
 """Number of reconfigurations from which checking that links never change is cheaper than computing them all."""
 
 
-def grid_ns(now_ns: int, interval_ns: int | None, offset_ns: int = 0) -> int:
+def grid_ns(now_ns: int, interval_ns: int | None, offset_ns: int = 0, start_ns: int = 0) -> int:
     """Round `now_ns` down to the nearest time of the form `offset_ns` + k * `interval_ns`, with k >= 0.
 
-    Returns 0 if `now_ns` is before `offset_ns`, or if `interval_ns` is None.
+    Returns `start_ns` if `now_ns` is before `offset_ns`, or if `interval_ns` is None.
     """
     if interval_ns is None or now_ns < offset_ns:
-        return 0
+        return start_ns
     return now_ns - (now_ns - offset_ns) % interval_ns
 
 
@@ -43,8 +43,8 @@ def grid_ns(now_ns: int, interval_ns: int | None, offset_ns: int = 0) -> int:
 class ReconfigurationSchedule:
     """The times at which a network chooses its links anew.
 
-    Links are chosen at time 0, at `offset_ns`, and every `interval_ns` after that. If `interval_ns` is None, only time
-    0 remains. `more_ns` lists additional times, in ascending order.
+    Links are chosen at `start_ns`, at `offset_ns`, and every `interval_ns` after that. If `interval_ns` is None, only
+    the start remains. `more_ns` lists additional times, in ascending order.
     """
 
     interval_ns: int | None
@@ -52,6 +52,12 @@ class ReconfigurationSchedule:
     more_ns: tuple[int, ...] = ()
     earlier_ns: tuple[Sequence[int], ...] = ()
     """The reconfigurations before time 0, as ascending series, if the run begins later in a flight."""
+    start_ns: int = 0
+    """The time of the first choice, whose links need no set-up. It is negative if the run joins a flight."""
+
+    def joined_at(self, flown_ns: int) -> ReconfigurationSchedule:
+        """Move the regular reconfigurations to a clock that starts at any time `flown_ns`, and keep the earlier ones."""
+        return replace(self, offset_ns=self.offset_ns - flown_ns, start_ns=-flown_ns)
 
     def after(self, flown_ns: int) -> ReconfigurationSchedule:
         """Move the regular reconfigurations to a clock that starts at one of them, at `flown_ns`."""
@@ -63,7 +69,7 @@ class ReconfigurationSchedule:
 
     def last_ns(self, now_ns: int) -> int:
         """Return the time of the latest reconfiguration at or before `now_ns`."""
-        at_ns = grid_ns(now_ns, self.interval_ns, self.offset_ns)
+        at_ns = grid_ns(now_ns, self.interval_ns, self.offset_ns, self.start_ns)
         passed = bisect_right(self.more_ns, now_ns)
         return max(at_ns, self.more_ns[passed - 1]) if passed else at_ns
 
@@ -71,17 +77,17 @@ class ReconfigurationSchedule:
         """Return the time of the first reconfiguration after `now_ns`, or `NEVER_NS`."""
         passed = bisect_right(self.more_ns, now_ns)
         next_ns = self.more_ns[passed] if passed < len(self.more_ns) else NEVER_NS
-        if self.interval_ns is None:
-            return next_ns
-        on_grid_ns = grid_ns(now_ns, self.interval_ns, self.offset_ns) + self.interval_ns
-        return min(next_ns, self.offset_ns if now_ns < self.offset_ns else on_grid_ns)
+        return next_ns if self.interval_ns is None else min(next_ns, self._next_regular_ns(now_ns, self.interval_ns))
 
-    def until_ns(self, until_ns: int) -> set[int]:
-        """Return the reconfiguration times in (0, `until_ns`]."""
-        times_ns = {time_ns for time_ns in self.more_ns if 0 < time_ns <= until_ns}
+    def until_ns(self, until_ns: int, since_ns: int = 0) -> set[int]:
+        """Return the reconfiguration times in (`since_ns`, `until_ns`]."""
+        times_ns = {time_ns for time_ns in self.more_ns if since_ns < time_ns <= until_ns}
         if self.interval_ns is not None:
-            times_ns.update(range(self.offset_ns or self.interval_ns, until_ns + 1, self.interval_ns))
+            times_ns.update(range(self._next_regular_ns(since_ns, self.interval_ns), until_ns + 1, self.interval_ns))
         return times_ns
+
+    def _next_regular_ns(self, now_ns: int, interval_ns: int) -> int:
+        return self.offset_ns if now_ns < self.offset_ns else grid_ns(now_ns, interval_ns, self.offset_ns) + interval_ns
 
 
 class ReconfigurationCounts(NamedTuple):
@@ -104,8 +110,9 @@ class Handover:
     new ground link waits for `gsl_acquisition_ns`.
     """
 
-    # Links chosen at time 0 need no set-up. Nor does a permanent link within an orbital plane that comes back into
+    # Links chosen at the start need no set-up. Nor does a permanent link within an orbital plane that comes back into
     # range or sight. After an outage, every link must be set up again, even a permanent one.
+    # A link that is usable at once has the start as the time at which it becomes usable.
     # Normally the choice of links depends only on the geometry and the outages. If terminals are limited or the link
     # policy keeps links, it also depends on the previous choice. A query then first computes the earlier choices that
     # are not cached.
@@ -121,6 +128,7 @@ class Handover:
         self.choices = choices
         self.acquisition_ns = acquisition_ns
         self.gsl_acquisition_ns = gsl_acquisition_ns
+        self._start_ns = choices.start_ns
         self._topology = topology
         self._outages = tuple(outages)
         self._lasers = IslCache(chain=topology.keeps_lasers)
@@ -142,7 +150,7 @@ class Handover:
             lasers = self.lasers(chosen_ns)
             links = self._topology.links_at(chosen_ns / SECOND_NS, self._down(chosen_ns), lasers.pairs)
             self._links.put(chosen_ns, links)
-            if chosen_ns and (before := self._links.get(self.choices.last_ns(chosen_ns - 1))) is not None:
+            if chosen_ns > 0 and (before := self._links.get(self.choices.last_ns(chosen_ns - 1))) is not None:
                 self._record_counts(chosen_ns, before.gsl, links.gsl)
         return links
 
@@ -162,11 +170,11 @@ class Handover:
     def _acquired_ns(self, chosen_ns: int) -> list[int]:
         """Return the later times at which links that are chosen at `chosen_ns` become usable, ascending."""
         kinds = (self.acquisition_ns, self.carries_ns), (self.gsl_acquisition_ns, self.gsl_carries_ns)
-        waiting = [carries_ns(chosen_ns) for wait_ns, carries_ns in kinds if wait_ns and chosen_ns]
-        return sorted({time_ns for each in waiting for time_ns in each[each > 0].tolist()})
+        waiting = [carries_ns(chosen_ns) for wait_ns, carries_ns in kinds if wait_ns and chosen_ns > self._start_ns]
+        return sorted({time_ns for each in waiting for time_ns in each[each > self._start_ns].tolist()})
 
     def carries_ns(self, chosen_ns: int) -> IntArray:
-        """Return the time at which each inter-satellite link chosen at `chosen_ns` becomes usable; 0 means at once."""
+        """Return the time at which each inter-satellite link chosen at `chosen_ns` becomes usable."""
         carries_ns = self._carries_ns.get(chosen_ns)
         if carries_ns is None:
             carries_ns = self._compute_ready_ns(chosen_ns)
@@ -177,7 +185,7 @@ class Handover:
         return carries_ns
 
     def gsl_carries_ns(self, chosen_ns: int) -> IntArray:
-        """Return the time at which each ground link chosen at `chosen_ns` becomes usable; 0 means at once."""
+        """Return the time at which each ground link chosen at `chosen_ns` becomes usable."""
         carries_ns = self._gsl_carries_ns.get(chosen_ns)
         if carries_ns is None:
             carries_ns = self._gsl_carries_ns.put(chosen_ns, self._compute_gsl_ready_ns(chosen_ns))
@@ -186,8 +194,10 @@ class Handover:
     def changes_ns(self, until_ns: int) -> set[int]:
         """Return the times in (0, `until_ns`] at which links are reconfigured or may become usable."""
         times_ns = self.choices.until_ns(until_ns)
-        waits_ns = {self.acquisition_ns, self.gsl_acquisition_ns} - {0}
-        return times_ns | {ready for wait in waits_ns for time in times_ns if (ready := time + wait) <= until_ns}
+        for wait_ns in {self.acquisition_ns, self.gsl_acquisition_ns} - {0}:
+            chosen_ns = self.choices.until_ns(until_ns - wait_ns, max(self._start_ns, -wait_ns))
+            times_ns.update(each + wait_ns for each in chosen_ns)
+        return times_ns
 
     def unseen(self, until_ns: int) -> int:
         """Return how many link reconfigurations up to `until_ns` have not had their statistics computed yet."""
@@ -214,7 +224,8 @@ class Handover:
         pairs = topology.constant_isls() if ground.all_in_sight and not self._outages else None
         if pairs is None:
             return None
-        times_s, handovers = np.array([0, *times_ns]) / SECOND_NS, np.zeros(len(times_ns), dtype=np.int64)
+        times_s = np.array([self.choices.last_ns(0), *times_ns]) / SECOND_NS
+        handovers = np.zeros(len(times_ns), dtype=np.int64)
         serving = ground.serving(len(topology.constellation))
         at_once = max(1, POSITIONS_PER_BLOCK // len(serving))
         for first in range(0, len(times_ns) if topology.stations else 0, at_once):
@@ -259,21 +270,21 @@ class Handover:
         self._followed = other, until_ns
 
     def _compute_ready_ns(self, chosen_ns: int) -> IntArray:
-        """Compute the time at which each inter-satellite link chosen at `chosen_ns` becomes usable; 0 means at once.
+        """Compute the time at which each inter-satellite link chosen at `chosen_ns` becomes usable.
 
         A link becomes usable `acquisition_ns` after the reconfiguration that first chose it.
         """
-        if not self.acquisition_ns or not chosen_ns:
-            return np.zeros(len(self.lasers(chosen_ns).pairs), dtype=np.int64)
+        if not self.acquisition_ns or chosen_ns == self._start_ns:
+            return self._at_once(self.lasers(chosen_ns).pairs)
         if (found := self._ready_ns_from_previous(self.choices.last_ns(chosen_ns - 1), chosen_ns)) is not None:
             return found
         window_ns = [chosen_ns]
-        while window_ns[-1] > max(0, chosen_ns - self.acquisition_ns):
+        while window_ns[-1] > max(self._start_ns, chosen_ns - self.acquisition_ns):
             window_ns.append(self.choices.last_ns(window_ns[-1] - 1))
         self._kept = max(self._kept, len(window_ns) + CACHED_STEPS)
         known = [self.lasers(at_ns) for at_ns in reversed(window_ns)][::-1]
         pairs = known[0].pairs
-        carries_ns = np.zeros(len(pairs), dtype=np.int64)
+        carries_ns = self._at_once(pairs)
         standing = np.ones(len(pairs), dtype=np.bool_)
         for later_ns, earlier in zip(window_ns, known[1:], strict=False):
             if not np.array_equal(earlier.held, pairs):
@@ -281,6 +292,9 @@ class Handover:
                 carries_ns[new] = later_ns + self.acquisition_ns
                 standing &= ~new
         return carries_ns
+
+    def _at_once(self, pairs: IntArray) -> IntArray:
+        return np.full(len(pairs), self._start_ns, dtype=np.int64)
 
     def _ready_ns_from_previous(self, before_ns: int, chosen_ns: int) -> IntArray | None:
         """Return when each link chosen at `chosen_ns` becomes usable, by a shortcut from `before_ns`, or None."""
@@ -295,18 +309,18 @@ class Handover:
         held, stayed = pairs_in(pairs, before.held), pairs_in(pairs, before.pairs)
         if (held & ~stayed).any():
             return None
-        carries_ns = np.zeros(len(pairs), dtype=np.int64)
+        carries_ns = self._at_once(pairs)
         carries_ns[stayed] = known_ns[pairs_in(before.pairs, pairs)]  # both ascend
-        carries_ns[carries_ns <= chosen_ns] = 0
+        carries_ns[carries_ns <= chosen_ns] = self._start_ns
         carries_ns[~held] = chosen_ns + self.acquisition_ns
         return carries_ns
 
     def _compute_gsl_ready_ns(self, chosen_ns: int) -> IntArray:
         """Compute `gsl_carries_ns`, by going back to the reconfiguration at which each link was new."""
         pairs, later_ns = self.links(chosen_ns).gsl, chosen_ns
-        carries_ns = np.zeros(len(pairs), dtype=np.int64)
+        carries_ns = self._at_once(pairs)
         standing = np.ones(len(pairs), dtype=np.bool_)
-        while later_ns > max(0, chosen_ns - self.gsl_acquisition_ns) and standing.any():
+        while later_ns > max(self._start_ns, chosen_ns - self.gsl_acquisition_ns) and standing.any():
             before_ns = self.choices.last_ns(later_ns - 1)
             before = self.links(before_ns).gsl
             new = standing & ~pairs_in(pairs, before[~self._gsl_in_outage(before_ns, before)])
@@ -316,7 +330,7 @@ class Handover:
                 carries_ns[standing] = known_ns[pairs_in(before, pairs[standing])]  # both ascend
                 break
             later_ns = before_ns
-        carries_ns[carries_ns <= chosen_ns] = 0
+        carries_ns[carries_ns <= chosen_ns] = self._start_ns
         return carries_ns
 
     def _gsl_in_outage(self, at_ns: int, pairs: IntArray) -> BoolArray:
@@ -337,7 +351,7 @@ class Handover:
         missing, at_ns = [], chosen_ns
         while (known := self._known(at_ns)) is None:
             missing.append(at_ns)
-            if not self._topology.keeps_lasers or not at_ns:
+            if not self._topology.keeps_lasers or at_ns == self._start_ns:
                 break
             at_ns = self.choices.last_ns(at_ns - 1)
         for at_ns in reversed(missing):
@@ -345,6 +359,10 @@ class Handover:
             known = self._lasers.keep(at_ns, self._choose(at_ns, held), self._kept)
         assert known is not None
         return known
+
+    def first_lasers(self) -> Lasers:
+        """Return the inter-satellite links of time 0."""
+        return self.lasers(self.choices.last_ns(0))
 
     def _held_before_start(self) -> IntArray:
         """Repeat all earlier choices. A part is not enough: OneWeb's links still depend on those of an orbit ago."""

@@ -5,7 +5,7 @@ Rules of this file:
 - Time goes in steps of two kinds. An *interval* begins when links and routes are chosen anew: on the reconfiguration
   grid, and at once when an outage begins or ends. It also begins when a link has been acquired: then the links stay,
   and the routes over them are new (see `quorbit.network.routes.handover`). Within an interval the delays are refreshed
-  at multiples of the *update* interval.
+  at multiples of the *update* interval. In a run that joins a flight, both may have begun before time 0.
 - Two times identify a step. `begin_ns`, when the interval began, is the key of links and routes; `instant_ns`,
   when delays were refreshed last, is the key of delays.
 - Results depend only on the time, so times can be queried in any order.
@@ -65,12 +65,15 @@ class OrbitDelays(DelayMap):
         receivers: int | None = None,
         bookings: Sequence[GroundWindow] | None = None,
         by_passes: bool = False,
+        joins_flight: bool = False,
     ) -> None:
         """Set up routing between `endpoints`, the locations of the replicas and clients, over the links of `topology`.
 
         - `receivers`: if given, only this many endpoints, counted from the first, can receive
         - `bookings`: if given, ground links exist only during these time windows
         - `by_passes`: if true, an antenna keeps its satellite for a whole pass, not only until the next reconfiguration
+        - `joins_flight`: if true, the network has existed since the constellation's start, and `outages` may begin
+          before time 0. Otherwise time 0 is a reconfiguration whose links need no set-up.
 
         Raises ValueError for an unknown endpoint, or for an update or reconfiguration interval that is not positive.
         """
@@ -97,7 +100,8 @@ class OrbitDelays(DelayMap):
         self.outages = tuple(outages)
         boundaries_ns = tuple(sorted({time for outage in outages for time in outage.boundaries_ns}))
         choices = ReconfigurationSchedule(reconfiguration_interval_ns, reconfiguration_offset_ns, boundaries_ns)
-        choices = choices.after(round(topology.constellation.epoch.flown_s * SECOND_NS))
+        flown_ns = round(topology.constellation.epoch.flown_s * SECOND_NS)
+        choices = choices.joined_at(flown_ns) if joins_flight else choices.after(flown_ns)
         self._scheduled = bookings is not None or (by_passes and any(each.antennas for each in topology.stations))
         self._served: tuple[int, IntArray] = 0, np.empty((0, 4), dtype=np.int64)
         """A time, and the ground links until then as rows of (begin in ns, station, satellite, end in ns)."""
@@ -205,7 +209,7 @@ class OrbitDelays(DelayMap):
     @cached_property
     def _contact_finder(self) -> ContactFinder:
         choices = self.handover.choices
-        foreseen = ReconfigurationSchedule(choices.interval_ns, choices.offset_ns)
+        foreseen = ReconfigurationSchedule(choices.interval_ns, choices.offset_ns % (choices.interval_ns or 1))
         acquisition_ns = self.handover.acquisition_ns
         return ContactFinder(self.topology, self._nodes, self._rates, foreseen, acquisition_ns, self._bookings)
 
@@ -226,7 +230,7 @@ class OrbitDelays(DelayMap):
         if self._update_interval_ns is None:
             return times_ns
         # As arrays, since there may be millions.
-        updates_ns = np.arange(self._update_interval_ns, until_ns + 1, self._update_interval_ns)
+        updates_ns = np.arange(self._updated_ns(0) + self._update_interval_ns, until_ns + 1, self._update_interval_ns)
         both_ns: list[int] = np.union1d(updates_ns, np.array(times_ns, dtype=np.int64)).tolist()
         return both_ns
 
@@ -260,11 +264,16 @@ class OrbitDelays(DelayMap):
         begin_ns, instant_ns, until_ns = self._now
         if not instant_ns <= now_ns < until_ns:
             begin_ns, until_ns = self.handover.span_ns(now_ns)
-            instant_ns = max(begin_ns, grid_ns(now_ns, self._update_interval_ns))
+            instant_ns = max(begin_ns, self._updated_ns(now_ns))
             if self._update_interval_ns is not None:
-                until_ns = min(until_ns, grid_ns(now_ns, self._update_interval_ns) + self._update_interval_ns)
+                until_ns = min(until_ns, self._updated_ns(now_ns) + self._update_interval_ns)
             self._now = begin_ns, instant_ns, until_ns
         return begin_ns, instant_ns
+
+    def _updated_ns(self, now_ns: int) -> int:
+        """Return the time of the last regular update of delays, at or before `now_ns`."""
+        start_ns = self.handover.choices.start_ns
+        return grid_ns(now_ns, self._update_interval_ns, start_ns, start_ns)
 
     def _interval(self, begin_ns: int) -> OrbitInterval:
         """Return the cached links and routes that apply from `begin_ns` until the next link change."""

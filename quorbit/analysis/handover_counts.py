@@ -66,7 +66,7 @@ def estimate_counts(network: NetworkModel, until_ns: int) -> Estimate | None:
 
 def lasers_at_start(network: NetworkModel) -> int | None:
     """Return the number of inter-satellite links at the start, or None without satellites."""
-    return None if network.orbits is None else len(network.orbits.handover.lasers(0).pairs)
+    return None if network.orbits is None else len(network.orbits.handover.first_lasers().pairs)
 
 
 def handover_rows(

@@ -55,9 +55,11 @@ def find_missed_events(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCavea
     missed = [(name, needed_s) for name, needed_s in _recurring_events(setup) if counted_s < needed_s]
     if missed:
         names = " and ".join(dict(missed))
+        # A window may well contain one of the events.
+        of_window = f"the window is too short to show what {names} cost on average"
         yield RunCaveat(
             kind=MISSED_EVENTS,
-            summary=f"the run ends before its {names} can show",
+            summary=of_window if setup.scenario.at_s else f"the run ends before its {names} can show",
             detail=f"it covers {_format_time(counted_s)}",
             remedy=f"set duration_s={ceil(max(needed_s for _, needed_s in missed))} instead of duration_blocks",
         )
@@ -69,7 +71,7 @@ def _recurring_events(setup: Setup) -> Iterator[tuple[str, float]]:
     yield "handovers", duration_for_handovers_s(scenario)
     for fault in scenario.active_faults:
         if fault.every_s is not None:
-            first_s = (fault.end_s or 0.0) - scenario.flown_s
+            first_s = (fault.end_s or 0.0) - (scenario.at_s or 0.0)
             yield "dish pauses" if fault.of_dish else "repeated faults", max(fault.every_s, first_s)
         elif fault.crashes_per_day:
             replicas = max(1, len(setup.world.target(fault.targets).replicas))

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.consensus.replica import Dag
 from quorbit.node.trace_observers import Observer
-from quorbit.scenario.quantities import seconds
 
 if TYPE_CHECKING:
     from quorbit.consensus.messages import Block, Message
@@ -131,8 +130,7 @@ class BlockCounter(Observer):
             self._view = view
 
     def _end_lead_in_if_due(self) -> None:
-        has_blocks = self._early >= LEAD_IN_BLOCKS * self._width
-        if has_blocks and self.last_final_ns >= seconds(self._setup.scenario.lead_in_s):
+        if self._early >= LEAD_IN_BLOCKS * self._width:
             self._since_ns = self.last_final_ns + 1
             self._clock.before(self._since_ns, self.end_lead_in)
 

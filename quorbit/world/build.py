@@ -41,7 +41,14 @@ from quorbit.world.committee_schedule import Placement, place_hosts
 from quorbit.world.fault_draws import draw_mistakes, draw_warnings, with_drawn_targets
 from quorbit.world.fault_leaders import FaultLeaders, leader_warnings, with_named_leaders
 from quorbit.world.fault_targets import Directory, Target, victims_of
-from quorbit.world.fault_windows import Episodes, episodes_of, outage_in, outages_of, unnoticed_warnings
+from quorbit.world.fault_windows import (
+    Episodes,
+    episodes_for_routes,
+    episodes_of,
+    outage_in,
+    outages_of,
+    unnoticed_warnings,
+)
 from quorbit.world.file_warnings import file_warnings
 from quorbit.world.gossip_peers import peer_mistakes
 from quorbit.world.link_limits import detour_warning, isl_limit_warning
@@ -98,6 +105,11 @@ class World:
         """The scenario's faults, with a replica in place of the target "leader"."""
         return with_named_leaders(self.scenario, self.leaders).fault
 
+    @cached_property
+    def _routed_episodes(self) -> tuple[Episodes, ...]:
+        scenario = with_named_leaders(self.scenario, self.leaders)
+        return episodes_for_routes(scenario, self.directory, self.topology, self.episodes)
+
     def with_leaders(self, leaders: FaultLeaders) -> "World":
         """Return a copy of this network in which the faults on the leader hit the replicas in `leaders`."""
         scenario = self.scenario
@@ -105,8 +117,9 @@ class World:
         outdated = set(leader_warnings(scenario, self.leaders))
         warnings = (*(each for each in self.warnings if each not in outdated), *leader_warnings(scenario, leaders))
         world = replace(self, leaders=leaders, episodes=episodes, warnings=warnings)
-        if (outages := outages_of(scenario, episodes)) == outages_of(scenario, self.episodes):
+        if outages_of(scenario, episodes) == outages_of(scenario, self.episodes):
             return world
+        outages = outages_of(scenario, world._routed_episodes)
         delays, all_delays = _delay_maps(scenario, self.hosts, len(self.committee_tables), self.topology, outages)
         return replace(world, delays=delays, all_delays=all_delays)
 
@@ -173,7 +186,8 @@ class World:
     def delays_between(self, names: Iterable[str]) -> DelayMap:
         """Build the delay map between the named endpoints. Raises ValueError for an unknown or ambiguous name."""
         endpoints = [self.endpoint(name) for name in names]
-        delays = build_delay_map(self.scenario, endpoints, self.topology, outages_of(self.scenario, self.episodes))
+        outages = outages_of(self.scenario, self._routed_episodes)
+        delays = build_delay_map(self.scenario, endpoints, self.topology, outages)
         delays.reuse_links(self.all_delays)
         return delays
 
@@ -272,9 +286,9 @@ class World:
 
     def _delays_without(self, number: int) -> DelayMap:
         """Build the delay map between the same endpoints as if the fault with index `number` did not occur."""
-        outages, replicas = outages_of(self.scenario, self.episodes, without=number), len(self.hosts)
+        outages, replicas = outages_of(self.scenario, self._routed_episodes, without=number), len(self.hosts)
         delays = build_delay_map(self.scenario, self.all_delays.endpoints, self.topology, outages, replicas)
-        delays.reuse_links(self.all_delays, self.episodes[number][0].window.begin_ns)
+        delays.reuse_links(self.all_delays, self._routed_episodes[number][0].window.begin_ns)
         return delays
 
     def _changes_ns(self, episodes: Episodes, until_ns: int) -> list[int]:
@@ -347,8 +361,9 @@ def build_world(
         raise scenario.error(mistakes)
     warnings = [*draw_warnings(written, scenario, directory, isls), *lost_rate_warning(scenario, members)]
     warnings += leader_warnings(scenario, {})
-    episodes = episodes_of(with_named_leaders(scenario, {}), directory, constellation, to_run=to_run)
-    outages = outages_of(scenario, episodes)
+    named = with_named_leaders(scenario, {})
+    episodes = episodes_of(named, directory, constellation, to_run=to_run)
+    outages = outages_of(scenario, episodes_for_routes(named, directory, topology, episodes))
     begin("linking satellites")
     delays, all_delays = _delay_maps(scenario, members, len(tables), topology, outages)
     begin("finding routes")
@@ -359,7 +374,7 @@ def build_world(
     if not warn or (members and network.contacts is not None):
         pass  # messages that wait for contacts need no route at any time
     elif members:
-        warnings += _route_warnings(scenario, delays, network, topology, members, outages)
+        warnings += _route_warnings(scenario, delays, network, topology, members, outages_of(scenario, episodes))
     elif topology is not None:
         warnings += isl_limit_warning(scenario, topology, (), ())
     if constellation is not None:
@@ -443,6 +458,7 @@ def world_for(scenario: Scenario, world: World) -> World:
     differ = [key for key in Scenario.model_fields if getattr(wanted, key) != getattr(built, key)]
     # The episodes of recurring faults, such as eclipses, and the epochs depend on the run's duration.
     follows = {"duration_s"} if any(fault.recurs for fault in built.fault) or built.consensus.epochs else set()
+    follows |= {"duration_blocks"} if wanted.joins_flight != built.joins_flight else set()
     follows |= {"consensus"} if wanted.consensus.epochs != built.consensus.epochs else set()
     if others := [key for key in differ if key not in _NON_NETWORK_KEYS - follows]:
         raise ValueError(

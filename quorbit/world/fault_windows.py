@@ -26,6 +26,7 @@ from quorbit.world.fault_targets import Directory, Target
 from quorbit.world.resource_estimate import crash_need, repetition_need, require_resources, sampling_need
 
 if TYPE_CHECKING:
+    from quorbit.network.space.links import Topology
     from quorbit.scenario import Fault, Scenario
 
 
@@ -57,22 +58,52 @@ def episodes_of(
     Raises `ScenarioError` if there would be too many to compute or, with `to_run`, to simulate.
     """
     if not scenario.flown_s:
-        return _episodes_in_flight(scenario, directory, constellation, to_run)
-    found = _episodes_in_flight(scenario, directory, constellation and constellation.from_start(), to_run)
-    return tuple(tuple(_on_clock_of_run(each, seconds(scenario.flown_s))) for each in found)
+        return _episodes_in_flight(scenario, directory, constellation, to_run, 0)
+    return episodes_since(scenario, directory, constellation, 0, to_run=to_run)
 
 
-def _on_clock_of_run(episodes: Episodes, flown_ns: int) -> Iterator[Episode]:
+def episodes_since(
+    scenario: Scenario,
+    directory: Directory,
+    constellation: Constellation | None,
+    since_ns: int,
+    *,
+    to_run: bool = False,
+) -> tuple[Episodes, ...]:
+    """Return a window's episodes from the time `since_ns` of its run, which is negative for those before it."""
+    flown_ns = seconds(scenario.flown_s)
+    from_start = constellation and constellation.from_start()
+    found = _episodes_in_flight(scenario, directory, from_start, to_run, max(0, flown_ns + since_ns))
+    return tuple(tuple(_on_clock_of_run(each, flown_ns, since_ns)) for each in found)
+
+
+def episodes_for_routes(
+    scenario: Scenario, directory: Directory, topology: Topology | None, episodes: tuple[Episodes, ...]
+) -> tuple[Episodes, ...]:
+    """Return the run's `episodes`, and the earlier ones that still decide its links if it joins a flight."""
+    waits_s = [wait_s for fault in scenario.active_faults if (wait_s := _outage_after_s(fault)) is not None]
+    if not (scenario.joins_flight and waits_s and topology):
+        return episodes
+    network = scenario.network
+    # Routes date from the last reconfiguration. Its links may be under way since an earlier one, or were kept.
+    back_s = (
+        max(waits_s) + 2 * network.reconfiguration_interval_s + network.isl_acquisition_s + network.gsl_acquisition_s
+    )
+    back_s = scenario.flown_s if topology.keeps_lasers else min(back_s, scenario.flown_s)
+    return episodes_since(scenario, directory, topology.constellation, -seconds(back_s))
+
+
+def _on_clock_of_run(episodes: Episodes, flown_ns: int, since_ns: int) -> Iterator[Episode]:
     for each in episodes:
         end_ns = None if each.window.end_ns is None else each.window.end_ns - flown_ns
-        if end_ns is None or end_ns > 0:
-            yield Episode(Window(max(0, each.window.begin_ns - flown_ns), end_ns), each.target)
+        if end_ns is None or end_ns > since_ns:
+            yield Episode(Window(max(since_ns, each.window.begin_ns - flown_ns), end_ns), each.target)
 
 
 def _episodes_in_flight(
-    scenario: Scenario, directory: Directory, constellation: Constellation | None, to_run: bool
+    scenario: Scenario, directory: Directory, constellation: Constellation | None, to_run: bool, since_ns: int
 ) -> tuple[Episodes, ...]:
-    """Return the episodes in times of flight, which are those of `constellation`. Some may end before the run."""
+    """Return the episodes in times of flight, which are those of `constellation`. Some may end before `since_ns`."""
     found: list[Episodes] = []
     for number, fault in enumerate(scenario.fault):
         if fault.idle:
@@ -83,13 +114,13 @@ def _episodes_in_flight(
         # Look past the end of the run, so that an episode that is active then does not end with it.
         until_ns = seconds(scenario.flown_s + scenario.run_s) + SECOND_NS if end_ns is None else end_ns
         if fault.every_s is not None:
-            found.append(tuple(Episode(window, target) for window in _repeated_windows(scenario, number)))
+            found.append(tuple(Episode(window, target) for window in _repeated_windows(scenario, number, since_ns)))
             continue
         if fault.during is not None and constellation is not None:
             affected = _target_by_satellite(fault, target, directory, constellation)
             satellites = np.array([constellation.endpoints.index(endpoint) for endpoint in affected], dtype=np.int64)
             if fault.crashes_per_day is None:  # random crashes need all their draws
-                begin_ns = max(begin_ns, seconds(scenario.flown_s))
+                begin_ns = max(begin_ns, since_ns)
             samples = (until_ns - begin_ns) / SECOND_NS / SAMPLE_S
             require_resources(scenario, [sampling_need(scenario, number, len(affected), samples)])
             if fault.crashes_per_day is None:
@@ -113,14 +144,14 @@ def _episodes_in_flight(
     return tuple(found)
 
 
-def _repeated_windows(scenario: Scenario, number: int) -> Iterator[Window]:
-    """Yield the windows of the fault with `every_s` that begin within the run."""
+def _repeated_windows(scenario: Scenario, number: int, since_ns: int) -> Iterator[Window]:
+    """Yield the windows of the fault with `every_s` from the time of flight `since_ns` to the end of the run."""
     fault = scenario.fault[number]
     assert fault.every_s is not None, "the fault repeats"
     require_resources(scenario, [repetition_need(scenario, number, fault.every_s)])
     first_ns, end_ns = map(seconds, fault.window_s)
     period_ns, until_ns = max(1, seconds(fault.every_s)), seconds(scenario.flown_s + scenario.run_s)
-    passed = max(0, (seconds(scenario.flown_s) - end_ns) // period_ns)
+    passed = max(0, (since_ns - end_ns) // period_ns)
     for begin_ns in range(first_ns + passed * period_ns, until_ns, period_ns):
         yield Window(begin_ns, begin_ns + end_ns - first_ns)
 
@@ -191,11 +222,16 @@ def outages_of(scenario: Scenario, episodes: Sequence[Episodes], without: int | 
     """Return the outages of all faults, except the one with index `without`. A noticed blackhole is an outage too."""
     found: list[Outage] = []
     for number, (fault, some) in enumerate(zip(scenario.fault, episodes, strict=True)):
-        after_s = 0.0 if FAULTS[fault.kind].harms == "places" else fault.avoid_after_s
+        after_s = _outage_after_s(fault)
         if after_s is not None and number != without:
             later = (replace(each, begin_ns=each.begin_ns + seconds(after_s)) for each in map(outage_in, some))
             found += (each for each in later if not after_s or each.end_ns is None or each.begin_ns < each.end_ns)
     return found
+
+
+def _outage_after_s(fault: Fault) -> float | None:
+    """Return how long after its begin routes avoid the target of `fault`; None if they never do."""
+    return 0.0 if FAULTS[fault.kind].harms == "places" else fault.avoid_after_s
 
 
 def unnoticed_warnings(scenario: Scenario, episodes: Sequence[Episodes]) -> Iterator[str]:

@@ -94,7 +94,7 @@ def detour_warning(
     scenario: Scenario, delays: OrbitDelays | None, members: Sequence[str], outages: Sequence[Outage]
 ) -> Iterator[str]:
     """Warn of limits on ISLs that lengthen the routes between `members`, who are among those of `delays`."""
-    if delays is None or not _may_lack_links(delays.topology, delays.handover.lasers(0).pairs):
+    if delays is None or not _may_lack_links(delays.topology, delays.handover.first_lasers().pairs):
         return
     network = _Network(scenario, delays.topology, members, outages)
     network.sample.reuse_links(delays)

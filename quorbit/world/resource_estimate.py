@@ -493,7 +493,7 @@ def _least_run_s(scenario: Scenario) -> float:
     if scenario.duration_blocks is None:
         return scenario.run_s
     blocks_s = scenario.duration_blocks * max(2 * _delay_s(scenario), _SHORTEST_PACE_S)
-    return min(scenario.run_s, scenario.lead_in_s + blocks_s)
+    return min(scenario.run_s, blocks_s)
 
 
 def _pace(scenario: Scenario, parameters: object) -> Pace:

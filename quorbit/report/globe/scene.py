@@ -223,6 +223,7 @@ def _scenario_manifest(world: World, quorum: float | None) -> dict[str, Any]:
         for fault, episodes in zip(world.faults, world.episodes, strict=True)
         for window_s in _times_s(fault, episodes, seconds(scenario.run_s))
     ]
+    has_phase = scenario.joins_flight and scenario.network.update_interval_s <= scenario.run_s
     return {
         "schema": SCENE_SCHEMA,
         "title": scenario.title or scenario.consensus.protocol,
@@ -230,6 +231,7 @@ def _scenario_manifest(world: World, quorum: float | None) -> dict[str, Any]:
         "quorum": quorum,
         "has_epochs": scenario.consensus.epochs is not None,
         "update_s": min(scenario.network.update_interval_s, float(scenario.run_s) + 1),
+        "update_phase_s": scenario.flown_s % scenario.network.update_interval_s if has_phase else 0.0,
         "floods": scenario.network.dissemination == "flood",
         "faults": faults,
     }

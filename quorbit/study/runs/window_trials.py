@@ -36,7 +36,8 @@ def covers_part_of_rotation(scenario: Scenario, row: Row) -> bool:
     facts, numbers = load_scenario_protocol(scenario).facts, row.numbers
     views = round(numbers.get("consensus.views_per_block", 0.0) * numbers.get("consensus.committed_blocks", 0.0))
     # A stable leader has the run's first view, and loses it only by a timeout.
-    rotates = views - numbers.get("consensus.view_changes", 0.0) > (0 if scenario.lead_in_s else 1)
+    has_lead_in = scenario.lead_in_s or scenario.duration_blocks
+    rotates = views - numbers.get("consensus.view_changes", 0.0) > (0 if has_lead_in else 1)
     replicas = numbers.get("compute.utilisation.count", 0.0) - numbers.get("followers.count", 0.0)
     return facts.has_leaders and rotates and views / facts.views_per_turn < replicas
 
@@ -77,6 +78,8 @@ def describe_waste(variants: Mapping[str, Scenario], design: Design, repetitions
         for group in design.groups(index):
             windows = sorted((variants[name] for name in group), key=lambda each: each.at_s or 0.0)
             if windows[0].duration_blocks:  # their lengths are not known, and they are short
+                continue
+            if any(each.duration_blocks for each in windows):  # their `duration_s` is only a limit
                 continue
             ends_s = [(each.at_s or 0.0) + each.duration_s for each in windows]
             whole = f"one run with duration_s={ends_s[-1]:.10g}"
