@@ -451,6 +451,14 @@ class Replica(ABC):
         return None if height is None else view + height
 
     @classmethod
+    def opening_view(cls, committee: Committee) -> int:
+        """Return the view of a new chain's first proposal, so that a window can begin with a leader that is up.
+
+        It is 0 in protocols that commit many blocks per view and elect no leader, such as PBFT, and otherwise 1.
+        """
+        return 0 if "height" in cls.facts.one_vote_per and not cls.facts.elected else 1
+
+    @classmethod
     def view_name(cls, committee: Committee, view: int) -> str:
         """Format `view` for people. Override it if view numbers encode several values, such as height and round."""
         return NUMBERED(view)

@@ -280,6 +280,10 @@ class Autobahn(LaneReplica):
         return slot + number
 
     @classmethod
+    def opening_view(cls, committee: Committee) -> int:
+        return _stride(committee)
+
+    @classmethod
     def view_name(cls, committee: Committee, view: int) -> str:
         """Format `view` for people, as "slot 3, view 0"."""
         slot, number = divmod(view, _stride(committee))

@@ -244,6 +244,10 @@ class Tendermint(ChainReplica):
         return of_height + round_number
 
     @classmethod
+    def opening_view(cls, committee: Committee) -> int:
+        return _stride(committee)
+
+    @classmethod
     def view_name(cls, committee: Committee, view: int) -> str:
         """Format `view` for people, as "height 3, round 0"."""
         height, round_number = divmod(view, _stride(committee))

@@ -56,7 +56,7 @@ class ReconfigurationSchedule:
     """The time of the first choice, whose links need no set-up. It is negative if the run joins a flight."""
 
     def joined_at(self, flown_ns: int) -> ReconfigurationSchedule:
-        """Move the regular reconfigurations to a clock that starts at any time `flown_ns`, and keep the earlier ones."""
+        """Move the start and the regular reconfigurations to a clock that starts at any time, `flown_ns`."""
         return replace(self, offset_ns=self.offset_ns - flown_ns, start_ns=-flown_ns)
 
     def after(self, flown_ns: int) -> ReconfigurationSchedule:

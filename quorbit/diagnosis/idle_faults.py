@@ -9,6 +9,7 @@ from quorbit.measure.block_log import BlockLog
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import seconds
 from quorbit.world.fault_effects import FaultEffect
+from quorbit.world.first_leader import takes_down
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
@@ -48,13 +49,16 @@ def idle_fault_warnings(setup: Setup, begun: Iterable[FaultEffect], *, too_short
 
 
 def earlier_fault_warning(setup: Setup, block_log: BlockLog) -> Iterator[str]:
-    """Warn in a window if its leader is stable, because a fault before the window may have replaced that leader."""
+    """Warn in a window if its leader is stable, and a fault before the window may have replaced that leader."""
     scenario = setup.scenario
     is_stable = setup.facts.has_leaders and block_log.has_stable_leader
     recurring = (each for each in scenario.active_faults if each.recurs and not each.of_dish)
-    if is_stable and any(each.begin_s < scenario.flown_s for each in recurring):
+    earlier = [each for each in recurring if each.begin_s < scenario.flown_s]
+    if not (is_stable and earlier):
+        return
+    if not all(map(takes_down, earlier)) or not setup.first_leader.is_that_of_flight(setup.config.first_leader):
         yield (
-            "a window starts with the first leader, but in a whole run a fault before it may have brought another;"
+            "this window keeps one leader, but in a whole run a fault before it may have brought another;"
             " a study with --over leader,chance draws other leaders"
         )
 

@@ -21,7 +21,7 @@ from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.measure.downtime import Downtime
 from quorbit.measure.fairness import GINI, ChainQuality, PlaneShare, ShareRatios, chain_quality, fairness, plane_share
 from quorbit.measure.head_results import HeadMetrics, MainChain
-from quorbit.measure.pauses import pauses_ns
+from quorbit.measure.pauses import pauses_ns, without_lead_in
 from quorbit.measure.result_structs import (
     DW13,
     GERVAIS16,
@@ -107,7 +107,7 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     highest final height. Only in protocols that speculate."""
     longest_pause_ms: Annotated[float | None, Unit("ms"), LESS] = None
     """Longest time in which no honest replica committed a new block, including the time after the last commit. The wait
-    for the first commit counts only as far as it exceeds the median finality."""
+    for the first commit counts only as far as it exceeds the median finality. No part of a lead-in counts."""
     view_timeout_ms: Annotated[float | None, Unit("ms"), NEITHER] = None
     """Initial view timeout: `consensus.timeout_ms`, or the protocol's multiple of Δ. It is a setting, not a
     measurement, and determines how long a faulty leader stalls the chain."""
@@ -378,6 +378,10 @@ class BlockMetrics:
         """Lengths of the pauses between commits of new blocks, in order of time."""
         return pauses_ns(self.block_log.committed_ns, self.honest, self.finality_ms, self.duration_ns, self.since_ns)
 
+    @property
+    def _counted_pauses_ns(self) -> IntArray:
+        return without_lead_in(self.pauses_ns, self.duration_ns, self.since_ns)
+
     @cached_property
     def _commits_ns(self) -> IntArray:
         """For each block of the final chain, a sorted row of the times from its proposal to each replica's commit.
@@ -548,7 +552,7 @@ class BlockMetrics:
             chain_quality=chain_quality(honest_hosts[self.proposing_hosts]),
             leader_share_ratio=ratios,
             leader_share_gini=inequality,
-            longest_pause_ms=round(float(self.pauses_ns.max()) / MS, 6),
+            longest_pause_ms=round(float(self._counted_pauses_ns.max()) / MS, 6),
             plane_share=plane_share(self.proposing_hosts, host_weights, endpoints),
         )
 

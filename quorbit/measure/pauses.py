@@ -34,6 +34,13 @@ def pauses_ns(
     return found_ns[np.searchsorted(commits_ns, since_ns) :]
 
 
+def without_lead_in(found_ns: IntArray, until_ns: int, since_ns: int) -> IntArray:
+    """Shorten the first of the pauses that `pauses_ns` has found, so that it begins no earlier than `since_ns`."""
+    counted_ns = found_ns.copy()
+    counted_ns[0] = min(found_ns[0], max(0, until_ns - since_ns - found_ns[1:].sum()))
+    return counted_ns
+
+
 def usual_pause_ns(found_ns: Sequence[int], finality_ms: Summary | None) -> float:
     """Return the mean of some pauses between commits, or the median finality if that is longer."""
     # The mean is weighted by length, so that long waits for a satellite outweigh the many short pauses during a pass.

@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import TypeGuard
 
+import msgspec
 from pydantic import TypeAdapter, ValidationError
 
 from quorbit.consensus.replica import Replica
@@ -40,7 +41,16 @@ from quorbit.scenario.merge.conflicts import PROTOCOL, advise_on_relays, settle_
 from quorbit.scenario.merge.layers import Input, Layers, name_shells, tables_at, value_at
 from quorbit.scenario.merge.model_transport import imply_transport, lost_transport_warnings
 from quorbit.scenario.merge.moved_hosts import keep_host_values
-from quorbit.scenario.merge.origin import DELTA, DURATION, LATENESS, TABLE, VERIFICATION, Origin, record_origin
+from quorbit.scenario.merge.origin import (
+    DELTA,
+    DURATION,
+    FIRST_LEADER,
+    LATENESS,
+    TABLE,
+    VERIFICATION,
+    Origin,
+    record_origin,
+)
 from quorbit.scenario.merge.protocol_swap import adapt_to_protocol
 from quorbit.scenario.merge.run_length import convert_duration
 from quorbit.scenario.merge.stored_layer import is_stored, read_record, reopen
@@ -228,7 +238,9 @@ def _adapt(layers: Layers, protocol: type[Replica] | None, stored: Origin) -> Or
     for table in (layers.tables.get("consensus"), *tables_at(layers.tables, "committee")):
         convert_integer_parameters(table, protocol)
     name, base = str(layers.get(PROTOCOL)), None if protocol is None else built_in_base(protocol)
-    return record_origin(layers, swapped=swapped, extends={name: base} if base and base != name else {})
+    origin = record_origin(layers, swapped=swapped, extends={name: base} if base and base != name else {})
+    is_drawn = FIRST_LEADER not in layers.overrides and layers.get(FIRST_LEADER) == stored.drawn_leader
+    return msgspec.structs.replace(origin, drawn_leader=stored.drawn_leader) if is_drawn else origin
 
 
 def _filled_in(scenario: Scenario, layers: Layers, origin: Origin) -> dict[KeyPath, object]:
@@ -306,6 +318,23 @@ def with_derived(scenario: Scenario, values: Mapping[KeyPath, object]) -> Scenar
     """Return a copy which records that Quorbit, and not the user, has chosen these of the scenario's values."""
     copy = scenario.model_copy()
     copy._origin = None if scenario._origin is None else scenario._origin.with_derived(values)
+    return copy
+
+
+def has_written_leader(scenario: Scenario) -> bool:
+    """Return True if `consensus.first_leader` is the user's choice, and neither the default nor drawn for a window."""
+    first, origin = scenario.consensus.first_leader, scenario._origin or Origin()
+    return first != origin.drawn_leader if first else origin.stated_leader
+
+
+def with_drawn_leader(scenario: Scenario, first_leader: int) -> Scenario:
+    """Return a copy with a `first_leader` that a study drew. A window may move on from it to a replica that is up."""
+    consensus = scenario.consensus.model_copy(update={"first_leader": first_leader})
+    copy = scenario.model_copy(update={"consensus": consensus})
+    if scenario.at_s:
+        copy._origin = msgspec.structs.replace(
+            scenario._origin or Origin(), stated_leader=False, drawn_leader=first_leader
+        )
     return copy
 
 

@@ -30,6 +30,7 @@ from quorbit.scenario.cities import cities, suggest_city
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.load import load_warnings
+from quorbit.scenario.merge.run_length import joins_flight
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import LEADER
 from quorbit.scenario.name_lookup import Places
@@ -458,7 +459,7 @@ def world_for(scenario: Scenario, world: World) -> World:
     differ = [key for key in Scenario.model_fields if getattr(wanted, key) != getattr(built, key)]
     # The episodes of recurring faults, such as eclipses, and the epochs depend on the run's duration.
     follows = {"duration_s"} if any(fault.recurs for fault in built.fault) or built.consensus.epochs else set()
-    follows |= {"duration_blocks"} if wanted.joins_flight != built.joins_flight else set()
+    follows |= {"duration_blocks"} if joins_flight(wanted) != joins_flight(built) else set()
     follows |= {"consensus"} if wanted.consensus.epochs != built.consensus.epochs else set()
     if others := [key for key in differ if key not in _NON_NETWORK_KEYS - follows]:
         raise ValueError(

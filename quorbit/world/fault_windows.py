@@ -21,6 +21,7 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.random_crashes import Hazard, constant_hazard, radiation_hazards
 from quorbit.node.random_streams import python_random
 from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.merge.run_length import joins_flight
 from quorbit.scenario.quantities import seconds
 from quorbit.world.fault_targets import Directory, Target
 from quorbit.world.resource_estimate import crash_need, repetition_need, require_resources, sampling_need
@@ -82,7 +83,7 @@ def episodes_for_routes(
 ) -> tuple[Episodes, ...]:
     """Return the run's `episodes`, and the earlier ones that still decide its links if it joins a flight."""
     waits_s = [wait_s for fault in scenario.active_faults if (wait_s := _outage_after_s(fault)) is not None]
-    if not (scenario.joins_flight and waits_s and topology):
+    if not (joins_flight(scenario) and waits_s and topology):
         return episodes
     network = scenario.network
     # Routes date from the last reconfiguration. Its links may be under way since an earlier one, or were kept.

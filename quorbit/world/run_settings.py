@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cache, cached_property
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -16,8 +16,8 @@ from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.forecast import NO_FORECAST
 from quorbit.consensus.pace import Pace, pace_of
 from quorbit.consensus.pacemaker import epoch_ns
-from quorbit.consensus.replica import Dag, Lockstep, ProtocolFacts, Replica, Term
-from quorbit.consensus.types import Committee, Planes, ReplicaId
+from quorbit.consensus.replica import Dag, Lockstep, ProtocolFacts, Replica, Term, leader_schedule
+from quorbit.consensus.types import Committee, Planes, ReplicaId, View
 from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.network.delivery.faults import NETWORK_FAULTS, Blackhole, FaultSpec, Strike, Window
 from quorbit.network.transport.connections import TransportConfig
@@ -27,12 +27,14 @@ from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.run_config import RunConfig
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Features, features_of
+from quorbit.scenario.load import has_written_leader
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.quantities import milliseconds, seconds
 from quorbit.scenario.shared_parameters import keys_of_parameter, shared_parameters
 from quorbit.world.client_settings import SubmissionRules, application_config_of, submission_rules_of
 from quorbit.world.fault_effects import crashes_of, windows_down
 from quorbit.world.fault_targets import victims_of
+from quorbit.world.first_leader import FirstLeader
 from quorbit.world.forecasts import Forecaster, endpoint_of
 from quorbit.world.host_rates import host_limits_of
 from quorbit.world.messaging_rules import MessagingRules, messaging_rules_of
@@ -79,7 +81,29 @@ class Setup:
     @cached_property
     def config(self) -> RunConfig:
         """The protocol and run settings that all replicas share."""
-        return run_config_of(self.world, self.protocol)
+        config = run_config_of(self.world, self.protocol)
+        if not (self.scenario.flown_s and self.facts.has_leaders) or has_written_leader(self.scenario):
+            return config
+        return msgspec.structs.replace(config, first_leader=self.first_leader.choose())
+
+    @cached_property
+    def first_leader(self) -> FirstLeader:
+        """The search for the leader with which a window begins."""
+        committee, parameters = (
+            committee_of(self.world, self.protocol),
+            protocol_parameters(self.scenario, self.protocol),
+        )
+
+        @cache
+        def leader_with(first: int) -> int | None:
+            forecast = NO_FORECAST if self.forecaster is None else self.forecaster.forecast
+            lead = leader_schedule(self.protocol, committee, forecast, parameters, first)
+            try:
+                return lead(committee, View(self.protocol.opening_view(committee)))
+            except Exception:  # the run meets the same error in a handler, and reports it as the protocol's
+                return None
+
+        return FirstLeader(self.world, self.facts, view_ns_of(self.scenario, self.facts), leader_with)
 
     @cached_property
     def messaging(self) -> MessagingRules:

@@ -59,6 +59,27 @@ def test_a_windows_median_is_that_of_the_same_seconds(tables, settings):
     assert max(expected) > 1.02 * min(expected), "the network must move"
 
 
+@pytest.mark.parametrize(("tables", "settings"), CASES.values(), ids=CASES)
+@pytest.mark.ci_cases("slow handovers")
+def test_the_median_of_a_window_in_blocks_is_that_of_the_same_seconds(tables, settings):
+    """The times lie between reconfigurations, just before one, and in the gap of a handover."""
+    times_s = sized((7.3, 59.5, 121), (7.3, 59.5, 121, 136, 187.7, 226.5, 300))
+    settings = settings | {"consensus.parameters.block_interval_ms": 0}
+    whole = simulate(make_scenario(tables, set=settings | {"duration_s": times_s[-1] + 30}))
+    proposed_s, took_ms = whole.blocks["proposed_ns"].to_numpy() / 1e9, whole.blocks["finality_ns"].to_numpy() / 1e6
+    found, expected = [], []
+    for at_s in times_s:
+        window = simulate(make_scenario(tables, set=settings | {"at_s": at_s, "duration_blocks": 20}))
+        assert window.engine.counted_blocks >= 20
+        assert len(window.blocks) < 30, "the lead-in has only a few blocks"
+        begin_s, end_s = at_s + window.engine.lead_in_s, at_s + window.engine.virtual_s
+        same_ms = took_ms[(begin_s <= proposed_s) & (proposed_s < end_s)]
+        found.append(window.consensus.finality_ms.p50)
+        expected.append(float(np.quantile(same_ms, 0.5, method="inverted_cdf")))
+    assert found == pytest.approx(expected, rel=0.05), f"at {times_s} s"
+    assert max(expected) > 1.01 * min(expected), "the network must move"
+
+
 def test_a_long_rotation_has_warmed_all_its_connections():
     """A lead-in has only four of the ten leaders."""
     tables = SEAM | {"committee": [{"on": "orbit", "count": 10, "select": "random"}]}

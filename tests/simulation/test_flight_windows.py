@@ -16,7 +16,7 @@ from quorbit.node.cpu import Work
 from quorbit.report.answer import answer
 from quorbit.report.exports.czml import czml_packets
 from quorbit.report.figures.latency_curves import finality_curves
-from quorbit.world.build import build_world
+from quorbit.world.build import build_world, world_for
 
 SHORT = {"network.reconfiguration_interval_s": 2, "network.isl_acquisition_s": 1}
 LABORATORY = {
@@ -85,7 +85,85 @@ def test_a_window_has_the_hosts_links_and_delays_of_the_flight(tables, request):
         assert np.allclose(*delays_ns, rtol=0, atol=10)
 
 
+DISHES = {"ground_station": [{"name": name, "antennas": 1} for name in ("Paris", "Tokyo")]}
+DISHES |= {"committee": [{"on": "orbit", "count": 4}, {"on": "ground"}]}
+SLOW = {"network.gsl_acquisition_s": 4, "network.isl_acquisition_s": 20}
+NEAREST = OWN | DISHES | {"shell": [SHELL | {"isl": "nearest"}]}
+OUTAGE = {"kind": "outage", "target": ["plane/s1/1", "gs/Paris"], "window_s": [11.2, 17.5], "every_s": 41}
+JOINED = {
+    "slow handovers": (NEAREST, SLOW),
+    "odd phases": (NEAREST, SLOW | {"network.reconfiguration_offset_s": 12.3, "network.update_interval_s": 0.7}),
+    "no updates": (NEAREST, {"network.update_interval_s": float("inf")}),
+    "outages": (NEAREST, SLOW | {"fault.0": OUTAGE}),
+    "kept lasers and outages": (NEAREST, SLOW | {"network.isl_terminals": 3, "fault.0": OUTAGE}),
+    "a noticed blackhole": (
+        NEAREST,
+        {"fault.0": OUTAGE | {"kind": "blackhole", "target": "plane/s1/1", "avoid_after_s": 3}},
+    ),
+    "eclipses": (
+        NEAREST,
+        SLOW | {"fault.0": {"kind": "outage", "target": ["plane/s1/0", "plane/s1/3"], "during": "shadow"}},
+    ),
+    "element sets": (NETWORKS["element sets"], {}),
+}
+
+
 @pytest.mark.validate
+@pytest.mark.parametrize(("tables", "settings"), JOINED.values(), ids=JOINED)
+@pytest.mark.ci_cases("odd phases", "kept lasers and outages")
+def test_a_window_in_blocks_joins_the_network_of_the_flight_at_any_time(tables, settings, request):
+    def build(**more):
+        more["consensus"] = {"protocol": "pbft"}
+        return build_world(make_scenario(tables | more, set=settings, folder=request.config.rootpath), warn=False)
+
+    whole, waiting = build(duration_s=400), 0
+    handovers_s = [each / 1e9 for each in whole.delays.choices_ns(370 * 10**9) if whole.delays.acquired_ns(each) > each]
+    in_gap_s = [max(handovers_s) + later_s for later_s in (0, 1.25)] if handovers_s else []
+    for at_s in (0.4, 13, 16.5, 300, 303, 305, 313.9, *in_gap_s):
+        window, at_ns = build(at_s=at_s, duration_blocks=5, duration_s=30), round(at_s * 1e9)
+        assert (window.scenario.flown_s, window.scenario.lead_in_s) == (at_s, 0)
+        changes_ns = window.delays.changes_ns(20 * 10**9)
+        assert changes_ns == [each - at_ns for each in whole.delays.changes_ns(at_ns + 20 * 10**9) if each > at_ns]
+        for own_ns in (0, changes_ns[0] - 1, *changes_ns[::2]):
+            found, expected = window.delays.at(own_ns), whole.delays.at(at_ns + own_ns)
+            assert np.allclose(found.delay_ns, expected.delay_ns, rtol=0, atol=10), (at_s, own_ns)
+            assert np.array_equal(window.delays.mesh(own_ns).link_class, whole.delays.mesh(at_ns + own_ns).link_class)
+        own, of_flight = window.links_at(0), whole.links_at(at_s)
+        assert np.array_equal(own.isl, of_flight.isl)
+        assert np.array_equal(own.gsl, of_flight.gsl)
+        assert window.delays.acquired_ns(0) == whole.delays.acquired_ns(at_ns) - at_ns
+        waiting += window.delays.acquired_ns(0) > 0
+    assert waiting or "network.gsl_acquisition_s" not in settings, "some window must begin in a handover's gap"
+
+
+BLOCKS = {key: value for key, value in IRIDIUM.items() if key != "duration_s"}
+BLOCKS |= {"consensus": {"protocol": "pbft"}, "duration_blocks": 5}
+
+
+def test_a_window_in_blocks_simulates_only_its_blocks():
+    result = simulate(make_scenario(BLOCKS | {"at_s": 607.5}))
+    assert result.engine.counted_blocks == 5
+    assert len(result.blocks) <= 10
+    assert result.sky.date == result.scenario.start + timedelta(seconds=607.5)
+
+
+def test_a_window_in_blocks_needs_another_world_than_one_in_seconds():
+    with pytest.raises(ValueError, match="differs in duration_blocks"):
+        world_for(make_scenario(BLOCKS | {"at_s": 100}), world(at_s=100))
+
+
+def test_dishes_pause_at_their_times_of_flight():
+    def pauses_s(found):
+        windows = (each.window for episodes in found.episodes for each in episodes)
+        ends_s = (round(each.end_ns / 1e9 + found.scenario.flown_s, 6) for each in windows)
+        return sorted(each for each in ends_s if 105.1 < each < 160)
+
+    tables = BLOCKS | {"ground_station": [{"name": "Paris", "dish": "starlink_poor"}], "committee": DISHES["committee"]}
+    assert pauses_s(world(tables, at_s=105.1)) == pauses_s(world(tables, duration_s=200)) != []
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("length", [{}, {"duration_blocks": 5}], ids=["seconds", "blocks"])
 @pytest.mark.parametrize(
     "fault",
     [
@@ -96,13 +174,13 @@ def test_a_window_has_the_hosts_links_and_delays_of_the_flight(tables, request):
     ],
     ids=["eclipses", "random crashes", "repeated", "all the time"],
 )
-def test_faults_follow_the_time_of_flight(fault):
+def test_faults_follow_the_time_of_flight(fault, length):
     def active(found, at_s):
         now_ns = round((at_s - found.scenario.flown_s) * 1e9)
         return {replica for each in found.episodes[0] if now_ns in each.window for replica in each.target.replicas}
 
-    tables = IRIDIUM | {"fault": [fault]}
-    whole, window = world(tables, duration_s=3000), world(tables, at_s=1000, duration_s=2000)
+    tables = BLOCKS | {"fault": [fault]}
+    whole, window = world(tables, duration_s=3000), world(tables, at_s=1000, duration_s=2000, **length)
     times_s = np.arange(1000.5, 3000, 7)
     assert [active(window, at_s) for at_s in times_s] == [active(whole, at_s) for at_s in times_s]
     assert any(active(whole, at_s) for at_s in times_s)
@@ -120,16 +198,6 @@ def test_a_repeated_fault_may_miss_a_window():
     assert result.ok
     assert not result.network.drops
     assert not [each for each in result.warnings if "changed nothing" in each]
-
-
-@pytest.mark.validate
-@pytest.mark.parametrize(
-    ("protocol", "first_s", "is_told"), [("pbft", 10, True), ("pbft", 200, False), ("tendermint", 10, False)]
-)
-def test_a_stable_leader_may_have_been_replaced_before_the_window(protocol, first_s, is_told):
-    fault = {"kind": "crash", "target": "replica/0", "window_s": [first_s, first_s + 20], "every_s": 900}
-    scenario = make_scenario(IRIDIUM | {"fault": [fault], "at_s": 100}, set=SHORT | {"consensus.protocol": protocol})
-    assert any("may have brought another" in each for each in simulate(scenario).warnings) == is_told
 
 
 @pytest.mark.validate

@@ -63,9 +63,10 @@ def test_the_scatter_of_trials_decides_the_repetitions(times_ms, given, repeat):
         (4, (), {}, ("chance",), False),
         (3, (), {}, ("leader", "chance"), False),
         (3, ("consensus.first_leader=2",), {}, ("chance",), True),
+        (3, ("consensus.first_leader=0",), {}, ("chance",), True),
         (3, (), {"repeat": 1}, ("chance",), True),
     ],
-    ids=["stable", "whole rotation", "part", "chosen", "one repetition"],
+    ids=["stable", "whole rotation", "part", "chosen", "chosen default", "one repetition"],
 )
 def test_a_part_of_the_rotation_draws_the_first_leader(views, settings, given, over, is_noted):
     plan = after_trials(planned("at_s=0..1800:600", *settings, **given), (100, 100, 100), views)
@@ -81,6 +82,15 @@ def test_windows_that_overlap_or_cost_more_than_the_whole_run_are_told_once():
     plan = planned("at_s=0..40:20")
     assert not plan.warnings
     assert "10 repetitions, the windows simulate 130 s" in after_trials(plan, (50, 100, 150)).warnings[0]
+
+
+IN_BLOCKS = ("consensus.parameters.block_interval_ms=0", "duration_blocks=6")
+
+
+@pytest.mark.parametrize(("views", "over"), [(0, ("chance",)), (1, ("leader", "chance")), (6, ("chance",))])
+def test_windows_in_blocks_draw_leaders_alike_and_their_limits_do_not_overlap(views, over):
+    plan = after_trials(planned("at_s=0..1800:600", *IN_BLOCKS), (95, 100, 105), views)
+    assert (plan.sweep.over, plan.study.repeat, plan.warnings) == (over, 7, [])
 
 
 def test_the_windows_of_one_repetition_run_side_by_side(tmp_path):

@@ -28,6 +28,7 @@ from quorbit.report.membership_rows import epoch_starts_s
 from quorbit.report.number_format import format_targets
 from quorbit.report.stored_report_parts import ProtocolNotes, stored_notes, voting_of
 from quorbit.result.columns import COLUMNS
+from quorbit.scenario.merge.run_length import joins_flight
 from quorbit.scenario.quantities import seconds
 from quorbit.world.build import World
 from quorbit.world.fault_windows import Episodes, active_intervals, outages_of
@@ -223,7 +224,7 @@ def _scenario_manifest(world: World, quorum: float | None) -> dict[str, Any]:
         for fault, episodes in zip(world.faults, world.episodes, strict=True)
         for window_s in _times_s(fault, episodes, seconds(scenario.run_s))
     ]
-    has_phase = scenario.joins_flight and scenario.network.update_interval_s <= scenario.run_s
+    has_phase = joins_flight(scenario) and scenario.network.update_interval_s <= scenario.run_s
     return {
         "schema": SCENE_SCHEMA,
         "title": scenario.title or scenario.consensus.protocol,

@@ -22,6 +22,7 @@ DURATION: Final = ("duration_s",)
 BLOCKS: Final = ("duration_blocks",)
 DELTA: Final = ("consensus", "delta_ms")
 TIMEOUT: Final = ("consensus", "timeout_ms")
+FIRST_LEADER: Final = ("consensus", "first_leader")
 LATENESS: Final = ("mqtt", "lateness_budget_ms")
 VERIFICATION: Final = ("compute", "verification")
 SIZE_SCOPE: Final = ("workload", "block_bytes_of")
@@ -52,6 +53,10 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
     """Which of `kind` and `warm` in `[network.transport]` were written, and not just stored as defaults."""
     implied_transport: dict[str, Any] = {}
     """The values that `network.model` gave those keys."""
+    stated_leader: bool = False
+    """True if `first_leader = 0` was written, and not just stored as the default."""
+    drawn_leader: int | None = None
+    """The `first_leader` that a study drew for a window."""
 
     def with_derived(self, values: Mapping[KeyPath, object]) -> Origin:
         return replace(self, derived=self.derived | {key_text(path): value for path, value in values.items()})
@@ -96,6 +101,7 @@ def record_origin(layers: Layers, *, swapped: bool, extends: Mapping[str, str]) 
     return Origin(
         duration_blocks=layers.get(BLOCKS),
         duration_limit_s=None if layers.get(BLOCKS) is None else layers.get(DURATION),
+        stated_leader=layers.get(FIRST_LEADER) == 0,
         swapped=swapped,
         extends=dict(extends),
         inherited={key_text(path): layers.get(path) for path in chosen if path in layers.inherited},

@@ -46,6 +46,12 @@ def convert_duration(tables: dict[str, object], protocol: type[Replica] | None) 
     del tables[_BLOCKS]
 
 
+def joins_flight(scenario: Scenario) -> bool:
+    """Return True for a window that counts blocks. Its links carry on from the time before it, which has no chain."""
+    moves = scenario.network.reconfiguration_interval_s < MAX_TIME_S
+    return bool(scenario.at_s) and scenario.duration_blocks is not None and moves
+
+
 def given_blocks(scenario: Scenario) -> int | None:
     """Return `duration_blocks` as it was given, also if loading has turned it into `duration_s`."""
     origin = scenario._origin

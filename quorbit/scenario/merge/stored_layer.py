@@ -17,10 +17,11 @@ from quorbit.scenario.chains import preset_name_of
 from quorbit.scenario.checks.protocol import try_read_pace
 from quorbit.scenario.compute import Compute, GroupCompute
 from quorbit.scenario.host_sites import expand_sites
-from quorbit.scenario.merge.layers import find_preset, keys_of_preset, table_at, tables_at
+from quorbit.scenario.merge.layers import find_preset, keys_of_preset, table_at, tables_at, value_at
 from quorbit.scenario.merge.model_transport import restore_transport
 from quorbit.scenario.merge.origin import (
     DELTA,
+    FIRST_LEADER,
     LATENESS,
     Origin,
     find_unedited,
@@ -60,6 +61,8 @@ def reopen(
     if stored:
         restore_transport(tables, origin or Origin())
         _remove_filled_in(tables, protocol, fill_in, keys)
+        if value_at(tables, FIRST_LEADER) == 0 and not (origin and origin.stated_leader):
+            del tables["consensus"]["first_leader"]
     if origin is None:
         if stored:
             _restore_blocks(tables, protocol)

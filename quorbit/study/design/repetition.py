@@ -14,6 +14,7 @@ from typing import Final
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import Scenario, Walker
 from quorbit.scenario.files.booking_files import read_bookings
+from quorbit.scenario.load import with_drawn_leader
 from quorbit.scenario.name_lookup import DRAWN
 
 DAY_S: Final = 86_400
@@ -68,7 +69,7 @@ def repetition(scenario: Scenario, number: int, start: datetime | None, over: tu
     if "start" in over and start is not None:
         changes["start"] = start + timedelta(seconds=draw("start", DAY_S))
     if "leader" in over:
-        changes["consensus"] = scenario.consensus.model_copy(update={"first_leader": draw("leader", MOST)})
+        scenario = with_drawn_leader(scenario, draw("leader", MOST))
     if "chance" in over:
         changes["seed"] = draw("chance", 2**31)
     committee = []
