@@ -27,7 +27,8 @@ def find_handover_gap(world: World, until_ns: int) -> HandoverGap | None:
     delays, hosts = world.all_delays, len(world.hosts)
     if not world.scenario.network.gsl_acquisition_s:
         return None
-    choices_ns = sorted(delays.choices_ns(until_ns - 1))[:MOST_RECONFIGURATIONS]
+    # A window that counts blocks may begin in a gap.
+    choices_ns = [0, *sorted(delays.choices_ns(until_ns - 1))[:MOST_RECONFIGURATIONS]]
     for at_ns in islice((each for each in choices_ns if delays.acquired_ns(each) > each), MOST_HANDOVERS):
         if delays.detour_ns(at_ns) is None:  # otherwise all routes exist, and need not be computed
             now, later = (delays.at(each).reachable[:hosts, :hosts] for each in (at_ns, delays.acquired_ns(at_ns)))

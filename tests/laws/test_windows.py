@@ -80,6 +80,14 @@ def test_the_median_of_a_window_in_blocks_is_that_of_the_same_seconds(tables, se
     assert max(expected) > 1.01 * min(expected), "the network must move"
 
 
+def test_a_window_in_blocks_that_begins_in_a_gap_names_it():
+    settings = {"network.gsl_acquisition_s": 3, "consensus.parameters.block_interval_ms": 0}
+    window = simulate(make_scenario(STATIONS, set=settings | {"at_s": 121, "duration_blocks": 5}))
+    assert window.engine.lead_in_s > 2
+    assert any(each.startswith("handovers interrupt routes") for each in window.warnings)
+    assert any(each.startswith("the window is too short to show what handovers cost") for each in window.warnings)
+
+
 def test_a_long_rotation_has_warmed_all_its_connections():
     """A lead-in has only four of the ten leaders."""
     tables = SEAM | {"committee": [{"on": "orbit", "count": 10, "select": "random"}]}
