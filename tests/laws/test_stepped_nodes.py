@@ -102,6 +102,22 @@ def test_the_full_network_model():
     assert_same_on_nodes(*shortened(scenario, 100))
 
 
+@pytest.mark.parametrize("crashed", [1, 3], ids=["rotation", "stop"])
+@pytest.mark.ci_cases("rotation")
+def test_a_run_that_counts_blocks(crashed):
+    tables = {
+        "duration_blocks": 3,
+        "consensus": {"protocol": "jolteon", "delta_ms": 100},
+        "committee": [{"on": "laboratory", "count": 7}],
+        "network": {"model": "fixed", "delay_ms": 20},
+        "fault": [{"kind": "crash", "target": "all", "count": crashed}],
+    }
+    world, virtual = at_full_length(tables)
+    stepped = assert_same_on_nodes(world, virtual, without=["commit"] if crashed == 3 else [])
+    assert stepped.engine.counted_blocks == virtual.engine.counted_blocks
+    assert stepped.engine.virtual_s < 10
+
+
 @pytest.mark.parametrize("protocol", BUILT_IN)
 @pytest.mark.ci_cases("pbft", "tendermint", "longest_chain", "gasper")
 def test_protocols_with_a_restart(protocol):
