@@ -27,11 +27,17 @@ RUNNING_FILE: Final = "running.json"
 _TABLES: Final = ("links", "loads", "log_events")
 _FORMAT: Final = StoredFormat(
     "emulation",
-    5,
-    {1: unchanged, 2: lambda found: {**found, "log_events": log_events_table(())}, 3: unchanged, 4: unchanged},
+    6,
+    {
+        1: unchanged,
+        2: lambda found: {**found, "log_events": log_events_table(())},
+        3: unchanged,
+        4: unchanged,
+        5: unchanged,
+    },
 )
 """The stored format and its migrations. Version 2 added a digest that detects another run's tables; 3 added
-log events, and 4 and 5 new keys of the scenario."""
+log events, and 4 to 6 new keys of the scenario."""
 _FILES: Final = RunFiles(EMULATION_FILE, _FORMAT, _TABLES, "quorbit emulate")
 
 

@@ -454,7 +454,7 @@ def world_for(scenario: Scenario, world: World) -> World:
     dated = scenario.model_copy(update={"start": start})
     wanted = with_drawn_targets(dated, world.directory, lambda: _isls_at_start(world.topology))
     told, to_tell = ((*load_warnings(each), *unused_key_warnings(each)) for each in (built, wanted))
-    if wanted == built and told == to_tell:
+    if wanted == built and wanted._origin == built._origin and told == to_tell:
         return world
     differ = [key for key in Scenario.model_fields if getattr(wanted, key) != getattr(built, key)]
     # The episodes of recurring faults, such as eclipses, and the epochs depend on the run's duration.

@@ -23,6 +23,8 @@ SWEEP = "--vary consensus.delta_ms=4000,5000 --repeat 1 --workers 1"
 COMMANDS = {
     "run_of_preset": f"run {ETHEREUM}",
     "run_on_satellites": "run smoke --cross-check",
+    "run_in_blocks": "run smoke --set duration_blocks=2 duration_s=9 consensus.first_leader=0",
+    "study_of_windows": f"sweep smoke {SWEEP} --over leader --set duration_blocks=2 at_s=100",
     "study_of_preset": f"sweep {ETHEREUM} {SWEEP}",
     "study_on_satellites": f"sweep smoke {SWEEP} --cross-check",
 }

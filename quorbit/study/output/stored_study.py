@@ -113,7 +113,7 @@ def _with_lasting_caveats(found: dict[str, Any]) -> dict[str, Any]:
 
 STUDY: Final = StoredFormat(
     "study",
-    7,
+    8,
     {
         1: _with_ends,
         2: lambda found: {**found, "quorbit": "0.1.0", "asked": "", "runs": ""},
@@ -121,11 +121,12 @@ STUDY: Final = StoredFormat(
         4: _with_directions,
         5: unchanged,
         6: _with_lasting_caveats,
+        7: unchanged,
     },
     unnamed=lambda found: 1 if any("half" in variant for variant in found["variants"]) else 2,
 )
 """The format of `study.json`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of 0.2.0, 4
-that of 0.3.0 and 1.0.0, 5 that of 1.1.0 and 1.2.0, and 6 that of 1.3.0."""
+that of 0.3.0 and 1.0.0, 5 that of 1.1.0 and 1.2.0, 6 that of 1.3.0, and 7 that of 1.4.0."""
 
 
 def read_stored_study(folder: Path) -> Findings | None:

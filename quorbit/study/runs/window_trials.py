@@ -77,8 +77,6 @@ def describe_waste(variants: Mapping[str, Scenario], design: Design, repetitions
     for index in (index for index, factor in enumerate(design.factors) if factor.key == "at_s" and factor.numeric):
         for group in design.groups(index):
             windows = sorted((variants[name] for name in group), key=lambda each: each.at_s or 0.0)
-            if windows[0].duration_blocks:  # their lengths are not known, and they are short
-                continue
             if any(each.duration_blocks for each in windows):  # their `duration_s` is only a limit
                 continue
             ends_s = [(each.at_s or 0.0) + each.duration_s for each in windows]
