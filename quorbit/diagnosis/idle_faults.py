@@ -9,7 +9,7 @@ from quorbit.measure.block_log import BlockLog
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import seconds
 from quorbit.world.fault_effects import FaultEffect
-from quorbit.world.first_leader import takes_down
+from quorbit.world.first_leader import takes_down_only
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
@@ -56,9 +56,10 @@ def earlier_fault_warning(setup: Setup, block_log: BlockLog) -> Iterator[str]:
     earlier = [each for each in recurring if each.begin_s < scenario.flown_s]
     if not (is_stable and earlier):
         return
-    if not all(map(takes_down, earlier)) or not setup.first_leader.is_that_of_flight(setup.config.first_leader):
+    is_followed = all(takes_down_only(setup.world, each) for each in earlier)
+    if not is_followed or not setup.first_leader.is_that_of_flight(setup.config.first_leader):
         yield (
-            "this window keeps one leader, but in a whole run a fault before it may have brought another;"
+            "this window keeps one leader, but in a whole run a fault before it may have brought another, or a stall;"
             " a study with --over leader,chance draws other leaders"
         )
 

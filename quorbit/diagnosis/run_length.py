@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Final
 
 from quorbit.consensus.replica import Dag
 from quorbit.diagnosis.caveats import RunCaveat
+from quorbit.measure.pauses import STALL_FACTOR
+from quorbit.measure.statistics import MS
 from quorbit.network.space.constants import DAY_S
 from quorbit.scenario.assumptions.network import duration_for_handovers_s
 from quorbit.scenario.checks.timeline import needs_timeline
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
 
 MISSED_EVENTS: Final = "missed_events"
 FEW_BLOCKS: Final = "few_blocks"
+STALLED_LEAD_IN: Final = "stalled_lead_in"
 ENOUGH_BLOCKS: Final = 20
 """So many blocks give a median within a few per cent."""
 ORBIT_S: Final = 5400
@@ -78,6 +81,23 @@ def _recurring_events(setup: Setup) -> Iterator[tuple[str, float]]:
             yield "random crashes", max(DAY_S / fault.crashes_per_day / replicas, ORBIT_S if fault.during else 0)
         elif fault.condition is not None and scenario.at_s is None:  # a window is meant to show a part of the orbit
             yield fault.condition.periods, ORBIT_S
+
+
+def find_stalled_lead_in(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
+    """Yield a caveat if a window that counts blocks began with a stall, so that its metrics are of a later time."""
+    at_s, finality_ms = setup.scenario.at_s, metrics.finality_ms
+    if not (at_s and metrics.between_commits and finality_ms):
+        return
+    stall_ns = int(metrics.whole.pauses_ns.max())
+    usual_ns = max(float(metrics.pauses_ns[1:].max(initial=0)), finality_ms.p50 * MS)
+    if stall_ns > max(STALL_FACTOR * usual_ns, setup.config.delta_ns):
+        since_s = at_s + metrics.since_ns / 1e9
+        yield RunCaveat(
+            kind=STALLED_LEAD_IN,
+            summary="the window began with a stall, which its metrics leave out",
+            detail=f"it lasted {_format_time(stall_ns / 1e9)}, and they begin at {since_s:,.0f} s of flight",
+            remedy="give duration_s instead of duration_blocks to measure it",
+        )
 
 
 def find_few_blocks(setup: Setup, metrics: BlockMetrics, counted: int | None) -> Iterator[RunCaveat]:

@@ -10,9 +10,10 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.consensus.byzantine.withholding import Silent
+from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import NEVER_NS
 from quorbit.network.space.constants import DAY_S
 from quorbit.scenario.fault_kinds import FAULTS
@@ -21,6 +22,7 @@ from quorbit.world.fault_windows import Episode, episodes_since
 
 if TYPE_CHECKING:
     from quorbit.consensus.replica import ProtocolFacts
+    from quorbit.consensus.types import Committee
     from quorbit.scenario import Fault
     from quorbit.world.build import World
 
@@ -30,34 +32,45 @@ _SURE_TIMEOUTS: Final = 2
 """A leader that is down for so many view timeouts is sure to be replaced."""
 
 
+class _Followed(NamedTuple):
+    """The value of `first_leader` that gives the stable leader of the whole flight."""
+
+    first: int
+    is_settled: bool
+    """False if the flight has lost its quorum at some time, or may still be changing its leader in the window."""
+
+
 @dataclass(frozen=True)
 class FirstLeader:
     """Finds values of `first_leader` for a window. `leader_with` gives each value's replica, if that is known."""
 
     world: World
     facts: ProtocolFacts
+    committee: Committee
     view_ns: int
     leader_with: Callable[[int], int | None]
 
     def choose(self) -> int:
         """Return the value that gives the stable leader of the whole flight, or else the next replica that is up.
 
-        The flight's leader may go down in the lead-in, which is a real stall. Any other must stay up to its end.
+        If the flight's leader goes down in the lead-in, that stall is real. The stall of another replica would not be,
+        so it must stay up until the lead-in ends.
         """
         given = self.world.scenario.consensus.first_leader
         if self._of_flight is not None:
-            return self._of_flight
+            return self._of_flight.first
         for until_ns in (seconds(self.world.scenario.lead_in_s), 0):
             if (first := self._next_up(given, set(_find_down(self.world, until_ns)))) is not None:
                 return first
         return given
 
     def is_that_of_flight(self, first: int) -> bool:
-        """Return True if the replicas' downtimes leave the whole flight with the same stable leader as `first`."""
-        return self._of_flight is not None and self.leader_with(first) == self.leader_with(self._of_flight)
+        """Return True if the replicas' downtimes leave the whole flight running with the same leader as `first`."""
+        found = self._of_flight
+        return found is not None and found.is_settled and self.leader_with(first) == self.leader_with(found.first)
 
     @cached_property
-    def _of_flight(self) -> int | None:
+    def _of_flight(self) -> _Followed | None:
         """Follow a stable leader through the downtimes before the run; None if they do not say who leads."""
         scenario = self.world.scenario
         if "height" not in self.facts.one_vote_per or scenario.flown_s > DAY_S:
@@ -71,15 +84,22 @@ class FirstLeader:
             changes[end_ns].subtract(each.target.replicas)
             if end_ns < begin_ns + sure_ns:
                 brief[begin_ns] |= each.target.replicas
-        first, down = scenario.consensus.first_leader, Counter[int]()
+        first, down, is_settled = scenario.consensus.first_leader, Counter[int](), True
         for at_ns in sorted(each for each in changes if each <= 0):
             down += changes[at_ns]  # this keeps only the replicas that some episode still hits
             following = self._next_up(first, down)
             is_open = self.facts.elected or self.leader_with(first) in brief[at_ns]
             if following is None or (following != first and is_open):
                 return None
+            # The timeout doubles with each leader that is down.
+            resumed_ns = at_ns + self.view_ns * (2 ** (following - first) - 1)
+            is_settled &= resumed_ns <= seconds(scenario.lead_in_s) and self._has_quorum(down)
             first = following
-        return first
+        return _Followed(first, is_settled)
+
+    def _has_quorum(self, down: Collection[int]) -> bool:
+        committee = self.committee
+        return committee.votes([ReplicaId(each) for each in range(committee.n) if each not in down]) >= committee.quorum
 
     def _next_up(self, first: int, down: Collection[int]) -> int | None:
         """Return the lowest value from `first` on whose replica is not `down`, or None."""
@@ -87,10 +107,17 @@ class FirstLeader:
         return next((each for each in candidates if not down or self.leader_with(each) not in down), None)
 
 
-def takes_down(fault: Fault) -> bool:
+def _takes_down(fault: Fault) -> bool:
     """Return True if the replicas that `fault` hits cannot lead."""
     kind = FAULTS[fault.kind]
     return kind.stops_nodes or kind.harms == "places" or fault.behaviour == Silent.name
+
+
+def takes_down_only(world: World, fault: Fault) -> bool:
+    """Return True if `fault` takes replicas down, and hits no relay or link, whose loss could cut a leader off."""
+    target = world.target(fault.targets)
+    hits_others = FAULTS[fault.kind].harms == "places" and (target.links or not target.endpoints <= set(world.hosts))
+    return _takes_down(fault) and not hits_others
 
 
 def _find_downtimes_in_flight(world: World, after_s: float) -> Iterator[Episode]:
@@ -103,7 +130,7 @@ def _find_downtimes_in_flight(world: World, after_s: float) -> Iterator[Episode]
 
 def _only_on_hosts(world: World, fault: Fault) -> Fault:
     """Narrow a fault to the hosts that it takes down, or make it idle. It keeps its number, which seeds its draws."""
-    replicas = world.target(fault.targets).replicas if takes_down(fault) and not fault.idle else ()
+    replicas = world.target(fault.targets).replicas if _takes_down(fault) and not fault.idle else ()
     if not replicas:
         return fault.model_copy(update={"count": 0, "share": None})
     if FAULTS[fault.kind].harms != "places":
@@ -114,6 +141,6 @@ def _only_on_hosts(world: World, fault: Fault) -> Fault:
 def _find_down(world: World, until_ns: int) -> Iterator[int]:
     """Yield the replicas that are down at some time from 0 to `until_ns`."""
     for fault, episodes in zip(world.scenario.fault, world.episodes, strict=True):
-        for each in episodes if takes_down(fault) else ():
+        for each in episodes if _takes_down(fault) else ():
             if each.window.begin_ns <= until_ns:
                 yield from each.target.replicas

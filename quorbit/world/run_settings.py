@@ -103,7 +103,7 @@ class Setup:
             except Exception:  # the run meets the same error in a handler, and reports it as the protocol's
                 return None
 
-        return FirstLeader(self.world, self.facts, view_ns_of(self.scenario, self.facts), leader_with)
+        return FirstLeader(self.world, self.facts, committee, view_ns_of(self.scenario, self.facts), leader_with)
 
     @cached_property
     def messaging(self) -> MessagingRules:

@@ -65,6 +65,27 @@ def test_a_stall_inside_a_window_shows():
     assert result.consensus.longest_pause_ms == pytest.approx(61_000, rel=0.02)
 
 
+@pytest.mark.validate
+def test_a_window_inside_an_earlier_stall_is_warned():
+    assert is_warned(simulate(make_scenario(BATTERIES | {"at_s": 1200})))
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("at_s", "is_told"), [(1166.5, True), (1400, False)])
+def test_a_window_in_blocks_names_a_stall_of_its_lead_in(at_s, is_told):
+    counting = {"at_s": at_s, "duration_blocks": 5, "consensus.parameters.block_interval_ms": 0}
+    caveats = simulate(make_scenario(BATTERIES, set=counting)).caveats
+    details = [each.detail for each in caveats if each.kind == "stalled_lead_in"]
+    assert details == (["it lasted 61 s, and they begin at 1,227 s of flight"] if is_told else [])
+
+
+@pytest.mark.validate
+def test_an_earlier_outage_of_relays_may_have_brought_another_leader():
+    hosts = [{"on": "orbit", "select": ["sat/s1/00/00", "sat/s1/02/03", "sat/s1/02/04", "sat/s1/03/03"]}]
+    outage = down(0, 10, 30, kind="outage") | {"target": "plane/s1/1"}
+    assert is_warned(simulate(window(outage, network={}, constellation="iridium", committee=hosts)))
+
+
 WITH_LEADERS = [name for name in BUILT_IN if load_protocol(name).facts.has_leaders]
 
 
@@ -162,6 +183,7 @@ def test_only_the_windows_part_of_a_stall_counts():
         ("pbft", down(3, 10, 30), False),
         ("pbft", down(0, 200, 220), False),
         ("tendermint", down(0, 10, 30), False),
+        ("pbft", down(3, 10, 30) | {"target": ["replica/4", "replica/5", "replica/6"]}, True),
     ],
 )
 def test_a_stable_leader_may_have_been_replaced_before_the_window(protocol, fault, is_told):

@@ -26,8 +26,8 @@ from quorbit.study.findings import Caveat, Change
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.sweep import Sweep
+from quorbit.study.sensitivity.run_sizes import LEAST_BLOCKS, LEAST_LATENCIES, LEAST_MINED, is_steady
 from quorbit.time_units import format_duration
-from quorbit.virtual.sensitivity_cost import LEAST_BLOCKS, LEAST_LATENCIES, LEAST_MINED, is_steady
 from quorbit.world.build import build_world
 
 AS_WRITTEN: Final = "as written"
