@@ -12,7 +12,7 @@ from math import inf
 from typing import Any, Final
 
 from quorbit.consensus.float_sums import sum_in_order
-from quorbit.consensus.key_roles import Varied, list_parameters
+from quorbit.consensus.key_roles import Refines, Varied, list_parameters
 from quorbit.consensus.replica import Chained, Checkpoints, Dag, LaneCuts, Lockstep, ProtocolFacts, Replica
 
 PACE: Final = Varied("Pacing")
@@ -57,6 +57,13 @@ def pace_keys(protocol: type[Replica]) -> list[str]:
         for each in list_parameters(protocol.Parameters)
         if each.role == PACE or (each.role is None and each.name in USUAL_NAMES)
     ]
+
+
+def blocks_in_flight(protocol: type[Replica], parameters: Any) -> int:
+    """Return the `window` of blocks that a leader proposes without waiting for them, as in PBFT and Raft; else 1."""
+    declared = list_parameters(protocol.Parameters)
+    has_window = any(each.name == "window" and each.role == Refines("Pacing") for each in declared)
+    return max(1, int(_positive(parameters.window))) if has_window else 1
 
 
 def own_waits_s(protocol: type[Replica], parameters: Any) -> float:

@@ -15,6 +15,7 @@ from quorbit.scenario.assumptions.network import duration_for_handovers_s
 from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.merge.run_length import given_blocks, given_limit_s
 from quorbit.time_units import format_duration
+from quorbit.world.run_settings import protocol_parameters
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
@@ -38,7 +39,7 @@ def may_count_blocks(scenario: Scenario, interval_s: float) -> bool:
 
 def find_needed_blocks(setup: Setup, metrics: BlockMetrics) -> int | None:
     """Return the value of `duration_blocks` for a run in seconds that saw too few; None if that is no remedy."""
-    is_short = _count_final(setup, metrics) < ENOUGH_BLOCKS
+    is_short = _count_final(setup, metrics) < ENOUGH_BLOCKS and not has_nothing_to_propose(setup)
     return ENOUGH_BLOCKS if is_short and may_count_blocks(setup.scenario, setup.pace.interval_s) else None
 
 
@@ -109,21 +110,40 @@ def find_few_blocks(setup: Setup, metrics: BlockMetrics, counted: int | None) ->
     if wanted is None:
         return
     final = _count_final(setup, metrics) if counted is None else counted
-    found = f"{final:,} of {wanted:,} {'rounds' if isinstance(setup.facts.shape, Dag) else 'blocks'} became final"
-    if metrics.duration_ns >= setup.config.duration_ns and (scenario.duration_blocks or _is_cut(setup, wanted)):
-        yield RunCaveat(
-            kind=FEW_BLOCKS,
-            summary=f"the run reached its limit of {format_duration(scenario.duration_s)}",
-            detail=found if final < wanted else "its leaders had not finished their rotation",
-            remedy="give a longer duration_s in the same file or --set as duration_blocks",
-        )
+    unit = "rounds" if isinstance(setup.facts.shape, Dag) else "blocks"
+    detail = f"{final:,} of {wanted:,} {unit} became final{'' if counted is None else ' after the lead-in'}"
+    if final < wanted and has_nothing_to_propose(setup):
+        summary = "the chain has no load, and proposes no empty blocks"
+        remedy = "give it a load, or set consensus.parameters.propose_empty = true"
+    elif metrics.duration_ns >= setup.config.duration_ns and (scenario.duration_blocks or _is_cut(setup, wanted)):
+        summary = f"the run reached its limit of {format_duration(scenario.duration_s)}"
+        detail = detail if final < wanted else f"its {final:,} {unit} end within a rotation or a window"
+        remedy = "give a longer duration_s in the same file or --set as duration_blocks"
     elif counted is None and not setup.facts.forks and 2 * final < wanted:
-        yield RunCaveat(
-            kind=FEW_BLOCKS,
-            summary="with a block interval, duration_blocks counts intervals, which held far fewer blocks",
-            detail=found,
-            remedy="raise it, or set the interval to 0",
-        )
+        summary = "with a block interval, duration_blocks counts intervals, which held far fewer blocks"
+        remedy = f"raise it, or set consensus.parameters.{setup.pace.key} = 0"
+    else:
+        return
+    yield RunCaveat(kind=FEW_BLOCKS, summary=summary, detail=detail, remedy=remedy)
+
+
+def has_nothing_to_propose(setup: Setup) -> bool:
+    scenario, workload = setup.scenario, setup.scenario.workload
+    has_load = workload.transactions_per_s or workload.block_bytes or scenario.client
+    return not (has_load or getattr(protocol_parameters(scenario, setup.protocol), "propose_empty", True))
+
+
+def unseen_leaders_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
+    """Warn if a run that counts blocks ended before a host group had its turn. Its blocks may be far slower."""
+    rotation = setup.committee.n * setup.facts.views_per_turn
+    if not metrics.between_commits or metrics.block_log.has_stable_leader or len(metrics.block_log.views) > rotation:
+        return
+    groups, weights = setup.world.groups, setup.committee.weights
+    voting = {group for group, weight in zip(groups, weights, strict=False) if weight}
+    if unseen := voting - {groups[proposer] for proposer in metrics.proposers.tolist()}:
+        number = min(unseen)
+        name = setup.scenario.committee[number].name or number
+        yield f'no counted block is from host group "{name}"; duration_blocks = {rotation} covers all leaders'
 
 
 def _is_cut(setup: Setup, intervals: int) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, replace
+from itertools import compress
 from typing import Final
 
 import numpy as np
@@ -43,7 +44,35 @@ def estimate_backlog_growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) 
 
     Return None if no transaction was submitted.
     """
-    since_ns, length_ns, metrics = metrics.since_ns, reached_ns - metrics.since_ns, metrics.whole
+    growth = _growth_in_second_half(metrics.whole, pool, metrics.since_ns, reached_ns)
+    if growth is not None and growth.stable is not False and metrics.between_commits:
+        return _growth_with_full_blocks(metrics, pool) or growth
+    return growth
+
+
+def _growth_with_full_blocks(metrics: BlockMetrics, pool: Pool) -> Growth | None:
+    """Return the growth over a counted run if it shows an overload that the segments have missed.
+
+    They can miss one if a crashed leader's timeouts divide the commits into a few bursts. But a stable chain has a
+    block with room in every rotation.
+    """
+    counts, span = metrics.final_counts, metrics.rate_span
+    if not len(counts):
+        return None
+    full = np.logical_and.accumulate(counts[::-1] == counts.max())[::-1]
+    proposers = [metrics.block_log.blocks[row].proposer for row in metrics.final_ns[0].tolist()]
+    if set(compress(proposers, full)) != set(proposers):
+        return None
+    begun, ended = (pool.arrived(at_ns) - pool.lost(at_ns) for at_ns in (span.begin_ns, span.end_ns))
+    # Full blocks take a fixed number, so the growth scatters only as the arrivals do.
+    per_s, se = span.per_s(ended - begun - metrics.transactions_of(span.rows)), span.per_s(math.sqrt(ended - begun))
+    if per_s is None or se is None or per_s <= STUDENT[SEGMENTS] * se:
+        return None
+    return Growth(per_s, se, SEGMENTS, stable=False)
+
+
+def _growth_in_second_half(metrics: BlockMetrics, pool: Pool, since_ns: int, reached_ns: int) -> Growth | None:
+    length_ns = reached_ns - since_ns
     edges_ns = np.array([since_ns + length_ns // 2 + length_ns * k // (2 * SEGMENTS) for k in range(SEGMENTS + 1)])
     if not pool.arrived(int(edges_ns[-1])) or not np.diff(edges_ns).all():
         return None

@@ -9,8 +9,10 @@ from __future__ import annotations
 from math import ceil
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from quorbit.consensus.pace import blocks_in_flight
 from quorbit.consensus.replica import Dag
 from quorbit.node.trace_observers import Observer
+from quorbit.world.run_settings import protocol_parameters
 
 if TYPE_CHECKING:
     from quorbit.consensus.messages import Block, Message
@@ -54,6 +56,8 @@ class BlockCounter(Observer):
         """The numbers of final blocks that were proposed before that time, and from it on."""
         self._is_dag = isinstance(setup.facts.shape, Dag)
         self._proposers: set[int] = set()
+        self._window = blocks_in_flight(setup.protocol, protocol_parameters(setup.scenario, setup.protocol))
+        """The blocks that a leader has in flight at once. They commit in bursts, so only whole windows give a rate."""
         self._views = [0] * block_log.n
         self._view = 0
         """The highest view in which a block became final."""
@@ -73,13 +77,17 @@ class BlockCounter(Observer):
     def _width(self) -> int:
         return max(1, len(self._proposers)) if self._is_dag else 1
 
+    @property
+    def _whole_windows(self) -> int:
+        return self._window * ceil(self.wanted / self._window)
+
     def expected_end_ns(self) -> int:
         """Estimate when the run will end, from its pace so far. Without a pace, that is the present."""
-        now_ns, expected = self._clock.now_ns, float(self.wanted)
+        now_ns, expected = self._clock.now_ns, float(self._whole_windows)
         if self._turns and self.counted and self._covers_rotations():
             turns = self._last_turn or self._whole_rotations(self._turns * self.wanted / self.counted)
             expected = self.counted * turns / self._turns
-        left = max(0, LEAD_IN_BLOCKS - self._early / self._width) + max(0.0, expected - self.counted)
+        left = max(0, LEAD_IN_BLOCKS * self._window - self._early / self._width) + max(0.0, expected - self.counted)
         done = (self._early + self._counted) / self._width
         end_ns = self.last_final_ns * (1 + left / done) if done else 0
         return min(max(now_ns, round(end_ns)), self._setup.config.duration_ns)
@@ -130,12 +138,12 @@ class BlockCounter(Observer):
             self._view = view
 
     def _end_lead_in_if_due(self) -> None:
-        if self._early >= LEAD_IN_BLOCKS * self._width:
+        if self._early >= LEAD_IN_BLOCKS * self._width * self._window:
             self._since_ns = self.last_final_ns + 1
             self._clock.before(self._since_ns, self.end_lead_in)
 
     def _has_enough(self) -> bool:
-        if self.counted < self.wanted:
+        if self.counted < self._whole_windows:
             return False
         if self._last_turn is None:
             self._last_turn = self._whole_rotations(self._turns) if self._covers_rotations() else 0
@@ -145,9 +153,10 @@ class BlockCounter(Observer):
         return self._rotation * ceil(turns / self._rotation)
 
     def _covers_rotations(self) -> bool:
-        """Return True if leaders rotate and a fault has hit replicas. A part of a rotation may then miss its cost."""
+        """Return True if leaders rotate and some may be faulty. A part of a rotation could miss what they cost."""
         if self._block_log.has_stable_leader:
             return False
         faults = zip(self._setup.scenario.fault, self._setup.world.episodes, strict=True)
         episodes = (each for fault, episodes in faults if not fault.of_dish for each in episodes)
-        return any(each.target.replicas and each.window.begin_ns <= self._clock.now_ns for each in episodes)
+        has_begun = any(each.window.begin_ns <= self._clock.now_ns for each in episodes)
+        return has_begun or bool(self._block_log.view_changes_ns)

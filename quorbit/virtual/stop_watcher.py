@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from quorbit.diagnosis.cuts import fault_windows
+from quorbit.diagnosis.run_length import has_nothing_to_propose
 from quorbit.diagnosis.stop_causes import find_stop, is_idle, lacks_hosts
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS
@@ -34,7 +35,8 @@ class StopWatcher:
 
     def __init__(self, setup: Setup, clock: VirtualClock, watch: Watch, pool: Pool, counter: BlockCounter) -> None:
         self._setup, self._clock, self._watch, self._pool, self._counter = setup, clock, watch, pool, counter
-        self._pause_ns = max(view_ns_of(setup.scenario, setup.facts), setup.config.delta_ns, 1)
+        self._first_pause_ns = max(view_ns_of(setup.scenario, setup.facts), setup.config.delta_ns, 1)
+        self._pause_ns = self._first_pause_ns
         """The pause between final blocks that is checked next."""
         self._doubt: tuple[int, int] | None = None
         """The beginning of a pause that looks like a stop, and its length when it first did."""
@@ -58,6 +60,8 @@ class StopWatcher:
         stop = find_stop(setup, metrics, may_idle=may_idle, busy_share=0.0)
         if stop is not None and stop.is_proven:
             return True
+        if has_nothing_to_propose(setup):
+            return pause_ns >= _PATIENCE * self._first_pause_ns
         has_stopped = self._leaves_most_behind(metrics) if stop is None else stop.needed_s is None
         if may_idle or not has_stopped:
             return False

@@ -97,6 +97,12 @@ def test_examples(name):
     assert_same_on_nodes(*shortened(scenario, sample(500, 2500)), without=["commit"] if name == NEVER_COMMITS else [])
 
 
+def test_a_blackhole_in_a_run_that_counts_blocks():
+    hole = [{"kind": "blackhole", "target": "plane/star/1", "rate": 0.05}]
+    world = build_world(Case("smoke", {"duration_blocks": 3, "fault": hole}).load())
+    assert_same_on_nodes(world, simulate(world.scenario, sky=world))
+
+
 def test_the_full_network_model():
     scenario = Case("smoke", {"network.model": "full", "workload.block_bytes": 50_000}).load()
     assert_same_on_nodes(*shortened(scenario, 100))

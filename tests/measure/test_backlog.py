@@ -22,7 +22,9 @@ def growth(commits_ms, end_ms, capacity, *, blocks=1, since_ns=0):
         counts += [count / blocks] * blocks
         final += count
     final_ns = np.repeat(np.array(commits_ms) * MS, blocks)
-    metrics = SimpleNamespace(final_ns=(None, final_ns), final_counts=np.array(counts), since_ns=since_ns, mined=False)
+    metrics = SimpleNamespace(
+        between_commits=False, final_ns=(None, final_ns), final_counts=np.array(counts), since_ns=since_ns, mined=False
+    )
     metrics.whole = metrics
     pool = SimpleNamespace(arrived=lambda at_ns: at_ns // MS, lost=lambda at_ns: 0)
     return estimate_backlog_growth(metrics, pool, end_ms * MS)

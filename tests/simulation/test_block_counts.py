@@ -1,6 +1,7 @@
 """Runs whose length is `duration_blocks`, without a block interval."""
 
 import tomllib
+from unittest import mock
 
 import pytest
 
@@ -9,10 +10,10 @@ from quorbit.cli import spread_options
 from quorbit.commands.progress import progress_text
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.launch.supported_on_nodes import check_for_nodes, needs_stepping
+from quorbit.network.routes.crossings import count_crossings
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.node.trace_observers import Observer
 from quorbit.scenario.load import changed_scenario
-from quorbit.scenario.merge.run_length import with_duration_s
 from quorbit.virtual.block_counter import LEAD_IN_BLOCKS
 from tests.cases import quickly
 
@@ -31,6 +32,10 @@ UNPACED = [name for name in BUILT_IN if name not in ("longest_chain", "gasper")]
 def counting(blocks=10, **settings):
     keys = {key.replace("__", "."): value for key, value in settings.items()}
     return make_scenario(LABORATORY, set={"duration_blocks": blocks} | keys)
+
+
+def with_duration_s(scenario, duration_s):
+    return changed_scenario(scenario, [f"duration_s={duration_s!r}"])
 
 
 def notes(result, kind):
@@ -99,6 +104,40 @@ def test_faulty_leaders_are_met_in_whole_rotations(protocol):
     assert simulate(counting(2, **keys)).engine.counted_blocks == 2
 
 
+@pytest.mark.parametrize("protocol", ["pbft", "raft"])
+def test_a_leader_with_many_blocks_in_flight_is_measured_over_whole_windows(protocol):
+    scenario = counting(2, consensus__protocol=protocol, consensus__parameters__window=8, workload={"block_bytes": 250})
+    result, timed = simulate(scenario), simulate(with_duration_s(scenario, 4))
+    assert result.engine.counted_blocks == 8
+    assert result.consensus.transactions_per_s == pytest.approx(timed.consensus.transactions_per_s, rel=0.04)
+
+
+@pytest.mark.validate
+def test_a_fault_of_a_relay_also_needs_whole_rotations():
+    hole = [{"kind": "blackhole", "target": "sat/s1/04/09"}]
+    keys = {"constellation": "starlink_shell1", "committee": [{"on": "orbit", "select": "random", "count": 40}]}
+    with mock.patch("quorbit.network.model.count_crossings", wraps=count_crossings) as counted:
+        result = simulate(counting(5, consensus__protocol="jolteon", network={}, fault=hole, **keys))
+    assert result.consensus.view_changes
+    assert 0 < counted.call_count <= 2 + result.engine.virtual_s / 7, "only routes within the run are searched"
+
+
+def test_a_host_group_that_never_led_is_named():
+    groups = [{"on": "laboratory", "count": 11}, {"on": "laboratory", "count": 1, "name": "far"}]
+    short, whole = (simulate(counting(each, consensus__protocol="simplex", committee=groups)) for each in (2, 12))
+    assert short.warnings == ['no counted block is from host group "far"; duration_blocks = 12 covers all leaders']
+    assert not whole.warnings
+
+
+@pytest.mark.parametrize(("share", "stable"), [(1.3, {False}), (0.85, {True, None})])
+@pytest.mark.parametrize("protocol", quickly(["jolteon", "hotstuff", "tendermint", "streamlet"], "jolteon".__eq__))
+def test_an_overload_shows_with_a_crashed_leader(protocol, share, stable):
+    keys = {"consensus__protocol": protocol, "committee__count": 7, "fault": ONE_CRASH}
+    capacity = simulate(counting(workload={"block_bytes": 25_000}, **keys)).consensus.transactions_per_s
+    load = {"block_max_bytes": 25_000, "transactions_per_s": share * capacity}
+    assert simulate(counting(15, workload=load, **keys)).workload.stable in stable
+
+
 def test_a_stable_leader_needs_no_rotation():
     assert simulate(counting(2, committee__count=7, fault=ONE_CRASH)).engine.counted_blocks == 2
 
@@ -165,6 +204,15 @@ def test_long_pauses_do_not_end_the_run(keys):
     result = simulate(counting(3, **{"workload__transactions_per_s": 1} | keys))
     assert result.engine.counted_blocks >= 3
     assert result.engine.virtual_s > 25
+
+
+def test_a_chain_without_load_ends_the_run_and_names_the_remedy():
+    keys = {"consensus__parameters__propose_empty": False, "workload__transactions_per_s": 0}
+    result = simulate(counting(consensus__protocol="raft", **keys))
+    assert result.engine.virtual_s < 30
+    assert result.outcome.kind == "healthy"
+    (note,) = notes(result, "few_blocks")
+    assert "give it a load" in note
 
 
 # The limit

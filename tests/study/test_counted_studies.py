@@ -8,6 +8,7 @@ from quorbit import load_scenario, run_study, simulate
 from quorbit.cli import main
 from quorbit.fuzz.combine import combine
 from quorbit.scenario.load import changed_scenario
+from quorbit.study.design.scenario_diff import differences
 from quorbit.study.plan import plan_study
 
 LABORATORY = """
@@ -54,6 +55,11 @@ def test_a_varied_length_replaces_the_shared_one():
     assert list(limited.values()) == [(9, 7), (9, 7)]
 
 
+def test_a_comparison_does_not_show_the_default_limit():
+    runs = {str(blocks): load_scenario("lab.toml", set={"duration_blocks": blocks}) for blocks in (5, 9)}
+    assert differences(runs) == {"duration_blocks": ["5", "9"]}
+
+
 def test_a_study_of_too_few_blocks_advises_the_key():
     options = {"vary": {"network.delay_ms": [10, 400]}, "repeat": 1, "workers": 1}
     assert "try --set duration_blocks=20" in run_study("lab.toml", set={"duration_s": 1}, **options).answer
@@ -66,7 +72,7 @@ def test_sensitivity_keeps_its_longer_runs_for_handovers_and_dishes():
     slow = lengths("antenna.toml", sensitivity=True, settings=("network.gsl_acquisition_s=2",))
     assert slow["as written"] == slow["instant handovers"] == (None, 62)
     dish = lengths("antenna.toml", sensitivity=True, settings=('ground_station.0={name="Madrid", dish="starlink"}',))
-    assert (dish["as written"][0], dish["a poor dish link"]) == (5, (None, 16))
+    assert dish["as written"] == dish["a poor dish link"] == (None, 16)
 
 
 @pytest.mark.validate

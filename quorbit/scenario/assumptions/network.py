@@ -247,6 +247,11 @@ def _may_end_within(scenario: Scenario, time_s: float) -> bool:
     return scenario.duration_blocks is not None or scenario.duration_s < time_s
 
 
+def duration_for_dishes_s(scenario: Scenario) -> float:
+    """Return how long a run must be to have a pause of its dishes; 0 without any."""
+    return _ONE_GAP_S if any(station.dish for station in scenario.ground_station) else 0.0
+
+
 def duration_for_handovers_s(scenario: Scenario) -> float:
     """Return how long a run must be to show what its handovers cost; 0 if they cost nothing."""
     network = scenario.network

@@ -65,11 +65,6 @@ def given_limit_s(scenario: Scenario) -> float | None:
     return None if scenario._origin is None else scenario._origin.duration_limit_s
 
 
-def with_duration_s(scenario: Scenario, duration_s: float) -> Scenario:
-    """Return a copy that runs for this time, even if the scenario counts blocks."""
-    return scenario.model_copy(update={"duration_s": duration_s, "duration_blocks": None})
-
-
 def _default_limit_s(blocks: float, consensus: dict[str, object]) -> float:
     waits_ms = (consensus.get("delta_ms", DEFAULT_DELTA_MS), consensus.get("timeout_ms"))
     longest_ms = max((each for each in waits_ms if _is_positive(each)), default=DEFAULT_DELTA_MS)

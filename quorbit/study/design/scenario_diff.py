@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from quorbit.report.number_format import counted
 from quorbit.scenario import Scenario
+from quorbit.scenario.merge.run_length import given_limit_s
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.toml_line_numbers import KeyPath
 
@@ -28,13 +29,20 @@ def differing_values(scenarios: Iterable[Scenario], split: type = Mapping) -> di
 
     Lists of equal length are compared entry by entry if these are of the type `split`. Others count as one key.
     """
-    tables = [scenario.resolved() for scenario in scenarios]
+    tables = [_as_given(scenario) for scenario in scenarios]
     for each in tables:
         for key in ("title", "question", "expectation"):  # descriptive text
             each.pop(key, None)
         each["consensus"].pop("protocol_folder", None)  # each run keeps the protocol in a folder of its own
         each.get("application", {}).pop("folder", None)
     return dict(_differences(tables, split))
+
+
+def _as_given(scenario: Scenario) -> dict[str, Any]:
+    tables = scenario.resolved()
+    if scenario.duration_blocks and given_limit_s(scenario) is None:  # the default limit is no length
+        del tables["duration_s"]
+    return tables
 
 
 def _differences(values: Sequence[Any], split: type, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Sequence[Any]]]:

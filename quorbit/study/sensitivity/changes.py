@@ -15,9 +15,8 @@ from quorbit.measure.lead_in import counted_s
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions import TOPICS, list_assumptions
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption
-from quorbit.scenario.assumptions.network import duration_for_handovers_s
+from quorbit.scenario.assumptions.network import duration_for_dishes_s, duration_for_handovers_s
 from quorbit.scenario.labels import Label
-from quorbit.scenario.merge.run_length import with_duration_s
 from quorbit.scenario.unused.keys import excuse, unused_keys
 from quorbit.study.design.factors import Design, Factor, Level
 from quorbit.study.design.study_options import MergedStudy
@@ -45,19 +44,21 @@ def cross_with_changes(
     `written` has the scenarios of the variants `chosen`. A variant stays as written under a change that does not apply
     to it, such as other antennas where there are no stations.
     """
+    lengths = {name: _length_in_seconds(each) for name, each in written.items()}
+    in_seconds = {one.name: merged.scenario_of(one, lengths[one.name]) for one in chosen if lengths[one.name]}
+    written = {**written, **in_seconds}
     kept = [index for index, factor in enumerate(old.factors) if len(factor.levels) > 1]
     scenarios, indices, values = dict[str, Scenario](), dict[str, list[int]](), dict[str, dict[str, str]]()
     levels, changes, notes = list[Level](), list[Change](), [Caveat("model", [], "", _ONE_AT_A_TIME, marked=False)]
+    if longer := sorted({each for settings in lengths.values() for each in settings}):
+        text = f"Runs have {' or '.join(longer)} instead of counting blocks, so that handovers and dish pauses show."
+        notes.append(Caveat("model", [], "", text, marked=False))
 
     def add(change: str, changed: Mapping[str, Scenario], alternatives: Mapping[str, Alternative]) -> None:
         for variant in written:
             name = f"{variant} {change}" if kept else change
             # The user wrote none of the changes, so they add no warnings about keys without effect.
             scenario = changed.get(variant, written[variant])
-            if scenario.duration_blocks and (needed_s := duration_for_handovers_s(written[variant])):
-                scenario = with_duration_s(scenario, needed_s)
-                doubt = f"These runs last {needed_s:g} s instead of counting blocks, so that they have handovers."
-                notes.append(Caveat("model", [name], doubt, doubt, comparable=True))
             scenarios[name] = excuse(scenario, unused_keys(scenario).keys() - unused_keys(written[variant]).keys())
             indices[name] = [*(old.variants[variant][factor] for factor in kept), len(levels)]
             values[name] = dict(old.values.get(variant, {}))
@@ -70,12 +71,18 @@ def cross_with_changes(
     add(AS_WRITTEN, {}, {})
     for assumption, alternatives in _collect_alternatives(written):
         first = next(iter(alternatives.values()))
-        changed, refused = _load_changed(merged, chosen, alternatives)
+        changed, refused = _load_changed(merged, chosen, alternatives, lengths)
         changes.append(Change(first.name, assumption.topic, assumption.text, [*first.settings], first.source, refused))
         if not refused:
             add(first.name, changed, alternatives)
     factors = [*(old.factors[index] for index in kept), Factor("change", Label("Change"), levels)]
     return scenarios, Design(factors, indices, values, main=len(kept)), changes, notes
+
+
+def _length_in_seconds(scenario: Scenario) -> list[str]:
+    """Return the setting that gives a scenario which counts blocks enough time for its handovers and dish pauses."""
+    needed_s = max(duration_for_handovers_s(scenario), duration_for_dishes_s(scenario))
+    return [f"duration_s={needed_s:g}"] if scenario.duration_blocks and needed_s else []
 
 
 def _collect_alternatives(written: Mapping[str, Scenario]) -> list[tuple[Assumption, dict[str, Alternative]]]:
@@ -101,7 +108,10 @@ def list_alternatives(assumption: Assumption, scenario: Scenario) -> Sequence[Al
 
 
 def _load_changed(
-    merged: MergedStudy, chosen: Sequence[Variant], alternatives: Mapping[str, Alternative]
+    merged: MergedStudy,
+    chosen: Sequence[Variant],
+    alternatives: Mapping[str, Alternative],
+    lengths: Mapping[str, Sequence[str]],
 ) -> tuple[dict[str, Scenario], str]:
     """Load the variants with their form of one alternative. Returns their scenarios, or why it cannot run."""
     changed = {}
@@ -110,7 +120,7 @@ def _load_changed(
         if varied := merged.find_varied(settings):
             return {}, f"the study itself varies {varied}"
         try:
-            changed[variant.name] = merged.scenario_of(variant, settings)
+            changed[variant.name] = merged.scenario_of(variant, [*lengths[variant.name], *settings])
         except ScenarioError as error:
             return {}, error.reasons[0].removeprefix("with ")
     return changed, ""
@@ -180,4 +190,4 @@ def _find_needs_s(row: Row, metric: Metric, share: float) -> Iterator[float]:
 
 
 def _with_durations(sweep: Sweep, durations_s: Mapping[str, float]) -> dict[str, Scenario]:
-    return {name: with_duration_s(sweep.variants[name], each) for name, each in durations_s.items()}
+    return {name: sweep.variants[name].model_copy(update={"duration_s": each}) for name, each in durations_s.items()}
