@@ -55,6 +55,7 @@ ELSEWHERE = {
     "scenario/checks/committee.py",  # test_merge.py follows its advice
     "diagnosis/stop_causes.py",  # the tests of outcomes run for the advised `needed_s`
     "study/verdict/caveats.py",  # it repeats that advice
+    "diagnosis/run_length.py",  # test_block_counts.py follows its advice
     "scenario/load.py",  # test_layers.py follows its advice
     "report/chain_sentences.py",  # test_advice_and_blame.py follows its advice
     "commands/study.py",  # test_placements.py runs its command

@@ -154,7 +154,6 @@ def test_the_suggested_study_of_a_chain_with_slots_judges_propagation(monkeypatc
     assert main(["run", "ethereum", "--set", *SHORT_ETHEREUM]) == 0
     (line,) = (each for each in capsys.readouterr().err.splitlines() if "--sensitivity" in each)
     suggested = shlex.split(line.rpartition(": quorbit ")[2])
-    assert "duration_s=192" in suggested
     assert main([*suggested, "--repeat", "1", "--workers", "1"]) == 0
     assert json.loads((tmp_path / "studies/ethereum-sensitivity/study.json").read_text())["metric"].startswith("propag")
     assert "too short, because" not in capsys.readouterr().err
