@@ -150,8 +150,13 @@ def test_followers_do_not_count_as_replicas():
 # Chains that stop, and chains that only seem to
 
 
-def test_a_lost_quorum_ends_the_run_at_the_first_timeout():
-    scenario = counting(fault=[{"kind": "crash", "target": ["replica/1", "replica/2"]}])
+@pytest.mark.parametrize(
+    "world",
+    [{}, {"constellation": "iridium", "committee": [{"on": "orbit", "count": 4}], "network": {}}],
+    ids=["fixed", "moving"],
+)
+def test_a_lost_quorum_ends_the_run_at_the_first_timeout(world):
+    scenario = counting(fault=[{"kind": "crash", "target": ["replica/1", "replica/2"]}], **world)
     result, timed = simulate(scenario), simulate(with_duration_s(scenario, 30))
     assert result.engine.virtual_s == 4
     assert result.outcome == timed.outcome
@@ -204,6 +209,13 @@ def test_long_pauses_do_not_end_the_run(keys):
     result = simulate(counting(3, **{"workload__transactions_per_s": 1} | keys))
     assert result.engine.counted_blocks >= 3
     assert result.engine.virtual_s > 25
+
+
+def test_a_late_first_transaction_is_waited_for():
+    keys = {"consensus__parameters__propose_empty": False, "workload__transactions_per_s": 0.005}
+    result = simulate(counting(1, seed=2, consensus__protocol="streamlet", **keys))
+    assert result.outcome.kind == "healthy"
+    assert result.engine.counted_blocks >= 1
 
 
 def test_a_chain_without_load_ends_the_run_and_names_the_remedy():
