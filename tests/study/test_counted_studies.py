@@ -60,9 +60,17 @@ def test_a_comparison_does_not_show_the_default_limit():
     assert differences(runs) == {"duration_blocks": ["5", "9"]}
 
 
-def test_a_study_of_too_few_blocks_advises_the_key():
-    options = {"vary": {"network.delay_ms": [10, 400]}, "repeat": 1, "workers": 1}
-    assert "try --set duration_blocks=20" in run_study("lab.toml", set={"duration_s": 1}, **options).answer
+@pytest.mark.parametrize(
+    ("metric", "advice"),
+    [
+        ("consensus.finality_ms.p50", "duration_blocks=20"),
+        ("consensus.transactions_per_s", "duration_blocks=20"),
+        ("consensus.committed_blocks", "duration_s="),
+    ],
+)
+def test_a_study_of_too_few_blocks_advises_the_key_unless_it_ranks_by_a_total(metric, advice):
+    options = {"vary": {"network.delay_ms": [10, 400]}, "repeat": 1, "workers": 1, "metrics": [metric]}
+    assert f"try --set {advice}" in run_study("lab.toml", set={"duration_s": 1}, **options).answer
 
 
 @pytest.mark.validate

@@ -217,7 +217,7 @@ def _describe_outcome(writer: Writer, kind: str, variants: Sequence[str], rows: 
     elif kind == STOPPED and times_s:
         clause += " (perhaps a long pause)"
     elif kind == UNDECIDED and (writer.metric.is_success or not _expect_no_progress(rows)):
-        clause += f"; {advise_duration(rows)}"
+        clause += f"; {advise_duration(rows, writer.metric)}"
     return writer.design.qualify(writer.design.describe(variants), clause)
 
 

@@ -95,7 +95,7 @@ def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[st
         found += _describe_incomplete({name: progress[name] for name in progress if name not in explained}, among)
     if metric.among:
         explained = {name for caveat in found for name in caveat.variants}
-        found += _describe_undecided({name: rows for name, rows in valid.items() if name not in explained})
+        found += _describe_undecided({name: rows for name, rows in valid.items() if name not in explained}, metric)
     found += _find_reversals(runs)
     if metric.label.unit == "ms" and "leader" in over:
         found += _find_undrawn_leaders(valid)
@@ -243,12 +243,12 @@ def _describe_stopped(stopped: Mapping[str, float]) -> Iterator[Caveat]:
         yield Caveat("stopped", list(stopped), f"the chain stopped after {after}", text)
 
 
-def _describe_undecided(runs: Runs) -> Iterator[Caveat]:
+def _describe_undecided(runs: Runs, metric: Metric) -> Iterator[Caveat]:
     paused = {
         name: [row for row in rows if row.outcome == UNDECIDED and row.last_final_s] for name, rows in runs.items()
     }
     if names := [name for name, rows in paused.items() if rows]:
-        advice = advise_duration(chain.from_iterable(paused.values()))
+        advice = advise_duration(chain.from_iterable(paused.values()), metric)
         text = f"Undecided: runs end in a long pause, and times cover only the blocks before it; {advice}."
         yield Caveat(UNDECIDED, names, "runs end in a long pause", text, comparable=True)
 
@@ -278,12 +278,14 @@ def is_open(row: Row, metric: Metric) -> bool:
     return metric.is_success and row.outcome == UNDECIDED and metric.key not in row.numbers
 
 
-def advise_duration(undecided: Iterable[Row]) -> str:
+def advise_duration(undecided: Iterable[Row], metric: Metric) -> str:
     """Return the advice of a length that should decide all these runs. A time is rounded up to three digits."""
     rows = list(undecided)
     needed_s = math.ceil(max(row.numbers["outcome.needed_s"] for row in rows))
     step_s = 10 ** max(0, len(str(needed_s)) - 3)
-    return advise_length(step_s * math.ceil(needed_s / step_s), _needed_blocks(rows))
+    # A total, such as the number of committed blocks, compares variants only over equal times.
+    may_count = metric.among or metric.is_share or metric.is_success or metric.key.endswith("_per_s")
+    return advise_length(step_s * math.ceil(needed_s / step_s), _needed_blocks(rows) if may_count else None)
 
 
 def _needed_blocks(rows: Sequence[Row]) -> float:
