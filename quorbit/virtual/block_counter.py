@@ -81,16 +81,20 @@ class BlockCounter(Observer):
     def _whole_windows(self) -> int:
         return self._window * ceil(self.wanted / self._window)
 
+    @property
+    def expected(self) -> int:
+        """An estimate of `counted` at the end. It exceeds `wanted` if a rotation or a window must be finished."""
+        if not (self._turns and self.counted and self._covers_rotations()):
+            return max(self.counted, self._whole_windows)
+        turns = self._last_turn or self._whole_rotations(self._turns * self.wanted / self.counted)
+        return max(self.counted, round(self.counted * turns / self._turns))
+
     def expected_end_ns(self) -> int:
         """Estimate when the run will end, from its pace so far. Without a pace, that is the present."""
-        now_ns, expected = self._clock.now_ns, float(self._whole_windows)
-        if self._turns and self.counted and self._covers_rotations():
-            turns = self._last_turn or self._whole_rotations(self._turns * self.wanted / self.counted)
-            expected = self.counted * turns / self._turns
-        left = max(0, LEAD_IN_BLOCKS * self._window - self._early / self._width) + max(0.0, expected - self.counted)
+        left = max(0, LEAD_IN_BLOCKS * self._window - self._early / self._width) + self.expected - self.counted
         done = (self._early + self._counted) / self._width
         end_ns = self.last_final_ns * (1 + left / done) if done else 0
-        return min(max(now_ns, round(end_ns)), self._setup.config.duration_ns)
+        return min(max(self._clock.now_ns, round(end_ns)), self._setup.config.duration_ns)
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
         if block.id not in self._known:  # another replica may pass a proposal on

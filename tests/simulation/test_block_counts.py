@@ -287,6 +287,15 @@ def test_progress_counts_blocks_and_estimates_the_end():
     assert middle.duration_s == pytest.approx(result.engine.virtual_s, rel=0.05)
 
 
+def test_progress_expects_the_blocks_of_a_whole_rotation():
+    seen = []
+    scenario = counting(2, consensus__protocol="tendermint", committee__count=13, fault=ONE_CRASH)
+    counted = simulate(scenario, progress=seen.append).engine.counted_blocks
+    assert counted > 2
+    assert seen[-1].counted == (counted, counted)
+    assert all(each.counted[0] <= each.counted[1] for each in seen)
+
+
 def test_a_stored_run_repeats(tmp_path):
     result = simulate(counting())
     result.write(tmp_path)
