@@ -62,8 +62,10 @@ def column_unit(typical_ms: Iterable[float], longest_ms: float = 0.0) -> TimeUni
     return next((unit for _, unit in UNITS if unit >= least and unit.ms > most), UNITS[-1][1])
 
 
-def format_duration(length_s: float) -> str:
+def format_duration(length_s: float, digits: int | None = None) -> str:
     """Format a duration with its unit. Durations below ten minutes are given in seconds, as in scenario files."""
+    if digits is not None:
+        length_s = float(f"{length_s:.{digits}g}")
     unit = unit_of(1e3 * length_s)
     return f"{length_s:g} s" if unit.ms <= SECONDS.ms else f"{three_digits(1e3 * length_s / unit.ms)} {unit.name}"
 

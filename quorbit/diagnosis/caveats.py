@@ -433,4 +433,4 @@ def _name_hosts(setup: Setup, hosts: IntArray) -> str:
 
 
 def _format_time(time_ns: float) -> str:
-    return format_duration(float(f"{time_ns / SECOND_NS:.2g}"))
+    return format_duration(time_ns / SECOND_NS, digits=2)

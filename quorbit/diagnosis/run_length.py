@@ -64,7 +64,7 @@ def find_missed_events(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCavea
         yield RunCaveat(
             kind=MISSED_EVENTS,
             summary=of_window if setup.scenario.at_s else f"the run ends before its {names} can show",
-            detail=f"it covers {_format_time(counted_s)}",
+            detail=f"it covers {format_duration(counted_s, digits=2)}",
             remedy=f"set duration_s={ceil(max(needed_s for _, needed_s in missed))} instead of duration_blocks",
         )
 
@@ -93,10 +93,11 @@ def find_stalled_lead_in(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCav
     usual_ns = max(float(metrics.pauses_ns[1:].max(initial=0)), finality_ms.p50 * MS)
     if stall_ns > max(STALL_FACTOR * usual_ns, setup.config.delta_ns):
         since_s = at_s + metrics.since_ns / 1e9
+        length = format_duration(stall_ns / 1e9, digits=2)
         yield RunCaveat(
             kind=STALLED_LEAD_IN,
             summary="the window began with a stall, which its metrics leave out",
-            detail=f"it lasted {_format_time(stall_ns / 1e9)}, and they begin at {since_s:,.0f} s of flight",
+            detail=f"it lasted {length}, and they begin at {since_s:,.0f} s of flight",
             remedy="give duration_s instead of duration_blocks to measure it",
         )
 
@@ -155,7 +156,3 @@ def _count_final(setup: Setup, metrics: BlockMetrics) -> int:
     """Return the number of final blocks, or of a DAG's rounds."""
     width = len(set(metrics.proposers.tolist())) if isinstance(setup.facts.shape, Dag) else 1
     return len(metrics.finality_ns[0]) // max(1, width)
-
-
-def _format_time(time_s: float) -> str:
-    return format_duration(float(f"{time_s:.2g}"))

@@ -214,7 +214,7 @@ def facts_table(result: Result) -> Table:
 
 def lead_in_rows(result: Result) -> Iterator[tuple[str, str]]:
     if lead_in_s := result.engine.lead_in_s:
-        length = format_duration(lead_in_s if result.engine.counted_blocks is None else float(f"{lead_in_s:.3g}"))
+        length = format_duration(lead_in_s, digits=None if result.engine.counted_blocks is None else 3)
         flight = f", at {result.scenario.flown_s:,.10g} s of flight" if result.scenario.at_s else ""
         yield "Lead-in", f"{length}, which no metric counts; times of events count from its start{flight}"
 

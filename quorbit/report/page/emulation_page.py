@@ -131,7 +131,7 @@ def headline(result: EmulationResult) -> str:
     """Return an emulation's title, which names the programs, the number of emulated hosts, and the duration."""
     names = " and ".join(dict.fromkeys(program.name for program in result.programs))
     members = len({program.member for program in result.programs})
-    return f"{names} at {counted(members, 'member')}, {format_duration(float(f'{result.lasted_s:.3g}'))}"
+    return f"{names} at {counted(members, 'member')}, {format_duration(result.lasted_s, digits=3)}"
 
 
 def answer_from_events(result: EmulationResult) -> str:
@@ -246,7 +246,7 @@ def emulation_facts(result: EmulationResult) -> Iterator[tuple[str, str]]:
         yield "pairs", f"the busiest {MOST_PAIRS} of {len(result.pairs):,} are shown"
     if result.ready_s is not None and any(program.ready is not None for program in result.scenario.program):
         since = "; all times count from then" if result.scenario.times_from == "ready" else ""
-        yield "ready", f"after {format_duration(float(f'{result.ready_s:.3g}'))}{since}"
+        yield "ready", f"after {format_duration(result.ready_s, digits=3)}{since}"
     yield "packets", f"{number(result.packets)} in {result.cpu_s:.2f} CPU-s"
     yield "late, ms", describe_lateness(result.lateness_ms, number)
     if result.lost:

@@ -74,7 +74,7 @@ def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[st
     # If several reasons explain why a variant's latency covers only part of a run, only the most specific is reported.
     valid = {name: [row for row in rows if row.counts_for(metric)] for name, rows in runs.items()}
     stopped = dict(_find_stopped(valid)) if metric.among else {}
-    unranked = {name: f"stopped after {_format_time(after_s)}" for name, after_s in stopped.items()}
+    unranked = {name: f"stopped after {format_duration(after_s, digits=2)}" for name, after_s in stopped.items()}
     if metric.is_success:
         unranked = dict.fromkeys(find_open_rates(runs), "undecided in too many runs")
     if len(unranked) == len(runs):  # none has an advantage then
@@ -528,11 +528,7 @@ def _normalise_warning(text: str) -> str:
 
 def format_times(times_s: Collection[float]) -> str:
     """Format the range of some times, with two digits: "0.63 s to 2 s"."""
-    return " to ".join(dict.fromkeys(map(_format_time, (min(times_s), max(times_s)))))
-
-
-def _format_time(time_s: float) -> str:
-    return format_duration(float(f"{time_s:.2g}"))
+    return " to ".join(dict.fromkeys(format_duration(each, digits=2) for each in (min(times_s), max(times_s))))
 
 
 def _format_shares(shares: Iterable[float]) -> str:

@@ -137,7 +137,7 @@ def block_metric_of(scenario: Scenario) -> str:
 
 def too_costly(events: float) -> CrossCheckPlan:
     """Return the plan that skips reruns which would cost `events`."""
-    cost = format_duration(float(f"{max(1, SUSPECT_S * events / SUSPECT_EVENTS):.1g}"))
+    cost = format_duration(max(1, SUSPECT_S * events / SUSPECT_EVENTS), digits=1)
     reason = f"the reruns would take about {cost}; --cross-check makes them anyway"
     return CrossCheckPlan(skipped=reason, too_costly=True, events=events)
 
