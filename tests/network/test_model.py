@@ -22,7 +22,7 @@ KIND_TEST = re.compile(
 MAY_TEST = {
     "quorbit/world/network_objects.py": "the factory of delay maps and models",
     "quorbit/world/resource_estimate.py": "estimates the cost of a scenario before anything is built",
-    "quorbit/study/sensitivity/run_sizes.py": "plans a study from scenarios, before anything is built",
+    "quorbit/study/sensitivity/changes.py": "plans a study from scenarios, before anything is built",
     "quorbit/study/metrics/defaults.py": "likewise",
     "quorbit/study/verdict/paces.py": "likewise",
 }

@@ -25,11 +25,14 @@ from quorbit.study.findings import Caveat, Change
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.sweep import Sweep
-from quorbit.study.sensitivity.run_sizes import LEAST_BLOCKS, LEAST_LATENCIES, LEAST_MINED, is_steady
 from quorbit.time_units import format_duration
 from quorbit.world.build import build_world
 
 AS_WRITTEN: Final = "as written"
+REPEAT: Final = 5
+"""The default number of repetitions, unless a study file is given."""
+LEAST_BLOCKS, LEAST_MINED, LEAST_LATENCIES = 20, 200, 6
+"""A shortened run has this many final blocks, or mined ones, and lasts this many times its median latency."""
 FIRST_TRIAL_S: Final = 2.0
 _GROWTH: Final = 4
 """The largest factor between the lengths of two trial runs. A few blocks say little about their rate."""
@@ -134,7 +137,7 @@ def shorten_runs(
     `run` makes trial runs of the first repetition. A change starts from the length of its variant as written, and gets
     longer runs only if it has less than half of the blocks.
     """
-    steady = {name for name, each in sweep.variants.items() if is_steady(each) and each.duration_blocks is None}
+    steady = {name for name, each in sweep.variants.items() if _is_steady(each) and each.duration_blocks is None}
     groups = [group for group in design.groups() if steady.issuperset(group)]
     if not groups or not metric.is_steady:
         return sweep, []
@@ -191,3 +194,11 @@ def _find_needs_s(row: Row, metric: Metric, share: float) -> Iterator[float]:
 
 def _with_durations(sweep: Sweep, durations_s: Mapping[str, float]) -> dict[str, Scenario]:
     return {name: sweep.variants[name].model_copy(update={"duration_s": each}) for name, each in durations_s.items()}
+
+
+def _is_steady(scenario: Scenario) -> bool:
+    """Return True unless a scenario has events at certain times, or a start-up, that a shorter run would distort."""
+    network = scenario.network
+    cold = network.transport.kind != "none" and not network.transport.warm
+    timed = scenario.fault or scenario.consensus.epochs or any(client.trace for client in scenario.client)
+    return not (cold or timed or network.store_and_forward or network.file)
