@@ -19,15 +19,15 @@ UNKNOWN: Final = -1
 class FastestLinks:
     """A graph in which each link has its lowest delay of a period. No message of that period beats its paths."""
 
-    def __init__(self, meshes: Sequence[Mesh], source: MeshSource, members: IntArray, slack_ns: int = 0) -> None:
+    def __init__(self, meshes: Sequence[Mesh], source: MeshSource, replicas: IntArray, slack_ns: int = 0) -> None:
         """Merge `meshes`, which are snapshots of `source`, and take `slack_ns` off each link.
 
-        `members` lists the hosts of `source` that are the replicas.
+        `replicas` are indices into the hosts of `source`.
         """
         self._graph, link_ns = _merge(meshes)
         self._cost: FloatArray = (np.maximum(link_ns - slack_ns, 0) * HOPS + 1).astype(np.float64)
-        self._senders, self._receivers = source.senders[members], source.receivers[members]
-        within_ns = np.array([mesh.within_ns[members] for mesh in meshes])
+        self._senders, self._receivers = source.senders[replicas], source.receivers[replicas]
+        within_ns = np.array([mesh.within_ns[replicas] for mesh in meshes])
         self._within_ns = np.where(within_ns == UNREACHABLE, FAR, within_ns).min(axis=0)
 
     def fill(self, delay_ns: IntArray, sources: IntArray, targets: IntArray) -> None:
@@ -35,15 +35,15 @@ class FastestLinks:
 
         One search gives a whole row or column, so further entries are written too.
         """
-        everybody = np.arange(len(delay_ns))
+        all_replicas = np.arange(len(delay_ns))
         # Where rows save little, columns are better, because later calls can complete them without an overlap.
         if 2 * len(sources) < len(targets):
             costs = [self._graph.costs_from(node, self._cost)[self._receivers] for node in self._senders[sources]]
-            delay_ns[sources] = self._delays_ns(np.array(costs), sources, everybody)
+            delay_ns[sources] = self._delays_ns(np.array(costs), sources, all_replicas)
         else:
             nodes, row = np.unique(self._receivers[targets], return_inverse=True)
             best = self._graph.costs_to(nodes, self._cost)[:, self._senders][row]
-            delay_ns[:, targets] = self._delays_ns(best.T, everybody, targets)
+            delay_ns[:, targets] = self._delays_ns(best.T, all_replicas, targets)
 
     def detour_ns(self) -> int | None:
         """Return an upper bound on all finite delays, from two searches; None if some replica may be cut off."""

@@ -26,7 +26,7 @@ MISSED_EVENTS: Final = "missed_events"
 FEW_BLOCKS: Final = "few_blocks"
 STALLED_LEAD_IN: Final = "stalled_lead_in"
 ENOUGH_BLOCKS: Final = 20
-"""So many blocks give a median within a few per cent."""
+"""This many blocks usually give a median within a few per cent."""
 ORBIT_S: Final = 5400
 """About the shortest orbit. A shorter run sees only a part of a condition such as the eclipse."""
 
@@ -38,7 +38,7 @@ def may_count_blocks(scenario: Scenario, interval_s: float) -> bool:
 
 
 def find_needed_blocks(setup: Setup, metrics: BlockMetrics) -> int | None:
-    """Return the value of `duration_blocks` for a run in seconds that saw too few; None if that is no remedy."""
+    """Return the `duration_blocks` to advise after a run in seconds with too few blocks, or None."""
     is_short = _count_final(setup, metrics) < ENOUGH_BLOCKS and not has_nothing_to_propose(setup)
     return ENOUGH_BLOCKS if is_short and may_count_blocks(setup.scenario, setup.pace.interval_s) else None
 

@@ -150,7 +150,7 @@ def _offered_per_s(pool: Pool, times_ns: IntArray) -> float:
 
 
 def _growth_when_mined(metrics: BlockMetrics, pool: Pool, edges_ns: IntArray) -> Growth:
-    """Estimate the growth at the fixed times `edges_ns`, and excuse the part that is due to the luck of mining.
+    """Estimate the growth at the fixed times `edges_ns`, and leave out the part that random block times explain.
 
     Mined blocks have no rhythm, and the backlog after a commit varies with the block's wait for confirmations.
     """

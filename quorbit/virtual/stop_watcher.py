@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _GROWTH: Final = 1.25
 """Each check waits for a pause this many times as long as the last one, since it reads the whole block log."""
-_PATIENCE: Final = 4
+_STOP_FACTOR: Final = 4
 """A stop without a proof must last this many times as long as when it was first found."""
 _SLOW_BLOCKS: Final = 16
 """It must also last this many times the slowest arrival of a block, since timeouts may have to grow beyond that."""
@@ -38,7 +38,7 @@ class StopWatcher:
         self._first_pause_ns = max(view_ns_of(setup.scenario, setup.facts), setup.config.delta_ns, 1)
         self._pause_ns = self._first_pause_ns
         """The pause between final blocks that is checked next."""
-        self._doubt: tuple[int, int] | None = None
+        self._suspect_pause: tuple[int, int] | None = None
         """The beginning of a pause that looks like a stop, and its length when it first did."""
 
     def start(self) -> None:
@@ -61,18 +61,18 @@ class StopWatcher:
         if stop is not None and stop.is_proven:
             return True
         if has_nothing_to_propose(setup):
-            return pause_ns >= _PATIENCE * self._first_pause_ns
+            return pause_ns >= _STOP_FACTOR * self._first_pause_ns
         has_stopped = self._leaves_most_behind(metrics) if stop is None else stop.needed_s is None
         if may_idle or not has_stopped:
             return False
         if lacks_hosts(setup, metrics):
-            self._doubt = None
+            self._suspect_pause = None
             return not self._may_regain_hosts(now_ns, pause_ns)
-        if self._doubt is None or self._doubt[0] != begin_ns:
-            self._doubt = begin_ns, pause_ns
+        if self._suspect_pause is None or self._suspect_pause[0] != begin_ns:
+            self._suspect_pause = begin_ns, pause_ns
         arrival_ms = metrics.propagation().pooled_ms
         slowest_ns = 0 if arrival_ms is None else arrival_ms.max * MS
-        return pause_ns >= max(_PATIENCE * self._doubt[1], _SLOW_BLOCKS * slowest_ns)
+        return pause_ns >= max(_STOP_FACTOR * self._suspect_pause[1], _SLOW_BLOCKS * slowest_ns)
 
     def _may_regain_hosts(self, now_ns: int, pause_ns: int) -> bool:
         if any(now_ns in each and each.end_ns is not None for each in fault_windows(self._setup)):
