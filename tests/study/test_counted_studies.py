@@ -74,6 +74,17 @@ def test_a_study_of_too_few_blocks_advises_the_key_unless_it_ranks_by_a_total(me
 
 
 @pytest.mark.validate
+@pytest.mark.parametrize(("metric", "counts"), [("finality_ms.p50", True), ("committed_blocks", False)])
+def test_the_cross_check_advises_blocks_unless_the_study_ranks_by_a_total(metric, counts, capsys):
+    settings = ["consensus.protocol=simplex", "duration_s=2", "workload.block_bytes=500000", "committee.0.count=4"]
+    options = ["--repeat", "1", "--workers", "1", "--cross-check", "--metric", f"consensus.{metric}"]
+    assert main(["sweep", "smoke", "--set", *settings, *options]) == 0
+    printed = " ".join(capsys.readouterr().out.split())
+    assert "add --set network.model=full" in printed
+    assert ("duration_blocks=20" in printed) == counts
+
+
+@pytest.mark.validate
 def test_sensitivity_keeps_its_longer_runs_for_handovers_and_dishes():
     instant = lengths("antenna.toml", sensitivity=True)
     assert (instant["as written"][0], instant["handovers of 0.5 s"]) == (5, (None, 61))

@@ -239,6 +239,11 @@ class Metric:
         return self.is_share or (self.label.unit == "ms" and self.key.endswith((".p50", ".mean")))
 
     @property
+    def suits_counted_runs(self) -> bool:
+        """True for a latency, share or rate. A total, such as committed blocks, compares only runs of equal time."""
+        return bool(self.among) or self.is_steady or self.is_success or self.key.endswith("_per_s")
+
+    @property
     def unit(self) -> str:
         """The unit to print after a value of this metric, such as " ms"; "" for counts and proportions."""
         return f" {self.label.unit}" if self.label.unit not in ("", PERCENT) else ""

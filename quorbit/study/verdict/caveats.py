@@ -283,9 +283,8 @@ def advise_duration(undecided: Iterable[Row], metric: Metric) -> str:
     rows = list(undecided)
     needed_s = math.ceil(max(row.numbers["outcome.needed_s"] for row in rows))
     step_s = 10 ** max(0, len(str(needed_s)) - 3)
-    # A total, such as the number of committed blocks, compares variants only over equal times.
-    may_count = metric.among or metric.is_share or metric.is_success or metric.key.endswith("_per_s")
-    return advise_length(step_s * math.ceil(needed_s / step_s), _needed_blocks(rows) if may_count else None)
+    needed_blocks = _needed_blocks(rows) if metric.suits_counted_runs else None
+    return advise_length(step_s * math.ceil(needed_s / step_s), needed_blocks)
 
 
 def _needed_blocks(rows: Sequence[Row]) -> float:

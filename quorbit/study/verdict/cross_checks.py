@@ -32,17 +32,20 @@ LEADING_FACTOR: Final = 2.0
 """A note with a larger measured factor is a part of the verdict."""
 
 
-def with_network_notes(rows: Sequence[Row], checks: CrossChecks, design: Design) -> list[Row]:
+def with_network_notes(
+    rows: Sequence[Row], checks: CrossChecks, design: Design, *, may_count: bool = True
+) -> list[Row]:
     """Give all caveats of one problem with the network the same text, measured where the `checks` have measured it.
 
-    The caveats keep their kinds. They leave the runs' warnings, since the study's note says it all.
+    The caveats keep their kinds. They leave the runs' warnings, since the study's note says it all. Only with
+    `may_count` can that advise `duration_blocks`.
     """
     guesses = [_untested_caveats(row, checks.get(row.variant)) for row in rows]
     doubts: dict[str, list[RunCaveat]] = {}
     for row, caveats in zip(rows, guesses, strict=True):
         for caveat in (each for each in caveats if each.kind in NETWORK_KINDS):
             doubts.setdefault(row.variant, []).append(caveat)
-    measured, guessed = _measured_notes(checks, doubts, design), _guessed_notes(checks, doubts)
+    measured, guessed = _measured_notes(checks, doubts, design, may_count), _guessed_notes(checks, doubts)
     absorbing = next((note for note in measured.values() if note.kind in NETWORK_KINDS), None)
 
     def noted(caveat: RunCaveat) -> RunCaveat:
@@ -73,7 +76,7 @@ def _guessed_notes(checks: CrossChecks, doubts: Doubts) -> dict[str, RunCaveat]:
     return {note.remedy: note if check is None else check.with_outcome(note) for note in notes}
 
 
-def _measured_notes(checks: CrossChecks, doubts: Doubts, design: Design) -> dict[str, RunCaveat]:
+def _measured_notes(checks: CrossChecks, doubts: Doubts, design: Design, may_count: bool) -> dict[str, RunCaveat]:
     """Return a note for each fuller model that has moved a figure, with an option that suits all variants."""
     groups: dict[tuple[str, str], dict[str, Rerun]] = {}
     for variant, check in checks.items():
@@ -91,7 +94,7 @@ def _measured_notes(checks: CrossChecks, doubts: Doubts, design: Design) -> dict
         if others:
             option = " (see --cross-check)" * any(checks[variant].too_costly for variant in lacking)
             clauses.append(f"not fully checked: {design.describe(others)}{option}")
-        remedy = _advise_whole_runs(reruns, design)
+        remedy = _advise_whole_runs(reruns, design, may_count)
         found[name] = RunCaveat(kind=kind, summary="; ".join(clauses), detail="", remedy=remedy)
     return found
 
@@ -137,11 +140,12 @@ def _lacks(check: CrossCheck, name: str) -> bool:
     )
 
 
-def _advise_whole_runs(reruns: Sequence[Rerun], design: Design) -> str:
+def _advise_whole_runs(reruns: Sequence[Rerun], design: Design, may_count: bool) -> str:
     """Join the settings of reruns. They differ only in times, of which the longest is enough for all."""
     values: dict[str, set[str]] = {}
     for key, _, value in (setting.partition("=") for rerun in reruns for setting in rerun.settings):
-        values.setdefault(key, set()).add(value)
+        if may_count or key != "duration_blocks":
+            values.setdefault(key, set()).add(value)
     varied = [key for key in values if any(key in each for each in design.values.values())]
     if varied := varied or [rerun.varied for rerun in reruns if rerun.varied]:
         return f"no option suits all variants, because the study varies {varied[0]}"
