@@ -109,6 +109,8 @@ class TransportChannel(Channel):
                 if large:
                     slower = ns_per_byte if ns_per_byte > shared_ns_per_byte else shared_ns_per_byte
                     left_ns = connection.send_idle(now_ns, waits_ns, size_bytes, round_trip_ns, slower, until_ns)
+                    if connection.restarted_messages:
+                        connections.counters.take_counts(connection)
                 elif now_ns >= connection.sparse_from_ns:
                     left_ns = connection.send_sparse(now_ns, round_trip_ns, until_ns)
             if left_ns is None:
@@ -192,8 +194,8 @@ class TransportChannel(Channel):
         arrival_ns = connection.send(now_ns, size_bytes, path, lost=lost)
         if row is not None:
             row.store(target, connection)
-        if connection.retransmitted_bytes:
-            connections.counters.take_retransmissions(connection)
+        if connection.retransmitted_bytes or connection.restarted_messages:
+            connections.counters.take_counts(connection)
         if arrival_ns == math.inf:
             return int(self._paths.why_down(source, target, now_ns))
         if crashes and self._is_reset(source, target, now_ns, arrival_ns, path):

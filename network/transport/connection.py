@@ -81,6 +81,7 @@ class Connection:
         "_handed_ns",
         "_has_paused",
         "_in_flight",
+        "_is_shrunk",
         "_known_lost",
         "_largest_bytes",
         "_rng",
@@ -92,6 +93,7 @@ class Connection:
         "delivered_ns",
         "idle_timeouts",
         "path",
+        "restarted_messages",
         "retransmitted_bytes",
         "rules",
         "sent_ns",
@@ -106,6 +108,7 @@ class Connection:
         self.rules = rules
         self._rng = rng
         self.retransmitted_bytes = 0.0
+        self.restarted_messages = 0
         self._largest_bytes = 0
         """The message size for which a warm connection's window was last prepared. It serves up to twice that size."""
         self._has_paused = False
@@ -116,7 +119,7 @@ class Connection:
         self.control = CONTROLS[self.rules.control](self.rules)
         self._flights: list[Flight] = []
         self._in_flight = self._room_bytes = self.unsent_bytes = 0
-        self._known_lost = self._small_message = False
+        self._known_lost = self._small_message = self._is_shrunk = False
         self._gap_ns = math.inf
         self._flight_sent_ns = self._handed_ns = self._small_acked_ns = self._ack_clock_ns = LONG_AGO_NS
         self._acked: Flight | None = None
@@ -220,9 +223,10 @@ class Connection:
             if flights:
                 control.on_ack(flights.pop(), round_trip_ns)
             timeouts = self.idle_timeouts + (start_ns - sent_ns) // (round_trip_ns + rules.timeout_margin_ns)
-            control.on_idle(start_ns - self._flight_sent_ns, timeouts)
             self._note_pause(timeouts)
+            control.on_idle(start_ns - self._flight_sent_ns, timeouts)
             self.idle_timeouts = 0.0
+        self._count_restart(size_bytes)
         self._handed_ns, self._room_bytes = now_ns, -size_bytes % segment_bytes
         # In slow start each flight but the last fills the window, and its acknowledgement doubles the window.
         window, ack_clock_ns, left_ns = control.window, LONG_AGO_NS, LONG_AGO_NS
@@ -281,6 +285,7 @@ class Connection:
             self._busy_from_ns = self._acked_ns = self.clock_ns
             self._note_pause(now_ns // self._timeout_ns)
             self._warm_up(size_bytes, is_first=True)
+            self._count_restart(size_bytes)
             return
         if now_ns >= self.sent_ns:
             self._busy_from_ns = self.clock_ns
@@ -289,18 +294,27 @@ class Connection:
             if self._acked is None or self._acked.last_ack_ns <= self.clock_ns:
                 self._acked_ns = max(self._acked_ns, self.clock_ns)
             timeouts = self.idle_timeouts + max(0.0, self.clock_ns - self.sent_ns) // self._timeout_ns
-            self.control.on_idle(self.clock_ns - self._flight_sent_ns, timeouts)
             self._note_pause(timeouts)
+            self.control.on_idle(self.clock_ns - self._flight_sent_ns, timeouts)
         self.idle_timeouts = 0.0
         self._warm_up(size_bytes, is_first=False)
+        self._count_restart(size_bytes)
 
     def _note_pause(self, timeouts: float) -> None:
-        """Remember a pause that shrinks the window, since nothing is then left of the window of any earlier use.
+        """Remember a pause that will shrink the window, since nothing is then left of the window of any earlier use.
 
         A small message often ends the pause just before a large one follows.
         """
         if timeouts > 0 and self.rules.restarts:
+            is_open = self.control.window > self.rules.initial_window or (self.rules.warm and not self._has_paused)
+            self._is_shrunk |= is_open
             self._has_paused = True
+
+    def _count_restart(self, size_bytes: int) -> None:
+        """Count the first message that does not fit into a window which idling has shrunk, and so opens it again."""
+        if self._is_shrunk and size_bytes > self.control.window * self.rules.segment_bytes:
+            self._is_shrunk = False
+            self.restarted_messages += 1
 
     def _warm_up(self, size_bytes: int, *, is_first: bool) -> None:
         """Give a warm connection the state that earlier messages of this size on the same path would have left."""

@@ -37,6 +37,8 @@ class TransportCounters:
     """Statistics of a run's connections: retransmitted bytes, and the number and delays of delivered messages."""
 
     retransmitted_bytes: float = 0.0
+    restarted_messages: int = 0
+    """The number of messages that began on a window which idling had shrunk, and did not fit into it."""
     messages: list[int] = field(default_factory=lambda: [0, 0])
     """The number of messages delivered within the run, counted once per receiver, as [one-segment, larger]."""
     delay_ns: list[float] = field(default_factory=lambda: [0.0, 0.0])
@@ -61,13 +63,16 @@ class TransportCounters:
         self.delay_ns[True] = np.append(self.delay_ns[True], delay_ns).cumsum().item(-1)
         self.added_ns[True] = np.append(self.added_ns[True], delay_ns - idle_ns).cumsum().item(-1)
 
-    def take_retransmissions(self, connection: Connection) -> None:
-        """Add the retransmitted bytes of `connection` to these statistics, and reset the connection's own counter."""
+    def take_counts(self, connection: Connection) -> None:
+        """Add what `connection` has counted to these statistics, and reset the connection's own counters."""
+        self.restarted_messages += connection.restarted_messages
+        connection.restarted_messages = 0
         self.retransmitted_bytes += connection.retransmitted_bytes
         connection.retransmitted_bytes = 0.0
 
     def add(self, other: TransportCounters) -> None:
         self.retransmitted_bytes += other.retransmitted_bytes
+        self.restarted_messages += other.restarted_messages
         for large in (False, True):
             delay_ns = other.delay_ns[large]
             self.count(large, other.messages[large], delay_ns, delay_ns - other.added_ns[large])

@@ -41,6 +41,9 @@ class TransportCost(ReportPart, frozen=True, kw_only=True):
     retransmitted_bytes: Annotated[int, Unit("B")]
     """Bytes that were sent again after a loss. For a flight with a random loss, this counts the expected number of
     lost segments."""
+    restarted_messages: int | None = None
+    """Number of copies that began on a congestion window which idling had shrunk, and did not fit into it: TCP's slow
+    start after idle."""
 
 
 def transport_cost(counters: TransportCounters) -> TransportCost:
@@ -52,6 +55,7 @@ def transport_cost(counters: TransportCounters) -> TransportCost:
         large_added_ms=_ratio(large_added_ns / MS, counters.messages[True]),
         large_share=_ratio(large_added_ns, counters.delay_ns[True]),
         retransmitted_bytes=round(counters.retransmitted_bytes),
+        restarted_messages=counters.restarted_messages,
     )
 
 

@@ -136,6 +136,41 @@ def test_only_steady_votes_keep_the_window_of_default_tcp_open(gap_ns, expected_
     assert connection.send(3 * gap_ns, 500_000, Path(40e6, 80e6)) - 3 * gap_ns == expected_ms * 1e6
 
 
+@pytest.mark.parametrize(
+    ("rules", "gap_ns", "size_bytes", "expected"),
+    [
+        (TransportRules(), 10e9, 500_000, 3),  # the first finds a new window, not a shrunk one
+        (TransportRules(warm=True), 10e9, 500_000, 4),
+        (TransportRules(warm=True), 100e6, 500_000, 0),
+        (TransportRules(warm=True), 10e9, 14_000, 0),
+        (WARM, 10e9, 500_000, 0),
+        (TransportRules(kind="quic"), 10e9, 500_000, 0),
+        (TransportRules(control="bbr"), 10e9, 500_000, 0),
+    ],
+)
+def test_large_messages_on_a_shrunk_window_are_counted(rules, gap_ns, size_bytes, expected):
+    connection, path = Connection(rules), Path(40e6, 80e6)
+    for number in range(1, 5):
+        connection.send(number * gap_ns, 6_000, path)
+        connection.send(number * gap_ns + 1e6, size_bytes, path)
+    assert connection.restarted_messages == expected
+
+
+@pytest.mark.parametrize("model", ["latency", "links", "full"])
+def test_every_network_model_counts_the_copies_of_blocks_that_follow_a_pause(model):
+    keys = {
+        "constellation": "iridium",
+        "duration_s": 5,
+        "network": {"model": model, "transport": {"kind": "tcp", "warm": True}},
+        "consensus": {"protocol": "pbft", "delta_ms": 5000, "parameters": {"block_interval_ms": 2000}},
+        "workload": {"block_bytes": 50_000},
+        "committee": [{"on": "orbit", "count": 4}],
+    }
+    result = simulate(make_scenario(keys))
+    assert result.consensus.proposed_blocks == 2
+    assert result.network.transport.restarted_messages == 2 * 3
+
+
 def test_a_connection_after_a_crash_is_new():
     connections = Connections(TransportConfig(WARM, 100, ((), ((10, 20),), ())), None, random.Random(0))
     warm = [
