@@ -48,7 +48,7 @@ class PeerKeeper:
         self._count_lost_pings(change)
         self._peers[change.host] = change.peers
         if self._connections is not None:
-            self._connections.reopen(change.host, change.reopened)
+            self._connections.reopen(change.host, change.reopened, now_ns)
         # An event of its own, since the host may be in a handler now, or restart at this instant.
         self._clock.at(now_ns, self._tell_tip, (change.host, change.connected))
 

@@ -36,6 +36,7 @@ PAGES = {
     "commit_wait": ROOT / "docs/recipes.md",
     "study_chart": ROOT / "docs/studies.md",
     "leader_crash": ROOT / "docs/faults.md",
+    "redial": ROOT / "docs/faults.md",
 }
 """The page of each walkthrough."""
 REWRITE = bool(os.environ.get("QUORBIT_REWRITE"))

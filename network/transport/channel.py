@@ -196,13 +196,16 @@ class TransportChannel(Channel):
             row.store(target, connection)
         if connection.retransmitted_bytes or connection.restarted_messages:
             connections.counters.take_counts(connection)
+        if connection.stalls:
+            connections.take_stalls(source, target, connection)
         if arrival_ns == math.inf:
-            return int(self._paths.why_down(source, target, now_ns))
+            return int(connections.why_lost(source, target, now_ns))
         if crashes and self._is_reset(source, target, now_ns, arrival_ns, path):
             return int(Drop.RESET)
-        return self._due_ns(large, now_ns, arrival_ns, idle_ns)
+        stalled_ns = connections.stalled_ns(source, target, now_ns, arrival_ns)
+        return self._due_ns(large, now_ns, arrival_ns, idle_ns, stalled_ns)
 
-    def _due_ns(self, large: bool, now_ns: int, arrival_ns: float, idle_ns: float) -> int:
+    def _due_ns(self, large: bool, now_ns: int, arrival_ns: float, idle_ns: float, stalled_ns: float = 0.0) -> int:
         """Count a message that takes `idle_ns` on an idle route, and round its arrival time."""
         # A later route may be shorter, but the lower bounds know only the route at the time of sending.
         delay_ns = arrival_ns - now_ns
@@ -210,7 +213,8 @@ class TransportChannel(Channel):
             delay_ns = idle_ns
         if arrival_ns > self._paths.end_ns:
             return now_ns + math.ceil(min(delay_ns, AFTER_ANY_RUN_NS))
-        self._connections.counters.count(large, 1, delay_ns, idle_ns)
+        counted_ns = max(delay_ns - stalled_ns, idle_ns) if stalled_ns else delay_ns
+        self._connections.counters.count(large, 1, counted_ns, idle_ns)
         return now_ns + round(delay_ns)
 
     def _is_reset(self, source: int, target: int, now_ns: int, arrival_ns: float, path: Path) -> bool:

@@ -19,7 +19,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from itertools import chain
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorbit.network.transport.congestion import CONTROLS, LONG_AGO_NS, Flight, peak_window
 from quorbit.network.transport.rules import TICK_NS, TransportRules
@@ -62,6 +62,14 @@ class Path:
         return self if at_ns < self.until_ns or self.later is None else self.later(at_ns)
 
 
+class Stall(NamedTuple):
+    """The time from the loss of data until its last retransmission, or until the connection gave up."""
+
+    begin_ns: float
+    end_ns: float
+    gave_up: bool = False
+
+
 class Connection:
     """The sending side of one TCP or QUIC connection.
 
@@ -98,6 +106,7 @@ class Connection:
         "rules",
         "sent_ns",
         "sparse_from_ns",
+        "stalls",
         "unsent_bytes",
     )
     path: Path
@@ -109,6 +118,8 @@ class Connection:
         self._rng = rng
         self.retransmitted_bytes = 0.0
         self.restarted_messages = 0
+        self.stalls: tuple[Stall, ...] = ()
+        """The stalls that the connection's owner has not taken yet."""
         self._largest_bytes = 0
         """The message size for which a warm connection's window was last prepared. It serves up to twice that size."""
         self._has_paused = False
@@ -137,6 +148,11 @@ class Connection:
         self.sparse_from_ns = until_ns
         self.idle_timeouts = 0.0
         """Idle time that has yet to shrink the congestion window, as a number of retransmission timeouts."""
+
+    def give_up(self, at_ns: float) -> None:
+        """Close the connection, which loses all messages submitted before `at_ns`. The next one opens a cold one."""
+        self.rules = self.rules.cold
+        self._close(at_ns)
 
     def send(self, now_ns: float, size_bytes: int, path: Path, *, lost: bool = False) -> float:
         """Send a message, and return the time at which its last byte is delivered.
@@ -462,7 +478,7 @@ class Connection:
 
     def _shake_hands(self) -> None:
         if self.rules.opening_trips:
-            sent_ns = self._back_off(self.clock_ns, FIRST_TIMEOUT_NS, 0)
+            sent_ns = self._back_off(self.clock_ns, self.clock_ns, FIRST_TIMEOUT_NS, 0)
             if self.unsent_bytes:
                 self.clock_ns = sent_ns + self.rules.opening_trips * self.path.round_trip_ns
 
@@ -509,9 +525,9 @@ class Connection:
         if self._random() < 1 - (1 - loss) ** lost:  # a retransmission is lost too
             again_ns += round_trip_ns + reordering_ns if self.unsent_bytes else self._timeout_ns
             self.retransmitted_bytes += segment_bytes
-            again_ns = self._back_off(again_ns, self._timeout_ns, segment_bytes, random_loss=True)
+            again_ns = self._back_off(sent_ns, again_ns, self._timeout_ns, segment_bytes, random_loss=True)
         else:
-            again_ns = self._back_off(again_ns, self._timeout_ns, segment_bytes)
+            again_ns = self._back_off(sent_ns, again_ns, self._timeout_ns, segment_bytes)
         flight.repaired_ns = max(flight.end_ns, again_ns)
 
     def _time_out(self, size_bytes: int) -> None:
@@ -531,7 +547,7 @@ class Connection:
         last_ns = messages * gap_ns if messages > 0 else 0.0
         probe_ns, timeout_ns, pause_ns = self._timers_ns(size_bytes, last_ns)
         for after_ns in sorted([probe_ns, *(number * gap_ns for number in range(1, messages + 1))]):
-            if after_ns >= timeout_ns or lost_ns + after_ns > self.path.end_ns:
+            if after_ns >= min(timeout_ns, rules.give_up_ns) or lost_ns + after_ns > self.path.end_ns:
                 break
             self.path = self.path.at(lost_ns + after_ns)
             if self.path.loss < 1:
@@ -539,8 +555,9 @@ class Connection:
                 alone = size_bytes <= rules.segment_bytes and not (messages > 0 and gap_ns <= after_ns)
                 self.clock_ns = lost_ns + after_ns + (0 if alone else self.path.round_trip_ns)
                 self.control.on_loss(lost_ns, self.clock_ns)
+                self.stalls += (Stall(lost_ns, lost_ns + after_ns),)
                 return
-        at_ns = self._back_off(lost_ns + timeout_ns, pause_ns, min(size_bytes, rules.segment_bytes))
+        at_ns = self._back_off(lost_ns, lost_ns + timeout_ns, pause_ns, min(size_bytes, rules.segment_bytes))
         if self.unsent_bytes:
             self.clock_ns = self._acked_ns = at_ns
             self._in_flight = 0
@@ -564,27 +581,36 @@ class Connection:
             return probe_ns, probe_ns + timeout_ns, 2 * timeout_ns
         return probe_ns, max(timeout_ns, (last_ns if gap_ns < silence_ns else next_ns) + silence_ns), 2 * timeout_ns
 
-    def _back_off(self, at_ns: float, pause_ns: float, size_bytes: int, *, random_loss: bool = False) -> float:
-        """Retransmit lost data with exponential backoff, and return the time of the last attempt.
+    def _back_off(
+        self, lost_ns: float, at_ns: float, pause_ns: float, size_bytes: int, *, random_loss: bool = False
+    ) -> float:
+        """Retransmit data that was sent at `lost_ns` with exponential backoff. Returns the time of the last attempt.
 
         The first attempt is at `at_ns`, and is followed by a pause of `pause_ns`. With `random_loss`, retransmissions
         can be lost at random too. If none succeeds in time, the connection is closed.
         """
         # RFC 6298, section 5.5.
         give_up_ns = min(at_ns + GIVE_UP_NS, self.path.end_ns)
-        while True:
+        redial_ns, is_cut = lost_ns + self.rules.give_up_ns, self.path.loss >= 1
+        while redial_ns > min(at_ns, give_up_ns):
             path = self.path = self.path.at(min(at_ns, give_up_ns))
-            if path.loss < 1 and not (random_loss and self._random() < path.loss):
+            is_cut |= path.loss >= 1
+            is_lost = path.loss >= 1 or (random_loss and self._random() < path.loss)
+            # If only the run is over, the connection lives, and QUIC's other streams go on.
+            if not is_lost or (path.loss < 1 and at_ns >= give_up_ns == path.end_ns):
+                if is_cut:
+                    self.stalls += (Stall(lost_ns, at_ns),)
                 return at_ns
-            if path.loss < 1 and at_ns >= give_up_ns == path.end_ns:
-                return at_ns  # only the run is over: the connection lives, and QUIC's other streams go on
             if at_ns >= give_up_ns:
-                self.rules = self.rules.cold
-                self._close(math.inf if give_up_ns == path.end_ns else give_up_ns)
-                return at_ns
+                break
             self.retransmitted_bytes += size_bytes
             at_ns += pause_ns if self.rules.quic else pause_ns + timer_slack_ns(pause_ns)
             pause_ns = min(2 * pause_ns, LONGEST_TIMEOUT_NS)
+        closed_ns = min(redial_ns, give_up_ns)
+        is_over = closed_ns == self.path.end_ns
+        self.stalls += (Stall(lost_ns, closed_ns, gave_up=not is_over),)
+        self.give_up(math.inf if is_over else closed_ns)
+        return at_ns
 
 
 def timer_slack_ns(pause_ns: float) -> float:

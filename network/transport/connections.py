@@ -10,13 +10,16 @@ import random
 from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 
 import numpy as np
 
 from quorbit.network.arrays import FloatArray
-from quorbit.network.transport.connection import Connection
+from quorbit.network.delivery.channel import Drop
+from quorbit.network.transport.connection import Connection, Stall
 from quorbit.network.transport.paths import Paths
 from quorbit.network.transport.rules import TransportRules
+from quorbit.network.transport.silences import Silence, SilenceLog
 
 Windows = tuple[tuple[int, int | None], ...]
 """A replica's periods of downtime as ascending (begin, end) times in ns. An end of None means for ever."""
@@ -42,9 +45,11 @@ class TransportCounters:
     messages: list[int] = field(default_factory=lambda: [0, 0])
     """The number of messages delivered within the run, counted once per receiver, as [one-segment, larger]."""
     delay_ns: list[float] = field(default_factory=lambda: [0.0, 0.0])
-    """The total time from sending to delivery of the delivered messages, as [one-segment, larger]."""
+    """The total time from sending to delivery of the delivered messages, as [one-segment, larger]. Stalls that a cut
+    path has caused are left out."""
     added_ns: list[float] = field(default_factory=lambda: [0.0, 0.0])
     """The part of `delay_ns` beyond propagation and transmission on an idle route, as [one-segment, larger]."""
+    silences: SilenceLog = field(default_factory=SilenceLog)
 
     def count(self, large: bool, copies: int, delay_ns: float, idle_ns: float) -> None:
         """Add `copies` delivered messages to the statistics.
@@ -73,6 +78,7 @@ class TransportCounters:
     def add(self, other: TransportCounters) -> None:
         self.retransmitted_bytes += other.retransmitted_bytes
         self.restarted_messages += other.restarted_messages
+        self.silences.add(other.silences)
         for large in (False, True):
             delay_ns = other.delay_ns[large]
             self.count(large, other.messages[large], delay_ns, delay_ns - other.added_ns[large])
@@ -95,6 +101,8 @@ class Connections:
         self.rng = rng
         self._open: dict[tuple[int, int], dict[int, Connection]] = {}
         self._reset_ns: dict[Connection, float] = {}
+        self._stalls: dict[tuple[int, int], list[Stall]] = {}
+        """By sender and receiver, the stalls that a cut path has caused."""
 
     def of(self, source: int) -> dict[int, Connection]:
         """Return the open connections from `source` by target, for the class of messages `self.lane`."""
@@ -116,8 +124,9 @@ class Connections:
                 self._reset_ns[connection] = min(self.next_crash_ns(source, now_ns), self.next_crash_ns(target, now_ns))
         return connection
 
-    def reopen(self, source: int, targets: Sequence[int]) -> None:
+    def reopen(self, source: int, targets: Sequence[int], now_ns: int) -> None:
         """Replace the connections from `source` to `targets` by cold ones, which wait for no retransmission timer."""
+        self.counters.silences.end(source, targets, now_ns)
         lanes = [by_target for (sender, _), by_target in self._open.items() if sender == source]
         for by_target in lanes:
             for target in by_target.keys() & targets:
@@ -125,6 +134,41 @@ class Connections:
                 by_target[target] = Connection(self.rules.cold, self.rng)
                 if old in self._reset_ns:
                     self._reset_ns[by_target[target]] = self._reset_ns.pop(old)
+
+    def take_stalls(self, source: int, target: int, connection: Connection) -> None:
+        for stall in connection.stalls:
+            self.note_stall(source, target, connection, stall)
+        connection.stalls = ()
+
+    def note_stall(self, source: int, target: int, connection: Connection, stall: Stall) -> None:
+        """Record the parts of a stall in which the path was back, and whether the connection gave up."""
+        log = self.counters.silences
+        end_ns = min(stall.end_ns, self._reset_ns.get(connection, math.inf), self.paths.end_ns)
+        if stall.gave_up and end_ns == stall.end_ns:
+            log.gave_up_ns.append(round(end_ns))
+        cuts = self.paths.cuts(source, target, stall.begin_ns, end_ns)
+        if not cuts:
+            return
+        for (cut_ns, returned_ns), (until_ns, _) in pairwise([*cuts, (end_ns, end_ns)]):
+            if returned_ns < until_ns:
+                log.note(Silence(source, target, round(cut_ns), round(returned_ns), math.ceil(until_ns)))
+        self._stalls.setdefault((source, target), []).append(Stall(stall.begin_ns, end_ns))
+
+    def stalled_ns(self, source: int, target: int, sent_ns: float, arrival_ns: float) -> float:
+        """Return for how long a message waited for the end of a cut, and for the retransmission after it."""
+        total_ns = 0.0
+        for begin_ns, end_ns, _ in reversed(self._stalls.get((source, target), ())):
+            if end_ns <= sent_ns:
+                break
+            total_ns += max(0.0, min(end_ns, arrival_ns) - max(begin_ns, sent_ns))
+            arrival_ns = min(arrival_ns, begin_ns)  # the stalls of several bursts or lanes overlap
+        return total_ns
+
+    def why_lost(self, source: int, target: int, sent_ns: int) -> Drop:
+        """Return why a connection lost a message. A program may give up on a connection whose path is just back."""
+        reason = self.paths.why_down(source, target, sent_ns)
+        may_redial = reason is Drop.NO_ROUTE and self.rules.give_up_ns < math.inf
+        return Drop.RESET if may_redial and not self.paths.cuts(source, target, sent_ns, sent_ns + 1) else reason
 
     def next_crash_ns(self, member: int, after_ns: float) -> float:
         """Return the time of the first crash of replica `member` after `after_ns`; infinity if there is none."""

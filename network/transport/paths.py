@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Snapshot
 from quorbit.network.delivery.channel import Drop
@@ -47,6 +47,8 @@ class Paths:
         self._edges_ns = [0, *sorted(edge_ns for edge_ns in edges_ns if 0 < edge_ns <= end_ns), math.inf]
         self._phases: Cache[int, Phase] = Cache(limit=64)
         self._phase = Phase(0, 0, ())
+        self._routed: Cache[float, BoolArray] = Cache(limit=64)
+        """By the beginning of a phase, the pairs that have a route in it."""
         self._snapshot: Snapshot | None = None
         self._pairs_ns: dict[tuple[int, int], tuple[float, float]] = {}
         """A cache of the delays in both directions between pairs of endpoints, according to `_snapshot`."""
@@ -166,6 +168,26 @@ class Paths:
             if each.loss >= 1:
                 hit = hit | each.touched.to(source)[targets]
             each.fault.affected += each.counts * int(np.count_nonzero(hit))
+
+    def cuts(self, source: int, target: int, begin_ns: float, end_ns: float) -> list[tuple[float, float]]:
+        """List the parts (begin, end) of a period in which the path is down."""
+        found: list[tuple[float, float]] = []
+        while begin_ns < end_ns:
+            phase = self.phase(begin_ns)
+            if self._is_down(source, target, phase):
+                goes_on = found and found[-1][1] == begin_ns
+                found.append((found.pop()[0] if goes_on else begin_ns, min(phase.until_ns, end_ns)))
+            begin_ns = phase.until_ns
+        return found
+
+    def _is_down(self, source: int, target: int, phase: Phase) -> bool:
+        cutting = (each.touched for each in phase.impairments if each.loss >= 1)
+        if self._loss >= 1 or any(each[source][target] or each[target][source] for each in cutting):
+            return True
+        routed = self._routed.get(phase.begin_ns)
+        if routed is None:
+            routed = self._routed.put(phase.begin_ns, self.delays.at(int(phase.begin_ns)).delay_ns >= 0)
+        return not routed[source, target] or (source < routed.shape[1] and not routed[target, source])
 
     def why_down(self, source: int, target: int, at_ns: int) -> Drop:
         """Return why a message sent at `at_ns` was not delivered: a partition, packet loss or a missing route."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final, Literal
@@ -29,6 +30,8 @@ class TransportRules:
     lanes: Literal["one", "by_type"] = "one"
     warm: bool = False
     """True if the connection was in use long before the run began."""
+    give_up_ns: float = math.inf
+    """The time without an acknowledgement after which the program closes a connection, if the kernel has not."""
 
     @cached_property
     def cold(self) -> TransportRules:

@@ -6,6 +6,8 @@ numbers of state each. This module keeps those numbers in arrays, and mirrors `C
 
 from __future__ import annotations
 
+import math
+
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
@@ -35,6 +37,8 @@ class SparseRow:
     def ready(self, targets: IntArray, now_ns: int) -> BoolArray:
         """Return a mask of the `targets` that may be sent one packet now, bypassing congestion control."""
         ready: BoolArray = self._fields[:, 2].take(targets) <= now_ns
+        if self._rules.warm and self._rules.give_up_ns < math.inf:  # one that gave up is cold, and needs a handshake
+            ready &= (self._fields[:, 0].take(targets) > LONG_AGO_NS) | (self._fields[:, 2].take(targets) < 0)
         return ready
 
     def send(

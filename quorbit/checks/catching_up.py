@@ -26,6 +26,7 @@ from quorbit.network.arrays import NEVER_NS, UNREACHABLE, IntArray
 from quorbit.network.delivery.faults import NETWORK_FAULTS, Duplicate
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.peer_mesh import adjacency, components
+from quorbit.network.transport.silences import Silence
 from quorbit.node.cpu import Work
 from quorbit.scenario.quantities import milliseconds
 from quorbit.time_units import format_duration
@@ -79,14 +80,19 @@ class _Routes(NamedTuple):
 
 
 def catching_up_verdict(
-    setup: Setup, watch: Watch, metrics: BlockMetrics, work: Sequence[Work], network: NetworkMetrics
+    setup: Setup,
+    watch: Watch,
+    metrics: BlockMetrics,
+    work: Sequence[Work],
+    network: NetworkMetrics,
+    silences: Sequence[Silence],
 ) -> Verdict:
     """Check that no host of a safe run stayed behind for longer than its peers and its links explain."""
     if reason := _why_not_applicable(setup, watch, network):
         return not_applicable(CATCHING_UP, "advisory", reason)
     retry_ns = retry_ns_of(setup.scenario, setup.protocol) + _gossip_ns(setup)
     # The routes below are those of an idle network, but a burst of other messages can hold up a request or its answer.
-    judge = _Judge(setup, watch.block_log, work, retry_ns, _longest_queueing_ns(network, metrics.duration_ns))
+    judge = _Judge(setup, watch.block_log, work, retry_ns, _longest_queueing_ns(network, metrics.duration_ns), silences)
     caught_up = set[int]()
     for backlog in _backlogs(setup, watch, metrics, retry_ns):
         if _up_since_ns(setup, backlog.host, backlog.until_ns) >= backlog.until_ns:
@@ -154,6 +160,7 @@ class _Judge:
     work: Sequence[Work]
     retry_ns: int
     queued_ns: int
+    silences: Sequence[Silence]
     examined: int = 0
 
     def examine(self, backlog: _Backlog) -> tuple[int, str]:
@@ -163,6 +170,8 @@ class _Judge:
             return until_ns, "its processor is overloaded"
         if (calm_ns := _calm_since_ns(setup, backlog)) >= until_ns:
             return until_ns, "a fault may have lost or delayed its messages"
+        if (calm_ns := max(calm_ns, self._heard_since_ns(backlog))) >= until_ns:
+            return until_ns, "a connection waited for its next retransmission"
         sources = set[int]()
         for epoch in set(map(epoch_of, backlog.blocks)):  # only an epoch's own voters are sure to have its blocks
             if not _has_quorum(setup, backlog, epoch):
@@ -182,6 +191,16 @@ class _Judge:
         if since_ns + _allowed_ns(setup, backlog, routes, retry_ns) + self.queued_ns < until_ns:
             return since_ns, ""
         return since_ns, "its links and peers may need longer than the run lasts"
+
+    def _heard_since_ns(self, backlog: _Backlog) -> int:
+        """Return the time from which no silent connection affects the host, or the peers that it does not avoid."""
+        turn_ns = Timing.of(self.setup.config.delta_ns).turn_ns  # as after a fault
+        ends_ns = (
+            each.until_ns + turn_ns
+            for each in self.silences
+            if each.returned_ns < backlog.until_ns and backlog.avoided.isdisjoint((each.source, each.target))
+        )
+        return max(ends_ns, default=0)
 
     def _told_ns(self, backlog: _Backlog, since_ns: int) -> int:
         """Return the time of the next block after `since_ns`. Nothing else is sure to tell a host that it is behind."""

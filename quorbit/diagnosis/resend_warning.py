@@ -16,10 +16,13 @@ from quorbit.world.run_settings import Setup, view_ns_of
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
+    from quorbit.network.traffic_statistics import NetworkUsage
 
 
-def resend_warning(setup: Setup, metrics: BlockMetrics, effects: Sequence[FaultEffect]) -> Iterator[str]:
-    """Yield a warning if a round outlasted both a fault and the timer, and then ended.
+def resend_warning(
+    setup: Setup, metrics: BlockMetrics, effects: Sequence[FaultEffect], carried: NetworkUsage
+) -> Iterator[str]:
+    """Yield a warning if a round lost messages, outlasted both a fault and the timer, and then ended.
 
     A round that lasts to the end of the run may lack a quorum, and has no recovery to explain.
     """
@@ -34,7 +37,8 @@ def resend_warning(setup: Setup, metrics: BlockMetrics, effects: Sequence[FaultE
         if not 0 < step < len(steps_ns):
             continue
         begin_ns, end_ns = steps_ns[step - 1], steps_ns[step]
-        if end_ns - begin_ns > resend_ns and at_ns < end_ns - delta_ns:
+        is_slow = end_ns - begin_ns > resend_ns and at_ns < end_ns - delta_ns
+        if is_slow and (kind == Crash.name or _has_lost(carried, begin_ns, end_ns)):
             can_fetch = kind == Crash.name and not own.fetch_on_restart
             yield (
                 f"a timer may decide the recovery from the {kind} fault: replicas resend lost votes only after a"
@@ -43,6 +47,13 @@ def resend_warning(setup: Setup, metrics: BlockMetrics, effects: Sequence[FaultE
                 f"{', so set consensus.parameters.fetch_on_restart = true' if can_fetch else ''}"
             )
             return
+
+
+def _has_lost(carried: NetworkUsage, begin_ns: int, end_ns: int) -> bool:
+    """Return True if the network lost messages. A transport does so only when a connection gives up in this period."""
+    if carried.transport is None:
+        return any(carried.drops.values())
+    return any(begin_ns < at_ns < end_ns for at_ns in carried.transport.silences.gave_up_ns)
 
 
 def _ends_of_losses(effects: Sequence[FaultEffect]) -> Iterator[tuple[int, str]]:

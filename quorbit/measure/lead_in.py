@@ -14,7 +14,9 @@ from quorbit.network.traffic_statistics import CopyCounts, LinkUse, NetworkUsage
 from quorbit.node.cpu import Work
 
 _Counts = TypeVar("_Counts")
-_NOT_SUMS: Final = frozenset({"kind", "utilisation", "longest_wait_ns", "longest_queueing_ns", "queued_max_ns"})
+_NOT_SUMS: Final = frozenset(
+    {"kind", "utilisation", "longest_wait_ns", "longest_queueing_ns", "queued_max_ns", "silences"}
+)
 """Fields that are not subtracted. The engine resets the maxima among them when the lead-in ends."""
 
 

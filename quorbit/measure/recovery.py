@@ -3,6 +3,7 @@ catch up."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated
 
 import numpy as np
@@ -13,6 +14,7 @@ from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.result_structs import MORE, Beside, ReportPart, Unit
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
+from quorbit.network.transport.silences import Silence
 
 
 class FaultRecovery(ReportPart, frozen=True, kw_only=True):
@@ -36,13 +38,18 @@ class FaultRecovery(ReportPart, frozen=True, kw_only=True):
     received_ms: Annotated[float | None, Unit("ms"), Beside("missed_blocks")] = None
     """Time to catch up: from the fault's end until those replicas had received the `missed_blocks`. It is 0 if there
     are none, and null if the run ended first."""
+    silent_ms: Annotated[float | None, Unit("ms")] = None
+    """Longest time for which a connection between hosts stayed silent after its path had returned from the fault,
+    because it waited for its next retransmission; only with a transport."""
 
 
-def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: int) -> FaultRecovery:
+def recovery(
+    metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: int, silences: Iterable[Silence] | None = None
+) -> FaultRecovery:
     """Measure the blocks committed and lost during a fault, and how quickly commits resumed after it.
 
     The fault lasted from `begin_ns` to `end_ns`, and must have ended before the run did. `honest` is a boolean mask of
-    the honest replicas.
+    the honest replicas. `silences` is None without a transport.
     """
     block_log = metrics.block_log
     proposed_ns = block_log.proposed_ns
@@ -58,6 +65,8 @@ def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: in
     # After a partition, the losing side may still commit blocks of its own branch.
     since_ns = committed_ns[(proposed_ns >= end_ns) & ~stale][:, up].min(axis=0, initial=NEVER_NS)
     missed_ns = _missed_arrivals_ns(metrics, up, end_ns)
+    # After an outage, a path returns only once its links are up again.
+    waits_ns = [each.until_ns - each.returned_ns for each in silences or () if each.cut_ns < end_ns <= each.returned_ns]
     return FaultRecovery(
         committed_blocks=int(((first_ns >= begin_ns) & (first_ns < end_ns)).sum()),
         lost_blocks=int((struck & stale).sum()),
@@ -65,6 +74,7 @@ def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: in
         level_ms=_elapsed_ms(end_ns, int(since_ns.max()) if up.any() else NEVER_NS),
         missed_blocks=len(missed_ns),
         received_ms=_elapsed_ms(end_ns, int(missed_ns.max(initial=end_ns))),
+        silent_ms=None if silences is None else max(waits_ns, default=0) / MS,
     )
 
 

@@ -58,6 +58,8 @@ MOST = 0.9
 """If a row covers less than this fraction of the blocks or transactions, its label states the coverage."""
 IN_FLIGHT = 3
 """Number of blocks that a row may lack because they were in flight when the run ended."""
+NOTABLE_TRANSPORT = 0.01
+"""The transport gets a row if it causes at least this share of the messages' delay."""
 MAX_DECIMALS = 3
 BAD = "bold red"
 """The style of failures and other text that must not be overlooked."""
@@ -369,13 +371,15 @@ def describe_application(found: ApplicationMetrics) -> str:
 
 
 def add_transport(table: Table, network: NetworkMetrics) -> None:
-    """Add a row with the delay that TCP or QUIC added to messages, and the retransmitted bytes."""
+    """Add a row with the delay that TCP or QUIC added to messages, and the retransmitted bytes, if it matters."""
     cost = network.transport
     if cost is None or cost.added_ms is None:
         return
     kind, added_ms, share = "multi-packet message", cost.large_added_ms, cost.large_share
-    if added_ms is None:
+    if added_ms is None or (share or 0) < NOTABLE_TRANSPORT:
         kind, added_ms, share = "message", cost.added_ms, cost.share
+    if (share or 0) < NOTABLE_TRANSPORT:
+        return
     added = f"adds {time_text(added_ms)} per {kind} ({format_percent(share)} of its delay)"
     table.add_row("Transport", f"{added}, {megabytes(cost.retransmitted_bytes)} retransmitted")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Annotated, Final, Literal
 
 from pydantic import Field, Strict
@@ -18,6 +19,7 @@ _Window = Annotated[
 ]
 _Trips = Annotated[int, Strict(), Field(ge=0, le=10), Allowed("between 0 and 10 round trips", "an integer"), AS_INTEGER]
 _Buffer = Annotated[float, Strict(), Field(ge=0.004), Allowed("0.004 MB or more (inf: no limit)")]
+_Silence = Annotated[float, Strict(), Field(ge=0.1), Allowed("0.1 seconds or more (inf: never)")]
 
 _KINDS: Final = {"none": "ideal network", "tcp": "TCP", "quic": "QUIC"}
 _CONTROLS: Final = {"cubic": "CUBIC", "bbr": "BBR", "reno": "Reno"}
@@ -69,6 +71,10 @@ class TransportTable(Table):
     same size would have left. With `restart_after_idle`, that is the initial window unless the connection is never
     idle. Under loss, earlier losses also limit how fast it grows. A connection that is opened after a crash is new.
     When left out, it is true with `network.model = "full"`."""
+    give_up_s: Annotated[_Silence, Label("Redial after"), Varied("Transport"), _CONNECTIONS] = math.inf
+    """Time in seconds without an acknowledgement after which a program drops a connection, with the messages in it, and
+    dials again. etcd does so after 5 s. With inf, only the kernel gives up, after about 15 minutes, and a connection
+    can stay silent for up to 120 s after its path has returned."""
     lanes: Annotated[
         Literal["one", "by_type"],
         Choice(),
@@ -95,4 +101,5 @@ class TransportTable(Table):
             handshake_trips=self.handshake_trips,
             lanes=self.lanes,
             warm=self.warm,
+            give_up_ns=self.give_up_s * 1e9,
         )

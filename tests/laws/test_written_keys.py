@@ -64,7 +64,7 @@ MAY_IDLE = {
     "it is for real processes": "mqtt.* times_from",
     "it stands for other keys, which are tried": "chain constellation",
     "a timeout need not expire": "consensus.delta_ms consensus.timeout_ms *.timeout_pre*_ms *.timeout_growth_ms"
-    " *.gossip.replace_ms",
+    " *.gossip.replace_ms *.transport.give_up_s",
     "a limit need not be reached": "workload.block_max_bytes *buffer_mb *.initial_window network.gsl_terminals"
     " *.gossip.lazy *.shreds.fanout *.transport.control network.mtu_bytes network.terrestrial_rate_of"
     " *.block_interval_ms *.transport.restart_after_idle real_chain.mesh_peers",

@@ -130,3 +130,10 @@ def test_the_transport_is_named_and_its_cost_is_shown():
     assert "start warm" in assumptions("orbit_pbft", "network.model=full")["Transport"]
     result = simulate(load_scenario("smoke", ["duration_s=1", "network.transport.kind=tcp"]))
     assert dict(cells(summary_table(result)))["Transport"].endswith("of its delay), 0.0 MB retransmitted")
+
+
+def test_a_transport_that_adds_next_to_nothing_has_no_row():
+    settings = ["duration_s=1", "network.transport={kind='tcp',warm=true,restart_after_idle=false}"]
+    result = simulate(load_scenario("smoke", settings))
+    assert result.network.transport.share < 0.01
+    assert "Transport" not in dict(cells(summary_table(result)))

@@ -35,6 +35,7 @@ SAMPLES = (
     ("smoke", "consensus.protocol=tendermint", f"consensus.parameters={TENDERMINT}", "workload.block_bytes=9"),
     ("smoke", "consensus.protocol=mysticeti", "shell.0.isl_rate_gbps=10"),
     ("smoke", "consensus.protocol=autobahn", "constellation=telesat"),
+    ("smoke", "network.transport.kind=tcp", "fault.0={kind='partition',target='replica/1'}"),
     ("orbit_forks", "constellation=starlink_shell1"),
     ("clients_hotstuff",),
     ("ground_relay_pbft", "network.gsl_policy=best"),

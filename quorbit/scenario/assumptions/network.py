@@ -13,6 +13,7 @@ from quorbit.scenario.assumptions.alternatives import (
     Alternative,
     Assumption,
     allows_full_model,
+    cuts_links,
     has_access_delay,
     has_connections,
     has_queues,
@@ -37,6 +38,8 @@ _TCP: Final = ("network.transport.kind=tcp", "network.transport.warm=true")
 
 
 NO_RESTART: Final = "network.transport.restart_after_idle=false"
+ETCD_GIVE_UP_S: Final = 5
+"""etcd's `DefaultConnReadTimeout` and `DefaultConnWriteTimeout`, in server/etcdserver/api/rafthttp/peer.go."""
 
 DEFAULT_TCP: Final = Alternative("default TCP", _TCP, "Linux's defaults: CUBIC, and slow start after idle.")
 TUNED_TCP: Final = Alternative("tuned TCP", (NO_RESTART, *_TCP), "Linux with tcp_slow_start_after_idle = 0.")
@@ -308,7 +311,18 @@ def connections(scenario: Scenario) -> Assumption:
         others.append(Alternative("warm connections", _TCP[1:], "A chain that has run for a long time."))
     elif transport.kind != "none" and scenario.real_chain is not None:
         others.append(Alternative("new connections", ["network.transport.warm=false"], "Real peers come and go."))
+    if transport.kind != "none" and cuts_links(scenario):
+        others += _other_redialling(transport.give_up_s)
     return Assumption(_describe_transport(scenario), "network.transport", others * has_connections(scenario))
+
+
+def _other_redialling(give_up_s: float) -> Iterator[Alternative]:
+    key = "network.transport.give_up_s"
+    if give_up_s > ETCD_GIVE_UP_S:
+        source = f"etcd drops a connection after {ETCD_GIVE_UP_S} s of silence, and dials again."
+        yield Alternative("quick redialling", [f"{key}={ETCD_GIVE_UP_S}"], source)
+    if give_up_s < math.inf:
+        yield Alternative("no redialling", [f"{key}=inf"], "A bare socket of Linux retransmits for about 15 minutes.")
 
 
 def packet_loss(scenario: Scenario) -> Assumption:
@@ -488,7 +502,10 @@ def _describe_transport(scenario: Scenario) -> str:
     restarts = transport.kind == "tcp" and transport.control != "bbr" and transport.restart_after_idle
     start = "warm, as after long use" if transport.warm else "cold, with a handshake"
     idle = "return to slow start" if restarts else "keep their windows"
-    return f"{kind} with {control}. Connections start {start}. Idle connections {idle}."
+    text = f"{kind} with {control}. Connections start {start}. Idle connections {idle}."
+    if transport.give_up_s < math.inf:
+        return f"{text} Silent ones are replaced after {transport.give_up_s:g} s."
+    return f"{text} Those that are cut off wait for their next retransmission." if cuts_links(scenario) else text
 
 
 def _format_range(key: str, values: Iterable[float]) -> str:

@@ -223,6 +223,11 @@ TRANSPORT = [
         {"network.transport.restart_after_idle": False},
         given={"duration_s": 5, "consensus.parameters.block_interval_ms": 2000},
     ),
+    *trials(
+        CONNECTED,
+        {"network.transport.give_up_s": 0.1},
+        given={"fault": [{"kind": "partition", "target": "replica/1", "window_s": [0.1, 0.6]}]},
+    ),
 ]
 
 TRIALS = [*MODELS, *LINKS, *CONTACTS, *BROADCASTS, *TRANSPORT]
