@@ -4,6 +4,7 @@ Each test hands the same messages to both models, between 20 satellites of Iridi
 """
 
 from functools import cache, partial
+from itertools import accumulate, pairwise
 
 import numpy as np
 import pytest
@@ -201,3 +202,18 @@ def test_a_restart_replaces_a_connection_whose_block_is_still_under_way():
     fault = 'fault=[{kind="crash", target="replica/5", window_s=[0.002, 0.003]}]'
     run = compare([(0, 0, [5], 300_000), (4 * MS, 0, [5], 300_000)], fault)
     assert run.arrived_ns.keys() == {(1, 5)}
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("loss", [0.02, 0.1])
+def test_a_connection_keeps_its_order_between_bursts_and_single_steps(loss):
+    rng, targets = python_random(1, "sends"), others(0)[::2]
+    times_ns = accumulate(rng.choice([1, 600]) * MS for _ in range(24))
+    sends = [(at_ns, 0, targets, rng.choice([120, 120, 8000])) for at_ns in times_ns]
+    run = Run("full", sends, f"network.loss={loss}", "network.isl_rate_gbps=0.01")
+    changes = 0
+    for target in targets:
+        arrived = [number for number, receiver in run.arrived_ns if receiver == target]
+        assert arrived == list(range(len(arrived)))
+        changes += sum(one != other for one, other in pairwise((number, target) in run.light for number in arrived))
+    assert changes > 2 * len(targets)

@@ -95,6 +95,13 @@ def test_chain_quality_is_exact_only_without_faults(more, words):
     assert words in study_of("consensus.chain_quality.mean", TREND, [1] * 5, [1] * 5, more=more).verdict
 
 
+@pytest.mark.parametrize(("more", "high"), [({}, 0), ({"faults.0.effect.count": 1}, 0.0085)])
+def test_no_stale_block_under_a_fault_gets_a_bound_also_without_a_view_change(more, high):
+    rows = rows_of(STALE, {"a": NONE}, more=LED | {"consensus.view_changes": 0} | more)
+    found = Comparison.of(rows, STALE, ()).estimates["a"]
+    assert (found.mean, found.high) == pytest.approx((0, high), rel=0.01)
+
+
 def test_a_share_that_is_rarely_at_its_limit_keeps_its_narrow_interval():
     rows = rows_of("workload.final_share", {"a": [90, 89, 89, 88, 89]})
     assert Comparison.of(rows, "workload.final_share", ()).estimates["a"].low > 0.97
