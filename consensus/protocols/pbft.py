@@ -16,7 +16,8 @@ Deviations:
   to commit a block only once it has prepared all below.
 - A Byzantine replica can withhold its votes from an honest one, which then falls behind. In the paper that replica
   fetches a stable checkpoint; in the authors' library replicas exchange status messages. Here a view change reports the
-  sender's progress, and any replica that has committed more answers with the proof.
+  sender's progress, and any replica that has committed more answers with the proof. A replica that missed a view's
+  beginning asks for the new view message when it sees a commit in that view.
 - The network may lose messages: from the second consecutive view without a commit, replicas resend their messages of
   that view at every timeout.
 - The high watermark is three windows above the highest commit certificate, not a distance from the stable checkpoint.
@@ -225,6 +226,8 @@ class Pbft(ChainReplica):
         self._changes: dict[ReplicaId, ViewChange] = {}
         """The latest view change of each replica."""
         self._new_view: NewView | None = None
+        self._asked_period = -1
+        """When this replica last asked a peer for a `NewView`, in timeouts since time 0."""
         self._timeout_ns = timeout_ns(seat, TIMEOUT_DELTAS)
         self._doublings = 0
         self._pace = ProposalPace.of(seat, self._timeout_ns)
@@ -286,8 +289,9 @@ class Pbft(ChainReplica):
         if parent.height >= final.height + self.parameters.window or self._proposed_after(parent):
             return
         payload = self.payload_for(parent)
-        wait_ns = self._pace.wait_ns(self.now_ns, self._turn_began_ns, self._proposed_ns, payload.count > 0)
-        wait_ns = wait_ns or max(0, self.choose_wait_ns(self.now_ns - max(self._turn_began_ns, self._proposed_ns)))
+        since_ns = max(self._turn_began_ns, self._proposed_ns)
+        wait_ns = self._pace.wait_ns(self.now_ns, since_ns, self._proposed_ns, payload.count > 0)
+        wait_ns = wait_ns or max(0, self.choose_wait_ns(self.now_ns - since_ns))
         if wait_ns:
             self.emit(SetTimer(_PROPOSE, wait_ns))
             return
@@ -553,7 +557,22 @@ class Pbft(ChainReplica):
             if proof.view > self.view:
                 # A quorum works in a later view: go there and ask its leader how it began.
                 self._leave_for(proof.view)
-                self.emit(Send(self.leader(proof.view), self._view_change()))
+                self._ask_for_new_view(self.leader(proof.view))
+            elif proof.view == self.view and self.changing and self.committee.votes([self.me]):
+                self._ask_again(proof)
+
+    def _ask_again(self, proof: QuorumCertificate) -> None:
+        """Ask a signer of `proof` for the `NewView` that this replica missed, once per timeout.
+
+        The signers are asked in turn, because one that has restarted no longer has that message.
+        """
+        period = self.now_ns // self._timeout_ns
+        if period != self._asked_period:
+            self._ask_for_new_view(proof.signers[period % len(proof.signers)])
+
+    def _ask_for_new_view(self, peer: ReplicaId) -> None:
+        self._asked_period = self.now_ns // self._timeout_ns
+        self.emit(Send(peer, self._view_change()))
 
     def _commit_by_proof(self, source: ReplicaId, proof: QuorumCertificate) -> None:
         block = self.tree.get(proof.block, proof.height)

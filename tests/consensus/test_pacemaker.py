@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from quorbit import make_scenario, simulate
+from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.protocol import BftParameters, ProposalPace, timeout_ns
 from tests.consensus.stage import DELTA_NS, seat
 
@@ -35,6 +37,26 @@ def test_an_idle_leader_waits_but_shows_itself_alive_at_half_time() -> None:
     assert 0 < waits <= DELTA_NS
     assert idle.wait_ns(1399, 1000, 0, anything_to_say=False) > 0
     assert idle.wait_ns(1400, 1000, 0, anything_to_say=False) == 0
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize(
+    "protocol", [name for name in BUILT_IN if "propose_empty" in load_protocol(name).Parameters.__struct_fields__]
+)
+def test_idle_leaders_wait_before_every_block(protocol: str) -> None:
+    """They wait for half a timeout, which is at least Δ."""
+
+    def count_blocks(propose_empty: bool) -> int:
+        tables = {
+            "duration_s": 1,
+            "consensus": {"protocol": protocol, "delta_ms": 50, "parameters": {"propose_empty": propose_empty}},
+            "committee": [{"on": "laboratory", "count": 4}],
+            "network": {"model": "fixed", "delay_ms": 8},
+            "workload": {"transactions_per_s": 0},
+        }
+        return simulate(make_scenario(tables)).consensus.proposed_blocks
+
+    assert count_blocks(False) <= min(1000 / 50, count_blocks(True) / 2)
 
 
 def test_parameters_are_checked() -> None:

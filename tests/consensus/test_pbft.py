@@ -27,6 +27,7 @@ from quorbit.protocol import (
     Block,
     Broadcast,
     Committed,
+    Committee,
     Entered,
     Fetch,
     Height,
@@ -333,6 +334,19 @@ def test_a_laggard_is_told_how_the_view_began() -> None:
     laggard = backup(3)
     assert Entered(View(1), timed_out=True) in tell(laggard, 2, passed_on)
     assert list(passed_on.evidence())[-1] == (ReplicaId(1), message, b"")
+
+
+@pytest.mark.parametrize(("weight", "asked"), [(1, [0, 1, 2]), (0, [])])
+def test_a_voter_that_missed_the_new_view_asks_the_signers_of_its_commits_in_turn(
+    weight: int, asked: list[int]
+) -> None:
+    replica = Pbft(seat(3, PbftParameters(), committee=Committee.of(4, weights=(1, 1, 1, weight), by_stake=True)))
+    replica.start({}, 0)
+    replica.fire(REQUEST, 0)
+    proof = StableCheckpoint(certificate(COMMIT, 1, child(GENESIS, 1)))
+    times_ns = range(0, 3 * TIMEOUT_NS, TIMEOUT_NS // 2)
+    effects = [effect for now_ns in times_ns for effect in replica.receive(ReplicaId(1), proof, now_ns)]
+    assert [each.to for each in effects if type(each) is Send and each.message == change(3, 1)] == asked
 
 
 def test_only_the_leader_of_a_view_may_begin_it() -> None:
