@@ -227,6 +227,14 @@ def test_tables_for_other_tools() -> None:
     assert as_csv(comparison).splitlines()[1].startswith("fast,104.9024")
 
 
+@pytest.mark.parametrize(
+    ("kinds", "label"), [("none", "Message loss"), ("tcp,quic", "Packet loss"), ("none,tcp", "Message or packet loss")]
+)
+def test_a_transport_loses_packets(kinds: str, label: str) -> None:
+    scenarios = [load_scenario("smoke", [f"network.transport.kind={kind}"]) for kind in kinds.split(",")]
+    assert design_of(variants_of(["network.loss=0,0.01"]), scenarios=scenarios).axis.label.text == label
+
+
 def test_a_study_shows_several_numbers_beside_each_other() -> None:
     """The best comes first; each cell has one number."""
     variants = variants_of(["consensus.protocol=pbft,hotstuff,simplex", "network.loss=0,0.01"])
