@@ -37,7 +37,7 @@ from quorbit.report.number_format import (
 )
 from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import count_blocks, unsent_blocks
-from quorbit.result.stable_leader import sole_leader
+from quorbit.result.stable_leader import lasting_leaders, sole_leader
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, format_duration, unit_of
 
 if TYPE_CHECKING:
@@ -224,6 +224,9 @@ def lead_in_rows(result: Result) -> Iterator[tuple[str, str]]:
 def leader_rows(result: Result) -> Iterator[tuple[str, str]]:
     if (leader := sole_leader(result)) is not None:
         yield "Leader", f"replica {leader} ({result.replicas['endpoint'][leader]}) throughout"
+    elif len(leaders := lasting_leaders(result)) > 1:
+        last = f"replica {leaders[-1]} ({result.replicas['endpoint'][leaders[-1]]})"
+        yield "Leader", f"{counted(len(leaders) - 1, 'change')} since the first block; the last was {last}"
 
 
 def _finality_rows(result: Result) -> Iterator[tuple[str, str]]:
@@ -258,7 +261,7 @@ def _downtime(found: Downtime) -> str:
 
 
 def _recovery(found: FaultRecovery, hosts: str) -> Iterator[str]:
-    stale = counted(found.lost_blocks, "proposed block")
+    stale = f"{counted(found.lost_blocks, 'block')} by honest proposers"
     yield f"{counted(found.committed_blocks, 'block')} committed during the fault; {stale} went stale"
     if found.received_ms:
         yield f"{format_precise_time(found.received_ms)} after it, all {hosts} had the blocks made until then"

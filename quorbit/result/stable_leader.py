@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import groupby
 from typing import TYPE_CHECKING
 
 from quorbit.network.arrays import NEVER_NS
@@ -20,6 +21,17 @@ def sole_leader(result: Result) -> int | None:
     # A leader that failed before its first block shows only as a view change, and one at the end as a stop.
     was_lost = _was_replaced(result) or result.outcome.is_interrupted or proposers & replicas_with(result, "crash")
     return proposers.pop() if is_stable and has_choice and not was_lost else None
+
+
+def lasting_leaders(result: Result) -> list[int]:
+    """Return the leader of each view that made final blocks, in order; none if no view made several.
+
+    A replica that is elected again appears again. Views that one replica entered alone have no blocks.
+    """
+    blocks = result.blocks.select(["proposer", "view", "final"]).to_pylist()
+    turns = [(block["proposer"], block["view"]) for block in blocks if block["final"]]
+    leaders = [proposer for (proposer, _), _ in groupby(turns)]
+    return leaders if len(leaders) < len(turns) and result.consensus.reversals is None else []
 
 
 def replicas_with(result: Result, event: str, until_ns: int = NEVER_NS) -> set[int]:

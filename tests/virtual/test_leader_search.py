@@ -192,6 +192,25 @@ def test_the_summary_names_a_leader_that_led_throughout():
     assert "Leader" not in rows(simulate(lab(fault(), duration_s=0.4)))
 
 
+def test_the_summary_counts_the_changes_of_a_lasting_leader():
+    assert rows(simulate(lab(fault())))["Leader"] == "1 change since the first block; the last was replica 3 (lab/3)"
+
+
+@pytest.mark.validate
+def test_the_terms_of_a_replica_that_is_cut_off_are_no_changes_of_leader():
+    flapping = fault("replica/0", "partition", window_s=[0.5, 2], every_s=4)
+    result = simulate(lab(flapping, protocol="raft", duration_s=8, consensus={"parameters": {"prevote": False}}))
+    assert result.consensus.view_changes > 4
+    assert rows(result)["Leader"].startswith("2 changes since")
+
+
+@pytest.mark.validate
+@pytest.mark.ci_cases("alpenglow", "autobahn")
+@pytest.mark.parametrize("protocol", [name for name in BUILT_IN if name not in ("pbft", "orbitbft", "raft")])
+def test_leaders_that_take_turns_get_no_row(protocol):
+    assert "Leader" not in rows(simulate(lab(fault("replica/1"), protocol=protocol, duration_s=2)))
+
+
 @pytest.mark.validate
 @pytest.mark.cross_check
 def test_the_command_finds_it_and_a_cross_check_reruns_it(tmp_path, capsys):
