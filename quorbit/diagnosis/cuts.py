@@ -81,6 +81,16 @@ def fault_windows(setup: Setup) -> Iterator[Window]:
     yield from (window for _, window in setup.unplanned_down)
 
 
+def passing_faults_ns(setup: Setup) -> list[tuple[int, int]]:
+    return [(each.begin_ns, each.end_ns) for each in fault_windows(setup) if each.end_ns is not None]
+
+
+def overlaps(begins_ns: IntArray, ends_ns: IntArray, others_ns: Sequence[tuple[int, int]]) -> BoolArray:
+    """Mark the periods from `begins_ns` to `ends_ns` that overlap any of the others."""
+    begun = np.searchsorted(sorted(begin_ns for begin_ns, _ in others_ns), ends_ns, side="left")
+    return np.greater(begun, np.searchsorted(sorted(end_ns for _, end_ns in others_ns), begins_ns, side="right"))
+
+
 def lost_hosts(setup: Setup, by_ns: int) -> set[int]:
     """Return the hosts whose nodes have died by `by_ns`, not by the scenario, and never came back."""
     return {host for host, window in setup.unplanned_down if window.end_ns is None and by_ns in window}

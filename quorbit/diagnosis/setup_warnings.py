@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.messages import Message
@@ -12,9 +11,6 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.node.wire import can_aggregate
 from quorbit.world.run_settings import Setup
 from quorbit.world.stakes import committee_with, format_stake
-
-LARGE_DELTA_RATIO: Final = 3.0
-"""Ratio of the default Δ to the slowest route's delay above which a warning suggests a smaller Δ."""
 
 
 def setup_warnings(setup: Setup) -> Iterator[str]:
@@ -32,7 +28,6 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
     yield from _quorum_warning(setup)
     yield from _weights_warning(setup)
     yield from _first_epoch_with(_too_many_byzantine_warning, setup)
-    yield from _large_default_delta_warning(setup)
     yield from _verification_warning(setup)
     yield from _follower_warning(setup)
 
@@ -102,24 +97,6 @@ def _too_many_byzantine_warning(setup: Setup, voters: Sequence[int]) -> Iterator
         few, all_, most = (format_stake(each, committee) for each in (votes, committee.total, f))
         with_stakes = "" if committee.stakes is None else f" with {few} of {all_} votes"
         yield f"{who}{with_stakes}, more than f = {most}: {nothing}"
-
-
-def _large_default_delta_warning(setup: Setup) -> Iterator[str]:
-    """Yield a warning if a run with faults uses the default delay bound Δ, and Δ far exceeds the actual delays.
-
-    Replicas would then wait needlessly long for a leader that is down.
-    """
-    scenario, consensus = setup.scenario, setup.scenario.consensus
-    chosen = consensus.model_fields_set & {"delta_ms", "timeout_ms"} or setup.facts.timeout_deltas is None
-    if chosen or all(fault.of_dish for fault in scenario.active_faults) or not scenario.shell:
-        return
-    start = setup.world.delays.at(0)
-    slowest_ms = start.delay_ns.max(initial=0, where=start.reachable) / 1e6
-    if consensus.delta_ms > LARGE_DELTA_RATIO * slowest_ms > 0:
-        yield (
-            f"consensus.delta_ms was left out and is {consensus.delta_ms:g}, but the slowest route takes"
-            f" {slowest_ms:.3g} ms: with a smaller one, replicas give up sooner on leaders that are down"
-        )
 
 
 def _weights_warning(setup: Setup) -> Iterator[str]:

@@ -17,12 +17,13 @@ from quorbit.consensus.types import Committee, ReplicaId, View
 from quorbit.diagnosis.cuts import (
     crashed_hosts,
     cut_off_hosts,
-    fault_windows,
     find_lasting_cut,
     inactive_hosts,
     lasting_begins_ns,
     lasting_episodes,
     lost_hosts,
+    overlaps,
+    passing_faults_ns,
     sides_at,
 )
 from quorbit.diagnosis.run_length import advise_length
@@ -38,7 +39,6 @@ from quorbit.world.stakes import format_stake
 if TYPE_CHECKING:
     from quorbit.diagnosis.cuts import Sides
     from quorbit.measure.metrics import BlockMetrics
-    from quorbit.network.arrays import BoolArray, IntArray
     from quorbit.node.transactions.mempool import Pool
     from quorbit.world.run_settings import Setup
 
@@ -134,21 +134,13 @@ def _familiar_pause_ns(setup: Setup, metrics: BlockMetrics) -> float:
     """Return the longest last pause that is like those which the run came through."""
     lengths_ns = metrics.pauses_ns
     ends_ns = metrics.duration_ns - lengths_ns.sum() + lengths_ns.cumsum()
-    disturbed = _meets_passing_fault(setup, ends_ns - lengths_ns, ends_ns)
+    disturbed = overlaps(ends_ns - lengths_ns, ends_ns, passing_faults_ns(setup))
     # The pauses during a fault that is over say nothing about a pause without it.
     alike_ns = lengths_ns[:-1][disturbed[-1] | ~disturbed[:-1]].tolist() or [0]
     usual_ns = _unusual_pause_ns(setup, metrics, alike_ns)
     if isinstance(shape := setup.facts.shape, Checkpoints):
         usual_ns = MISSED_EPOCHS * 1e9 * shape.epoch_s(setup.scenario.consensus.delta_ms)
     return float(max(usual_ns, *alike_ns))
-
-
-def _meets_passing_fault(setup: Setup, begins_ns: IntArray, ends_ns: IntArray) -> BoolArray:
-    """Mark the periods from `begins_ns` to `ends_ns` that overlap an episode with an end."""
-    windows = [each for each in fault_windows(setup) if each.end_ns is not None]
-    begun = np.searchsorted(sorted(each.begin_ns for each in windows), ends_ns, side="left")
-    over = np.searchsorted(sorted(each.end_ns or 0 for each in windows), begins_ns, side="right")
-    return np.greater(begun, over)
 
 
 def _stop_for_good(setup: Setup, metrics: BlockMetrics, at_s: float | None, since_ns: int) -> Stop | None:
@@ -226,8 +218,7 @@ def _patience_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, by_ns: int) ->
     interval_ns = 1e9 * setup.pace.interval_s
     first_blocks = 0 if metrics.block_log.commits else STALL_FACTOR * setup.pace.finality_blocks
     # Timeouts may have grown during a fault, until they were as long as the fault itself.
-    windows = (each for each in fault_windows(setup) if each.begin_ns <= by_ns)
-    ends_ns = (each.end_ns for each in windows if each.end_ns is not None and at_ns < each.end_ns < end_ns)
+    ends_ns = (over for begin, over in passing_faults_ns(setup) if begin <= by_ns and at_ns < over < end_ns)
     disturbed_ns = 2 * (max(ends_ns, default=at_ns) - at_ns)
     if setup.facts.reverts:
         return disturbed_ns + (first_blocks + MISSED_BLOCKS) * interval_ns / live_share

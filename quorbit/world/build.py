@@ -627,22 +627,23 @@ def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistak
             yield Mistake(("fault", number, "target"), text, target)
 
 
-def short_delta_warning(scenario: Scenario, delays: DelayMap) -> Iterator[str]:
-    """Yield a warning if the protocol's delay bound Δ (`consensus.delta_ms`) is too short for a broadcast.
-
-    The broadcast is estimated from the slowest route at time 0 in `delays`, without queueing and
-    transmission time.
-    """
-    hops, delta_ms = scenario.network.delays_per_broadcast, scenario.consensus.delta_ms
+def broadcast_ms(scenario: Scenario, delays: DelayMap) -> tuple[float, float]:
+    """Return the slowest route's delay at time 0, and a broadcast's time over such routes without transmission."""
     start = delays.at(0)
     slowest_ms = start.delay_ns.max(initial=0, where=start.reachable) / 1e6
-    waits_ms = scenario.network.broadcast_wait_ms
-    if delta_ms < hops * slowest_ms + waits_ms:
+    return slowest_ms, scenario.network.delays_per_broadcast * slowest_ms + scenario.network.broadcast_wait_ms
+
+
+def short_delta_warning(scenario: Scenario, delays: DelayMap) -> Iterator[str]:
+    """Yield a warning if the protocol's delay bound Δ (`consensus.delta_ms`) is too short for a broadcast."""
+    hops, delta_ms = scenario.network.delays_per_broadcast, scenario.consensus.delta_ms
+    (slowest_ms, needed_ms), waits_ms = broadcast_ms(scenario, delays), scenario.network.broadcast_wait_ms
+    if delta_ms < needed_ms:
         why = f", and a broadcast may take {hops} such delays" if hops > 1 else ""
         why += f" and wait {waits_ms:g} ms for gossip's sleep and flush" if waits_ms else ""
         yield (
             f"consensus.delta_ms = {delta_ms:g} is too short for this network: the slowest route takes"
-            f" {slowest_ms:.4g} ms{why}; use more than {ceil(hops * slowest_ms + waits_ms)}"
+            f" {slowest_ms:.4g} ms{why}; use more than {ceil(needed_ms)}"
         )
 
 

@@ -19,6 +19,7 @@ from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
 from tests.few_satellites import START, five_satellites
 from tests.laboratory import constant, run_matrix
+from tests.laws.harness import advice_on_timeouts, settings_in
 from tests.simulation.client_runs import run
 
 LOAD = "cannot keep up with the load"
@@ -59,10 +60,10 @@ def test_a_timeout_below_the_round_trip_is_named_and_the_advice_works(protocol):
     assert not advised.warnings
     unharmed = short.consensus.committed_blocks == advised.consensus.committed_blocks
     assert unharmed == (protocol in ("mysticeti", "mahi_mahi"))  # whose leaders' blocks arrive with all others
-    assert unharmed != (
-        "consensus.timeout_ms = 5 does not cover the round trip of up to 20 ms between a leader and a quorum; try a"
-        " timeout of 40 ms or more" in short.warnings
-    )
+    assert unharmed != ("consensus.timeout_ms = 5 is too short: blocks of live leaders took" in warnings(short))
+    for text in advice_on_timeouts(short):
+        followed = with_timeout(protocol, settings_in(text)["consensus.timeout_ms"])
+        assert followed.consensus.committed_blocks > followed.consensus.view_changes == 0
 
 
 def test_a_timeout_that_covers_one_round_trip_but_not_three_phases_is_named():
@@ -72,13 +73,40 @@ def test_a_timeout_that_covers_one_round_trip_but_not_three_phases_is_named():
 def test_a_timeout_is_named_where_it_prevents_finality_without_a_view_change():
     result = with_timeout("simplex", 21, compute={"signatures": "modelled", "sign_us": 1500, "verify_us": 0})
     assert (result.consensus.committed_blocks, result.consensus.view_changes) == (0, 0)
-    assert "consensus.timeout_ms = 21 may be why no block became final" in warnings(result)
+    assert "consensus.timeout_ms = 21 is too short" in warnings(result)
 
 
 def test_a_timeout_that_follows_from_delta_names_delta():
     slow = {"signatures": "modelled", "sign_us": 100_000, "verify_us": 0}
     result = run_matrix("hotstuff", constant(4, 10), 3, consensus={"delta_ms": 11}, compute=slow)
     assert "the timeout of 88 ms that follows from consensus.delta_ms = 11 is too short" in warnings(result)
+
+
+def test_timeouts_without_late_blocks_get_no_larger_delta():
+    paced = {"delta_ms": 20, "timeout_ms": 40, "parameters": {"block_interval_ms": 100}}
+    result = run_matrix("hotstuff", constant(4, 1), 1, consensus=paced)
+    assert "views timed out without a fault, a lost message or late blocks" in warnings(result)
+    assert not advice_on_timeouts(result)
+
+
+def test_late_blocks_are_named_beside_a_crash():
+    result = with_timeout("hotstuff", 8, fault=[fault("crash", "replica/1", 0)])
+    assert "blocks of live leaders took 10 ms to reach a quorum" in warnings(result)
+
+
+@pytest.mark.parametrize(
+    "tables",
+    [
+        {"fault": [fault("partition", ["replica/0", "replica/1", "replica/2"], 0)]},
+        {"fault": [fault("partition", ["replica/0", "replica/1", "replica/2"], 0, 0.2)]},
+        {"fault": [fault("crash", ["replica/3", "replica/4", "replica/5"], 0)]},
+        {"fault": [fault("loss", "all", 0, rate=0.3)]},
+    ],
+)
+def test_blocks_that_a_fault_held_up_are_not_blamed_on_the_timeout(tables):
+    result = with_timeout("streamlet", 25, **tables)
+    assert result.consensus.view_changes >= 2
+    assert not advice_on_timeouts(result)
 
 
 class Understating(HotStuff):

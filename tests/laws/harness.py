@@ -3,6 +3,7 @@
 Keys, protocols and faults come from their declarations, so that a new one is covered without an edit here.
 """
 
+import re
 import shlex
 from collections import Counter
 from dataclasses import dataclass, field
@@ -68,6 +69,14 @@ def rng_for(*names):
 def as_options(settings):
     """Return the settings as they are written after --set."""
     return [f"{key}={_inline(value)}" for key, value in settings.items()]
+
+
+def advice_on_timeouts(result):
+    return [text for text in result.warnings if re.search(r"--set .*(delta|timeout\w*)_ms=", text)]
+
+
+def settings_in(advice):
+    return {key: float(value) for key, value in re.findall(r"([\w.]+)=([\d.]+)", advice)}
 
 
 def _inline(value):

@@ -11,6 +11,7 @@ from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.transport.over_links import LinkTransport
 from tests.laboratory import MS
+from tests.laws.harness import advice_on_timeouts
 from tests.simulation.test_transport_runs import FREE, S, in_orbit, run, stack
 
 
@@ -35,18 +36,15 @@ def test_a_network_without_delay_or_rate_limit_takes_microseconds():
     assert 0 < stack(plan=plan, buffer_bytes=float("inf")).channel.carry_one(0, 1, 10**6, 0) < 10_000
 
 
-def test_a_transfer_that_outlasts_the_run_names_no_delta():
+def test_a_transfer_that_outlasts_the_run_gives_a_lower_limit():
     result = run(block_bytes=50_000, delta_ms=200, duration_s=3, network={"loss": 0.9}, kind="tcp")
-    (warning,) = (each for each in result.warnings if each.startswith("the transport is too slow"))
-    assert "far longer than the run" in warning
-    assert "lower network.loss" in warning
+    (warning,) = advice_on_timeouts(result)
+    assert "no quorum after 3,000 ms; it needs at least --set consensus.delta_ms=3000 duration_s=30" in warning
 
 
-@pytest.mark.parametrize("block_bytes", [0, 1000])
-def test_smaller_blocks_are_advised_only_if_blocks_have_a_payload(block_bytes):
-    result = run("streamlet", block_bytes=block_bytes, delta_ms=5, duration_s=0.5, kind="tcp")
-    (warning,) = (each for each in result.warnings if each.startswith("the transport is too slow"))
-    assert ("smaller blocks" in warning) is (block_bytes > 0)
+def test_empty_blocks_that_are_late_get_one_remedy():
+    (warning,) = advice_on_timeouts(run("streamlet", block_bytes=0, delta_ms=5, duration_s=0.5, kind="tcp"))
+    assert "smaller blocks" not in warning
 
 
 def test_links_deliver_everything_under_random_loss():

@@ -15,6 +15,7 @@ from quorbit.network.transport.rules import TransportRules
 from quorbit.report.page.run_page import report_page
 from quorbit.scenario import ScenarioError
 from tests.laboratory import MS, constant
+from tests.laws.harness import advice_on_timeouts, settings_in
 from tests.report.finality import finality_parts
 
 S = 1000 * MS
@@ -196,10 +197,11 @@ def test_only_large_messages_without_a_transport_are_warned_of():
 
 def test_a_livelock_by_cold_connections_names_a_delta_that_ends_it():
     stuck = run("streamlet", block_bytes=10**6, delta_ms=500, duration_s=20, kind="tcp")
-    (told,) = (each for each in stuck.warnings if each.startswith("the transport is too slow"))
+    (told,) = advice_on_timeouts(stuck)
     assert stuck.consensus.committed_blocks == 0
-    delta_ms = int(told.split("set it to ")[1].split()[0])
-    assert run("streamlet", block_bytes=10**6, delta_ms=delta_ms, duration_s=20, kind="tcp").consensus.committed_blocks
+    advised = {"duration_s": 20} | {key.removeprefix("consensus."): value for key, value in settings_in(told).items()}
+    mended = run("streamlet", block_bytes=10**6, kind="tcp", **advised).consensus
+    assert mended.committed_blocks > mended.view_changes == 0
 
 
 @pytest.mark.parametrize(

@@ -22,10 +22,11 @@ import numpy as np
 from quorbit.diagnosis.caveats import as_notes
 from quorbit.diagnosis.cross_check import MEAN_DELAY, NOTABLE_RATIO, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.diagnosis.run_length import ENOUGH_BLOCKS, may_count_blocks
-from quorbit.diagnosis.stall_warnings import blame_transport
+from quorbit.diagnosis.timeout_advice import BlockTimes
 from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.arrays import SECOND_NS, FloatArray
+from quorbit.result.build_result import block_metrics
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions.network import NO_RESTART, ONE_ANTENNA, TCP_AND_QUEUES, full_model_settings
 from quorbit.scenario.load import changed_scenario
@@ -246,9 +247,10 @@ class _Reruns:
         return not self._plan.forks and len(block_log.view_changes_ns) > expected + bool(expected)
 
     def _is_delta_short(self, run: FirstBlocks) -> bool:
-        """Return True also if a whole run would blame the transport for the timeouts that a fault causes."""
+        """Return True also if a whole run would find that blocks are late, among the timeouts of a fault."""
         has_own_timeouts = bool(self._own.run.block_log.view_changes_ns) and not self._plan.forks
-        is_blamed = has_own_timeouts and any(blame_transport(run.machine.setup, run.block_log))
+        setup, watch, end_ns = run.machine.setup, run.machine.watch, run.report.reached_ns
+        is_blamed = has_own_timeouts and BlockTimes(setup, block_metrics(setup, watch, end_ns)[0]).are_late
         return is_blamed or self._has_more_timeouts(run.block_log)
 
     def _sample(self, settings: Sequence[str], give_up: Callable[[BlockLog], bool] = lambda _: False) -> _Sample | None:
