@@ -13,10 +13,11 @@ from contextlib import redirect_stdout
 from io import StringIO
 from itertools import pairwise
 from pathlib import Path
+from statistics import geometric_mean
 
 import pytest
 
-from quorbit import load_scenario, simulate
+from quorbit import load_scenario, run_study, simulate
 from tests.cases import sized
 
 ROOT = Path(__file__).parent.parent
@@ -99,6 +100,23 @@ def test_a_dark_plane_costs_what_the_page_says() -> None:
             changes["duration_s"] = 30
         result = simulate(load_scenario("smoke", settings(block.replace("\\\n", "")), set=changes))
         assert f"{result.consensus.longest_pause_ms / 1e3:.1f}" == shown_s, protocol
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("protocol", ["pbft", "tendermint", "simplex", "minimmit", "jolteon", "hotstuff"])
+@pytest.mark.ci_cases("jolteon")
+def test_the_protocols_take_what_the_page_says_under_both_settings_of_tcp(protocol: str, tmp_path: Path) -> None:
+    shown = re.findall(r"^```toml mine.toml\n(.*?)^```$", (ROOT / "docs/scenarios.md").read_text("utf-8"), re.S | re.M)
+    (tmp_path / "mine.toml").write_text(shown[0], encoding="utf-8")
+    scenario = load_scenario(tmp_path / "mine.toml", ["consensus.delta_ms=2000", f"consensus.protocol={protocol}"])
+    vary = {"network.transport.restart_after_idle": [True, False]}
+    runs = run_study(scenario, vary=vary, repeat=3, workers=1, out=tmp_path / "study").runs.to_pylist()
+    default, tuned = (
+        geometric_mean(run["running.finality_ms.p50"] for run in runs if run["variant"] == name)
+        for name in ("true", "false")
+    )
+    row = rf"\| `{protocol}` \| {default:,.0f} ± \d+ \| {tuned:,.0f} ± \d+ \|"
+    assert re.search(row, (ROOT / "docs/protocols.md").read_text(encoding="utf-8"))
 
 
 PYTHON = ROOT / "docs/python.md"

@@ -20,13 +20,14 @@ def cross_checked(result: "Result", wanted: bool | None) -> "Result":
         warn(["--cross-check has no effect in real time; use --clock stepped"] if wanted else [])
         return result
     try:
-        with ProgressLine("cross-checking with a fuller network model"):
+        with ProgressLine("cross-checking the network model"):
             checked = with_cross_check(result, forced=bool(wanted))
     except KeyboardInterrupt:  # the run itself is complete, and must not be lost
         print("the cross-check was stopped by Ctrl-C", file=sys.stderr)
         return result
     if wanted and checked.cross_check is None:
-        warn(["--cross-check has no effect: it only adds TCP, queues or one antenna to satellite links without them"])
+        adds = "adds TCP, queues or one antenna to satellite links without them"
+        warn([f"--cross-check has no effect: it only {adds}, and tunes TCP where slow start after idle may matter"])
     elif wanted and checked.cross_check is not None and checked.cross_check.skipped:
         warn([f"--cross-check: {checked.cross_check.skipped}"])
     return checked

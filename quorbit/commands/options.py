@@ -79,7 +79,7 @@ CrossChecking = Annotated[
     bool | None,
     typer.Option(
         "--cross-check/--no-cross-check",
-        help="Repeat a few blocks with TCP and queues, to see what the simpler model hides. [default: if it is cheap]",
+        help="Repeat a few blocks with TCP and queues, or with tuned TCP, and compare. [default: if it is cheap]",
         show_default=False,
     ),
 ]

@@ -66,9 +66,9 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
     """A way in which a run left the range of its model, so that its numbers may mislead."""
 
     kind: str
-    """One of overloaded_link, no_transport, handover_gaps, cold_connections, warm_connections, clustered,
-    no_access_delay, unlimited_antennas, unreachable, undelivered, split_gossip, unscaled_peers, full_uplinks,
-    full_buffers, silent_connections, short_timeout, missed_events, few_blocks and stalled_lead_in."""
+    """One of overloaded_link, no_transport, handover_gaps, cold_connections, warm_connections, slow_start,
+    clustered, no_access_delay, unlimited_antennas, unreachable, undelivered, split_gossip, unscaled_peers,
+    full_uplinks, full_buffers, silent_connections, short_timeout, missed_events, few_blocks and stalled_lead_in."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str

@@ -11,6 +11,7 @@ from quorbit.diagnosis.caveats import NETWORK_KINDS, QUEUED_COPIES, RunCaveat
 from quorbit.escaping import command_line
 from quorbit.measure.result_structs import NEITHER, ReportPart, Unit
 from quorbit.measure.stale_shares import MOST_STALE
+from quorbit.scenario.assumptions.network import NO_RESTART
 from quorbit.time_units import format_duration
 
 NOTABLE_RATIO: Final = 1.25
@@ -23,6 +24,13 @@ PROPAGATION_TO_90: Final = "propagation.t90_ms.p50"
 MEAN_DELAY: Final = "propagation.mean_weighted_ms"
 MOST_LOSSES: Final = 3
 """Number of host groups whose changed losses a sentence gives."""
+SLOW_START: Final = RunCaveat(
+    kind="slow_start",
+    summary="TCP's slow start after idle delays large messages",
+    detail="",
+    remedy=f"to turn it off, add {command_line('--set', NO_RESTART)}",
+)
+"""The caveat of a run that often restarted in slow start, if no rerun has measured the effect."""
 _EVENTS: Final = {
     FINALITY: "a block is final",
     CONFIRMATION: "a client has its confirmation",
@@ -155,8 +163,11 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
     full: Rerun | None = None
     """The effect of a transport and queues at links. Only if the scenario lacks one of them."""
     tuned: Rerun | None = None
-    """The same with tuned TCP. Only if `full` adds a transport and moves a time by over a quarter, and if the cost
-    allows it."""
+    """The effect of tuned TCP, if the cost allows it. With `adds_transport`, it includes that of `full`, and is there
+    only if that moves a time by over a quarter. Otherwise it is on the scenario's own model, and only if the run has
+    `network.transport.restarted_messages` and little random loss."""
+    restarts_often: bool = False
+    """True if so many messages restarted in slow start that this may have decided the run's times."""
     one_antenna: Rerun | None = None
     """The effect of one antenna per station, on the scenario's own model. Only if the scenario chooses no antennas."""
     skipped: str | None = None
@@ -170,8 +181,25 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
 
     @property
     def notable(self) -> list[Rerun]:
-        """The reruns that move a time or a loss by over a quarter. `tuned` is only a part of the first."""
+        """The reruns under a fuller model that move a time or a loss by over a quarter."""
         return [each for each in (self.full, self.one_antenna) if each is not None and each.moves]
+
+    @property
+    def without_slow_start(self) -> Rerun | None:
+        """The rerun that tunes the scenario's own TCP, if it moves a time or a loss by over a quarter."""
+        return self.tuned if self.tuned is not None and not self.adds_transport and self.tuned.moves else None
+
+    @property
+    def estimates(self) -> list[Rerun]:
+        """The reruns that a run's answer gives, each with its option."""
+        return [*self.notable, *filter(None, [self.without_slow_start])]
+
+    @property
+    def slow_start(self) -> RunCaveat | None:
+        """The caveat on slow start after idle: measured, or with the option alone if a suspect run had no rerun."""
+        if (rerun := self.without_slow_start) is not None:
+            return msgspec.structs.replace(SLOW_START, detail=rerun.describe(), remedy=rerun.remedy)
+        return SLOW_START if self.restarts_often and self.tuned is None else None
 
     def caveats(self) -> Iterator[RunCaveat]:
         """Yield a caveat for each of the `notable` reruns."""
@@ -188,11 +216,14 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
     def revise(self, caveats: Iterable[RunCaveat]) -> list[RunCaveat]:
         """Return a run's caveats with the measured ones in place of the guesses that the reruns have tested."""
         kept = [each for each in caveats if not self.replaces(each)]
-        return [*self.caveats(), *(self.with_outcome(each) if each.kind in NETWORK_KINDS else each for each in kept)]
+        measured = [*self.caveats(), *filter(None, [self.slow_start])]
+        return [*measured, *(self.with_outcome(each) if each.kind in NETWORK_KINDS else each for each in kept)]
 
     def replaces(self, caveat: RunCaveat) -> bool:
         if caveat.kind == "unlimited_antennas":
             return self.one_antenna is not None
+        if caveat.kind == "warm_connections":
+            return self.slow_start is not None
         if self.full is None or (self.untested and not self.full.moves):
             return False
         # An overload over the whole run stays: it may delay only a follower, or show long after the first blocks.

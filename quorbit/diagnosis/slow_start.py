@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
+from quorbit.measure.pauses import STALL_FACTOR
 from quorbit.network.transport.connection import Connection, Path
 
 if TYPE_CHECKING:
@@ -68,6 +69,12 @@ class _LargeBlocks:
         sample = rows[:: math.ceil(len(rows) / MOST_EXAMINED)].tolist()
         return np.array([self._times_ns(row, one_way_ns) for row in sample]).T
 
+    def are_fast(self, rows: IntArray, one_way_ns: float) -> bool:
+        """Return True if most of `rows` were clearly faster than slow start allows."""
+        # The time without slow start is no guide here, because it leaves out the bit rates.
+        taken_ns, slow_ns, _ = self.compare(rows, one_way_ns)
+        return bool(np.mean(slow_ns > COLD_FACTOR * taken_ns) > 0.5)
+
     def _times_ns(self, row: int, one_way_ns: float) -> list[float]:
         """Use the block's own size, and scale its time from its routes to `one_way_ns`, since blocks differ in both."""
         taken_ns = self._log.held_ns[row] - self._log.proposed_ns[row]
@@ -101,7 +108,8 @@ def find_fragile_warm_start(setup: Setup, metrics: BlockMetrics) -> float | None
     """Return a block's time in slow start, in ns, if most blocks were clearly faster, although it could last for ever.
 
     Votes keep the windows open while views are short. But if one block in slow start silences the replicas for longer
-    than TCP's timeout, all their windows shrink. The next leader's block is then as slow, and so on for ever.
+    than TCP's timeout, all their windows shrink. The next leader's block is then as slow, and so on for ever. A run
+    that became fast again after its last stall has shown the opposite, and gives None.
     """
     transport, facts = setup.config.conditions.transport, setup.facts
     if transport is None or facts.forks or facts.leaderless or not len(metrics.finality_ns[0]):
@@ -117,8 +125,16 @@ def find_fragile_warm_start(setup: Setup, metrics: BlockMetrics) -> float | None
     silence_ns, _ = large.cold_and_warm_ns(large.size_bytes, large.delay_ns(QUORUM_SHARE))
     if silence_ns <= 2 * one_way_ns + rules.timeout_margin_ns:
         return None
-    # The time without slow start is no guide here, because it leaves out the bit rates.
-    taken_ns, slow_ns, _ = large.compare(large.final, one_way_ns)
-    if np.mean(slow_ns > COLD_FACTOR * taken_ns) <= 0.5:
+    after_stall = np.intersect1d(large.final, _final_after_last_stall(metrics))
+    if not large.are_fast(large.final, one_way_ns) or (len(after_stall) and large.are_fast(after_stall, one_way_ns)):
         return None
     return large.cold_and_warm_ns(large.size_bytes, one_way_ns)[0]
+
+
+def _final_after_last_stall(metrics: BlockMetrics) -> IntArray:
+    """Return the rows of the final blocks that were proposed after the last stall; none if the run had no stall."""
+    rows, finality_ns = metrics.finality_ns
+    proposed_ns = metrics.block_log.proposed_ns[rows]
+    final_ns = np.sort(proposed_ns + finality_ns)
+    resumed_ns = final_ns[1:][np.diff(final_ns) > STALL_FACTOR * np.median(finality_ns)]
+    return rows[proposed_ns >= resumed_ns[-1]] if len(resumed_ns) else rows[:0]

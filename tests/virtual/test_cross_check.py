@@ -89,7 +89,7 @@ def test_the_printed_option_leads_to_the_figure_in_one_step(command):
     assert "consensus.delta_ms=600" in option
     code, out, warnings = command("run", SIMPLEX, *slow, *shlex.split(option), "--out", "full")
     first, full = Result.read("first"), Result.read("full")
-    assert (code, warnings, full.cross_check, full.consensus.view_changes) == (0, [], None, 0)
+    assert (code, warnings, full.cross_check.full, full.consensus.view_changes) == (0, [], None, 0)
     assert full.consensus.committed_blocks >= 12
     assert first.cross_check.full.block.estimate_ms == pytest.approx(full.running.finality_ms.p50, rel=0.15)
     assert option in Markup(report_page(first, Path("first"))).striptags()
@@ -463,3 +463,112 @@ def test_a_run_that_was_stopped_early_says_why_it_has_no_check():
     stopped = simulate(make_scenario(SIMPLEX | {"duration_s": 600}), enough=lambda: True)
     assert stopped.partial
     assert with_cross_check(stopped, forced=True).cross_check.skipped == "the run was stopped early"
+
+
+# Slow start after idle in a scenario's own TCP
+
+TURNS = {
+    "duration_s": 12,
+    "committee": [{"on": "laboratory", "count": 4}],
+    "consensus": {"protocol": "simplex", "delta_ms": 2000},
+    "network": {"model": "fixed", "delay_ms": 80, "transport": {"kind": "tcp", "warm": True}},
+    "workload": {"block_bytes": 500_000},
+    "compute": {"signatures": "modelled"},
+}
+TUNED = "network.transport.restart_after_idle=false"
+ONCE = ("--repeat", "1", "--workers", "1", "--out", "study")
+
+
+def footnotes():
+    stored = json.loads(Path("study/study.json").read_text())
+    assert "slow start after idle delays" not in stored["verdict"]
+    return {each["text"]: each["variants"] for each in stored["caveats"] if "slow start" in each["text"]}
+
+
+@pytest.mark.parametrize("tables", [TURNS, SIMPLEX | {"network": {"model": "full"}, "duration_s": 10}])
+def test_a_run_that_slow_start_decides_gives_both_figures_and_the_option(tables, command):
+    slow = ("--set", "workload.block_bytes=500000", "consensus.delta_ms=2000", "consensus.protocol=tendermint")
+    _, out, warnings = command("run", tables, *slow, "--out", "default")
+    (option,) = re.findall(r"For a whole run with tuned TCP, add: (.*)", out)
+    assert command("run", tables, *slow, *shlex.split(option), "duration_s=2", "--out", "tuned")[2] == warnings == []
+    default, tuned = Result.read("default"), Result.read("tuned")
+    estimate = default.cross_check.tuned.block
+    assert estimate.estimate_ms == pytest.approx(tuned.running.finality_ms.p50, rel=0.1)
+    assert f"With tuned TCP, a block is final after about {estimate.estimate}." in " ".join(out.split())
+    assert (kinds(default), tuned.cross_check) == (["slow_start"], None)
+
+
+def test_queues_and_tuning_are_measured_apart():
+    result = checked(MINERS, *TCP, "network.isl_rate_gbps=0.05", "committee.0.count=8")
+    assert (result.cross_check.full.settings, result.cross_check.tuned.settings) == (["network.model=full"], [TUNED])
+    assert "slow_start" in kinds(result)
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        pytest.param(["consensus.protocol=pbft", "network.delay_ms=20", "duration_s=2"], id="a busy stable leader"),
+        pytest.param(["workload.block_bytes=10000", "consensus.parameters.block_interval_ms=1000"], id="small blocks"),
+        pytest.param(["network.loss=0.01", "workload.block_bytes=200000"], id="loss"),
+        pytest.param(["fault.0={kind='loss', target='all', rate=0.01}", "workload.block_bytes=200000"], id="a fault"),
+        pytest.param(["network.transport.kind=quic", "duration_s=2"], id="QUIC"),
+    ],
+)
+def test_no_rerun_is_planned_where_tuning_cannot_decide(settings):
+    result = simulate(make_scenario(TURNS, settings))
+    assert result.running.finality_ms is not None
+    assert with_cross_check(result, forced=True) is result
+
+
+def test_the_retransmissions_of_a_partition_are_not_taken_for_random_loss():
+    result = checked(TURNS, "fault.0={kind='partition', target=['replica/1'], window_s=[5, 6]}")
+    assert result.network.transport.retransmitted_bytes > 1448 * result.network.transport.restarted_messages / 10
+    assert kinds(result) == ["slow_start"]
+
+
+def test_a_narrow_uplink_is_told_from_slow_start_by_the_rerun():
+    result = checked(TURNS, "committee.0.uplink_mbps=8", "duration_s=30")
+    assert (result.cross_check.restarts_often, result.cross_check.tuned.moves, kinds(result)) == (True, False, [])
+
+
+@pytest.fixture
+def no_budget(monkeypatch):
+    for name in ("SHORT_EVENTS", "SUSPECT_EVENTS", "SHARE_OF_RUN", "SUSPECT_SHARE"):
+        monkeypatch.setattr(cross_check_plan, name, 1e-3)
+
+
+def test_without_budget_a_run_gets_the_option_alone(command, no_budget):
+    _, out, (warning,) = command("run", TURNS)
+    assert warning.endswith(f"delays large messages; to turn it off, add --set {TUNED}")
+    assert "tuned TCP" not in out
+
+
+def test_without_budget_a_stable_leader_that_paused_once_gets_no_note(no_budget):
+    cut = "fault.0={kind='partition', target=['replica/1', 'replica/2'], window_s=[3, 4]}"
+    result = checked(TURNS, "consensus.protocol=pbft", "network.delay_ms=40", cut)
+    assert result.network.transport.restarted_messages > 0
+    assert (result.cross_check.too_costly, kinds(result)) == (True, [])
+
+
+def test_a_study_has_one_footnote_on_slow_start_for_the_variants_that_it_slows(command):
+    """Under this load, Simplex has only the risk of a stall, and Jolteon is in slow start."""
+    loaded = TURNS | {"workload": {"transactions_per_s": 40, "transaction_bytes": 15_000}}
+    command("sweep", loaded, "--vary", "consensus.protocol=pbft,simplex", *ONCE)
+    ((text, variants),) = footnotes().items()
+    assert ("for good" in text, variants) == (True, ["simplex"])
+    _, out, warnings = command("sweep", loaded, "--vary", "consensus.protocol=pbft,simplex,jolteon", *ONCE)
+    ((text, variants),) = footnotes().items()
+    assert (variants, out.count(TUNED), "slow start" in "".join(warnings)) == (["jolteon"], 1, False)
+    assert re.search(rf"latencies are 0\.[1-3]\d* times as high; to turn it off, add --set {TUNED}", text)
+
+
+def test_without_budget_a_study_gets_the_option_alone(command, no_budget):
+    command("sweep", TURNS, "--vary", "workload.block_bytes=1000,500000", "--set", "duration_s=6", *ONCE)
+    text = f"TCP's slow start after idle delays large messages; to turn it off, add --set {TUNED}."
+    assert footnotes() == {text: ["block_bytes 500000"]}
+
+
+def test_a_study_of_both_settings_needs_no_rerun(command):
+    command("sweep", TURNS, "--vary", "network.transport.restart_after_idle=true,false", *ONCE)
+    assert footnotes() == {}
+    assert "cross_checks" not in json.loads(Path("study/study.json").read_text())

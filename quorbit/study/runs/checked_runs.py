@@ -24,6 +24,7 @@ from quorbit.virtual.reruns.cross_check_plan import (
     block_metric_of,
     is_suspect,
     plan_cross_check,
+    restarts_often,
     spent_events,
     too_costly,
 )
@@ -35,6 +36,7 @@ CrossChecks = Mapping[str, CrossCheck]
 class _Candidate(NamedTuple):
     job: Job
     plan: CrossCheckPlan
+    restarts_often: bool
     suspicion: tuple[int, float] = (0, 0.0)
     """The number of rules of thumb that suspect the run, and then the time in which a link sends a block's messages."""
 
@@ -56,7 +58,7 @@ def check_variants(
     for job in firsts:
         metric = block_metric_of(job.scenario)
         sound = [row for row in rows if row.variant == job.variant and is_sound(row) and row.numbers.get(metric)]
-        suspects = [row for row in sound if is_suspect(row.caveats)]
+        suspects = [row for row in sound if is_suspect(row.caveats) or restarts_often(job.scenario, row.numbers)]
         runs[job.variant] = sorted(suspects or sound, key=lambda row: row.numbers[metric])
     found = checker.check(some[-1] for some in runs.values() if some)
     cleared = (runs[name] for name, check in found.items() if check.full and not check.full.moves)
@@ -90,13 +92,14 @@ class _Checker:
         spent = sum_in_order(spent_events(row.numbers.get("engine.deliveries", 0), batched=row.batched) for row in rows)
         self._allowed = {each: math.inf if forced else allowed_events(spent, suspect=each) for each in (False, True)}
         self._left = dict(self._allowed)
+        self._has_tuned_variant = not all(job.scenario.network.transport.restart_after_idle for job in self.jobs_of(1))
 
     def check(self, rows: Iterable[Row]) -> dict[str, CrossCheck]:
         """Check runs of different variants, as far as the limits allow: the most suspect first, then the cheapest."""
         candidates = [each for each in map(self._plan, rows) if each is not None]
         candidates.sort(key=lambda each: (each.suspicion, -each.plan.events), reverse=True)
         skipped, jobs = {}, []
-        for job, plan, (rules, _) in candidates:
+        for job, plan, _, (rules, _) in candidates:
             if not plan.parts or plan.events > self._left[rules > 0]:
                 skipped[job.variant] = plan
                 continue
@@ -108,24 +111,28 @@ class _Checker:
         for job, row in zip(jobs, self._run(jobs) if jobs else (), strict=True):
             check = row.cross_check or CrossCheck(skipped=row.error)
             found[job.variant] = msgspec.structs.replace(check, repetition=job.repetition)
-        return found
+        often = {each.job.variant: each.restarts_often for each in candidates}
+        return {name: msgspec.structs.replace(check, restarts_often=often[name]) for name, check in found.items()}
 
     def _plan(self, row: Row) -> _Candidate | None:
         job = next(job for job in self.jobs_of(row.repetition) if job.variant == row.variant)
-        suspect = is_suspect(row.caveats)
-        plan = plan_cross_check(job.scenario, row.numbers, self._allowed[suspect], suspect=suspect, tuned=False)
+        tuned = job.scenario.network.transport.kind != "none" and not self._has_tuned_variant
+        often = tuned and restarts_often(job.scenario, row.numbers)
+        suspect = often or is_suspect(row.caveats)
+        plan = plan_cross_check(job.scenario, row.numbers, self._allowed[suspect], suspect=suspect, tuned=tuned)
         if plan is None:
             return None
-        return _Candidate(job, plan, _suspicion(job, row)) if suspect else _Candidate(job, plan)
+        return _Candidate(job, plan, often, _suspicion(job, row, often)) if suspect else _Candidate(job, plan, often)
 
 
-def _suspicion(job: Job, row: Row) -> tuple[int, float]:
+def _suspicion(job: Job, row: Row, often: bool) -> tuple[int, float]:
     network = job.scenario.network
     rates_gbps = [shell.isl_rate_gbps or network.isl_rate_gbps for shell in job.scenario.shell]
     if has_hosts_on_stations(job.scenario):
         rates_gbps.append(network.gsl_rate_mbps.up / 1e3)
     block_bytes = row.numbers["network.bytes"] / row.numbers["consensus.proposed_blocks"]
-    return sum(each.kind in NETWORK_KINDS for each in row.caveats), block_bytes / min(rates_gbps, default=math.inf)
+    rules = often + sum(each.kind in NETWORK_KINDS for each in row.caveats)
+    return rules, block_bytes / min(rates_gbps, default=math.inf)
 
 
 def _for_all(check: CrossCheck, varied: Collection[str]) -> CrossCheck:
@@ -139,8 +146,9 @@ def _for_all(check: CrossCheck, varied: Collection[str]) -> CrossCheck:
         keys = (each.partition("=")[0] for each in settings)
         return msgspec.structs.replace(rerun, settings=settings, varied=next(filter(varied.__contains__, keys), None))
 
-    changed = msgspec.structs.replace(check, full=shared(check.full), one_antenna=shared(check.one_antenna))
-    for name, rerun in (("full", changed.full), ("one_antenna", changed.one_antenna)):
+    reruns = {"full": shared(check.full), "one_antenna": shared(check.one_antenna), "tuned": shared(check.tuned)}
+    changed = msgspec.structs.replace(check, **reruns)
+    for name, rerun in reruns.items():
         if rerun and rerun.varied and rerun.varied.startswith("consensus.") and rerun.block.ratio < 1:
             # The gain is that of the longer Δ, which the study itself measures.
             why = "under the fuller model, a variant needs a longer Δ than its own"

@@ -38,7 +38,7 @@ CONFIRMATION: Final = "workload.confirmation_ms.p50"
 MINING_INTERVAL: Final = "consensus.mining_interval_ms"
 LONGER: Final = 1.1
 """Finality misleads if it is within this factor of the best, while transactions take longer by more than this."""
-_TOLD_ONCE: Final = (*WARNED, *NETWORK_KINDS, "unlimited_antennas")
+_TOLD_ONCE: Final = (*WARNED, *NETWORK_KINDS, "unlimited_antennas", "slow_start")
 _ONLY_SHIFTED: Final = 'the placement (but select = "spread" keeps nearly the same distances)'
 
 

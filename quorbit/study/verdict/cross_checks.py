@@ -12,6 +12,7 @@ from quorbit.diagnosis.caveats import NETWORK_KINDS, OVER_ITS_RATE, RunCaveat, a
 from quorbit.diagnosis.cross_check import (
     MOST_LOSSES,
     NOTABLE_RATIO,
+    SLOW_START,
     CrossCheck,
     Rerun,
     ScaledLoss,
@@ -47,6 +48,7 @@ def with_network_notes(
             doubts.setdefault(row.variant, []).append(caveat)
     measured, guessed = _measured_notes(checks, doubts, design, may_count), _guessed_notes(checks, doubts)
     absorbing = next((note for note in measured.values() if note.kind in NETWORK_KINDS), None)
+    slow_start = _slow_start_notes(checks, design)
 
     def noted(caveat: RunCaveat) -> RunCaveat:
         if caveat.kind not in NETWORK_KINDS:
@@ -55,7 +57,9 @@ def with_network_notes(
 
     def revise(row: Row, kept: Sequence[RunCaveat]) -> Row:
         notable = checks[row.variant].notable if row.variant in checks else []
-        caveats = [*(measured[rerun.name] for rerun in notable), *map(noted, kept)]
+        if slow_start:  # its option rules out the stall's effect too
+            kept = [each for each in kept if each.kind != "warm_connections"]
+        caveats = [*(measured[rerun.name] for rerun in notable), *slow_start.get(row.variant, ()), *map(noted, kept)]
         gone = {each.warning for each in (*row.caveats, *as_notes(row.caveats)) if each not in caveats}
         warnings = [each for each in row.warnings if each not in gone]
         return msgspec.structs.replace(row, caveats=caveats, warnings=warnings)
@@ -97,6 +101,19 @@ def _measured_notes(checks: CrossChecks, doubts: Doubts, design: Design, may_cou
         remedy = _advise_whole_runs(reruns, design, may_count)
         found[name] = RunCaveat(kind=kind, summary="; ".join(clauses), detail="", remedy=remedy)
     return found
+
+
+def _slow_start_notes(checks: CrossChecks, design: Design) -> dict[str, list[RunCaveat]]:
+    """Return the one note on slow start after idle, for each variant that has it."""
+    noted = [variant for variant, check in checks.items() if check.slow_start]
+    moved = {variant: rerun for variant in noted if (rerun := checks[variant].without_slow_start)}
+    note = SLOW_START
+    if moved:
+        changes = ", and ".join(_describe_changes(list(moved.values())))
+        where = f" ({design.describe(moved)})" if len(moved) < len(noted) else ""
+        summary = f"{note.summary}: in a few blocks without it, {changes}{where}"
+        note = msgspec.structs.replace(note, summary=summary)
+    return {variant: [note] for variant in noted}
 
 
 def _describe_changes(reruns: Sequence[Rerun]) -> Iterator[str]:

@@ -28,7 +28,7 @@ from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.result.build_result import block_metrics
 from quorbit.scenario import Scenario, ScenarioError
-from quorbit.scenario.assumptions.network import NO_RESTART, ONE_ANTENNA, TCP_AND_QUEUES, full_model_settings
+from quorbit.scenario.assumptions.network import NO_RESTART, ONE_ANTENNA, TCP_AND_QUEUES, TUNED_TCP, full_model_settings
 from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.quantities import MAX_TIME_S
 from quorbit.virtual.reruns.cross_check_plan import (
@@ -41,6 +41,7 @@ from quorbit.virtual.reruns.cross_check_plan import (
     blocks_per_s,
     is_suspect,
     plan_cross_check,
+    restarts_often,
     spent_events,
 )
 from quorbit.virtual.reruns.first_blocks import FirstBlocks, rerun_blocks
@@ -103,7 +104,8 @@ def with_cross_check(result: Result, *, forced: bool) -> Result:
     spent = spent_events(engine.deliveries, batched=engine.is_batched)
     is_sound = result.ok and not (result.partial or result.invalid or result.outcome.is_interrupted)
     guesses = result.caveats or ()
-    suspect = is_suspect(guesses)
+    often = is_sound and restarts_often(result.scenario, numbers)
+    suspect = often or is_suspect(guesses)
     allowed = math.inf if forced else allowed_events(spent, suspect=suspect)
     plan = plan_cross_check(result.scenario, numbers if is_sound else {}, allowed, suspect=suspect)
     if plan is None:
@@ -111,6 +113,7 @@ def with_cross_check(result: Result, *, forced: bool) -> Result:
     check = (
         CrossCheck(skipped="the run was stopped early") if result.partial else run_cross_check(result.scenario, plan)
     )
+    check = msgspec.structs.replace(check, restarts_often=often)
     caveats = check.revise(guesses)
     before, after = ([note.warning for note in as_notes(each)] for each in (guesses, caveats))
     warnings = [each for each in result.warnings if each in after or each not in before]
@@ -149,7 +152,10 @@ def run_cross_check(
     one_antenna = measure("one_antenna", ONE_ANTENNA.name, ONE_ANTENNA.settings)
     settings, adds_transport = full_model_settings(scenario), scenario.network.transport.kind == "none"
     full = measure("full", TCP_AND_QUEUES if adds_transport else "queues", settings)
-    tuned = measure("tuned", "tuned TCP and queues", [*settings, NO_RESTART]) if full and full.moves else None
+    if adds_transport:
+        tuned = measure("tuned", "tuned TCP and queues", [*settings, NO_RESTART]) if full and full.moves else None
+    else:
+        tuned = measure("tuned", TUNED_TCP.name, [NO_RESTART])
     return CrossCheck(
         adds_transport=adds_transport,
         full=full,

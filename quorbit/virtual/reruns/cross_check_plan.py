@@ -21,6 +21,7 @@ from quorbit.diagnosis.cross_check import (
     CrossCheck,
 )
 from quorbit.measure.lead_in import counted_s
+from quorbit.network.transport.rules import TransportRules
 from quorbit.node.external.command import command_of
 from quorbit.scenario import Scenario
 from quorbit.scenario.assumptions.alternatives import (
@@ -53,6 +54,12 @@ CHEAP_EVENTS: Final = 100_000
 """A rerun has the most blocks of `LENGTHS` with which the cross-check costs no more than this, or else the fewest."""
 TABLE_SAMPLES: Final = 3
 """Where a run predicts each host group's stale rate, a rerun also sends about this many blocks from each."""
+OFTEN: Final = 0.1
+"""The share of the blocks' copies that must restart in slow start for a run to be suspect. To delay the median block,
+it takes a third of the copies of every second block."""
+LOSSY: Final = 0.1
+"""From this many randomly lost segments per restarted message, loss limits the windows. Tuning then changes little, and
+the ratio of a few blocks is mostly noise."""
 GIVEN_UP: Final = "the reruns cost far more than estimated, and were given up; --cross-check finishes them"
 REPLICA_SHARES: Final = {FINALITY: (0.5, True), PROPAGATION_TO_50: (0.5, False), PROPAGATION_TO_90: (0.9, False)}
 """For each time of a block, the share of the replicas that it waits for, and whether they must have committed it."""
@@ -106,10 +113,12 @@ class _Costs(NamedTuple):
     """The cost of building the network."""
     own_block: float
     full_block: float
+    full_parts: Collection[Part]
+    """The reruns whose blocks cost `full_block`."""
 
     def total(self, blocks: int, parts: Collection[Part]) -> float:
         """Return the cost of these reruns, and of the one that they compare with."""
-        each = [self.own_block, *(self.own_block if part == "one_antenna" else self.full_block for part in parts)]
+        each = [self.own_block, *(self.full_block if part in self.full_parts else self.own_block for part in parts)]
         return len(each) * self.start + blocks * sum_in_order(each)
 
 
@@ -121,6 +130,20 @@ def spent_events(deliveries: float, *, batched: bool) -> float:
 def is_suspect(caveats: Iterable[RunCaveat]) -> bool:
     """Return True if a rule of thumb suspects that the lack of a transport or of queues has decided a run."""
     return any(each.kind in NETWORK_KINDS for each in caveats)
+
+
+def restarts_often(scenario: Scenario, numbers: Mapping[str, float]) -> bool:
+    """Return True if a run's counts make it suspect that slow start after idle has decided it."""
+    restarts = _restarts(scenario, numbers)
+    return restarts > 0 and restarts >= OFTEN * numbers["consensus.proposed_blocks"] * (_hosts(scenario) - 1)
+
+
+def _restarts(scenario: Scenario, numbers: Mapping[str, float]) -> float:
+    """Return the number of a run's messages that restarted in slow start; 0 if random loss decides their times."""
+    restarts = numbers.get("network.transport.restarted_messages", 0)
+    lost = numbers.get("network.transport.retransmitted_bytes", 0) / TransportRules().segment_bytes
+    is_random = scenario.network.loss or any(0 < (fault.rate or 0) < 1 for fault in scenario.active_faults)
+    return 0 if is_random and lost >= LOSSY * restarts else restarts
 
 
 def allowed_events(spent: float, *, suspect: bool) -> float:
@@ -152,9 +175,9 @@ def plan_cross_check(
     """Plan reruns that cost at most `allowed` events; None if the scenario has no simplification to check.
 
     `numbers` are those of the scenario's run. They are empty if its figures are unfit to be scaled. `tuned` also tries
-    tuned TCP.
+    tuned TCP, where the reruns add a transport or the run's own has restarted in slow start.
     """
-    parts = [each for each in _simplifications(scenario) if tuned or each != "tuned"]
+    parts = [each for each in _simplifications(scenario, numbers) if tuned or each != "tuned"]
     if not parts:
         return None
     forks, metric = load_scenario_protocol(scenario).facts.forks, block_metric_of(scenario)
@@ -175,7 +198,8 @@ def plan_cross_check(
     fitting = (each for each in LENGTHS if costs.total(width * each + samples, affordable) <= cheap)
     blocks = width * next(fitting, LENGTHS[-1])
     of_clients = (CONFIRMATION, TRANSACTION_LATENCY) if scenario.client and not forks else ()
-    is_cut = samples < wanted or ("full" in parts and "full" not in affordable)
+    essential = {"full"} if scenario.network.transport.kind == "none" else {"full", "tuned"}
+    is_cut = samples < wanted or any(each in essential and each not in affordable for each in parts)
     return CrossCheckPlan(
         parts=affordable,
         skipped=skipping.skipped if is_cut else None,
@@ -193,8 +217,8 @@ def plan_cross_check(
     )
 
 
-def _simplifications(scenario: Scenario) -> list[Part]:
-    network, found = scenario.network, list[Part]()
+def _simplifications(scenario: Scenario, numbers: Mapping[str, float]) -> list[Part]:
+    network, found = scenario.network, list[Part](["tuned"] if _restarts(scenario, numbers) else [])
     if network.laboratory or not has_connections(scenario) or not uses_satellites(scenario):
         return found
     if network.transport.kind == "none":
@@ -224,10 +248,13 @@ def _count_predicted_tables(scenario: Scenario, numbers: Mapping[str, float]) ->
     return count if count > 1 and is_steady else 0
 
 
+def _hosts(scenario: Scenario) -> int:
+    return sum(table.count or len(scenario.ground_station) for table in scenario.committee)
+
+
 def _estimate_costs(scenario: Scenario, numbers: Mapping[str, float], *, suspect: bool) -> _Costs:
     """Estimate what reruns cost. A run that is not `suspect` must not get slow, so no message counts as light there."""
     satellites = sum(map(Places(scenario).satellites, scenario.shell))
-    hosts = sum(table.count or len(scenario.ground_station) for table in scenario.committee)
     delivery = _DELIVERY if command_of(scenario.consensus.protocol) is None else _PROGRAM_DELIVERY
     deliveries = numbers["engine.deliveries"] * counted_s(numbers) / numbers["engine.virtual_s"]
     crossings, size_bytes = numbers.get("network.link_transmissions"), numbers.get("network.link_bytes")
@@ -242,5 +269,6 @@ def _estimate_costs(scenario: Scenario, numbers: Mapping[str, float], *, suspect
         full = bursts + _SHRED_CROSSING * crossings / blocks
     elif suspect:
         full = bursts + _LIGHT_MESSAGE * deliveries / blocks
-    own = exact if has_queues(scenario) else handlers
-    return _Costs(satellites * (_SATELLITE + _ROUTE_PER_SATELLITE * hosts), own, full)
+    own = full if scenario.network.model == "full" else exact if has_queues(scenario) else handlers
+    full_parts: list[Part] = ["full", "tuned"] if scenario.network.transport.kind == "none" else ["full"]
+    return _Costs(satellites * (_SATELLITE + _ROUTE_PER_SATELLITE * _hosts(scenario)), own, full, full_parts)
