@@ -142,7 +142,7 @@ def _restarts(scenario: Scenario, numbers: Mapping[str, float]) -> float:
     """Return the number of a run's messages that restarted in slow start; 0 if random loss decides their times."""
     restarts = numbers.get("network.transport.restarted_messages", 0)
     lost = numbers.get("network.transport.retransmitted_bytes", 0) / TransportRules().segment_bytes
-    is_random = scenario.network.loss or any(0 < (fault.rate or 0) < 1 for fault in scenario.active_faults)
+    is_random = scenario.network.loss or any(0 < each.values.get("rate", 0) < 1 for each in scenario.active_faults)
     return 0 if is_random and lost >= LOSSY * restarts else restarts
 
 
