@@ -48,8 +48,8 @@ class BlockTimes:
         self.sorted_ms, self.arrivals_ns = np.sort(took_ms[arrived]), np.sort([*reached_ns[arrived], NEVER_NS])
         sizes, up = np.array([block.payload.size_bytes for block in log.blocks]), log.up_within(end_ns, end_ns)
         can_arrive = up[proposers] & ((metrics.base & up) @ (committee.stakes or [1] * log.n) >= committee.quorum)
-        is_missing = counts & can_arrive & log.published & (sizes > sizes[arrived].max(initial=-1))
-        self.missing_ms = float(took_ms[is_missing].max(initial=0))
+        is_larger = sizes > sizes[(reached_ns != NEVER_NS) | (log.committed_ns != NOT_YET).any(axis=1)].max(initial=-1)
+        self.missing_ms = float(took_ms[counts & can_arrive & log.published & is_larger].max(initial=0))
         """The longest wait for a block that never arrived, and is larger than all that did."""
         kinds = (FAULTS[fault.kind] for fault in scenario.active_faults)
         is_lost = scenario.network.loss and scenario.network.transport.kind == "none"

@@ -109,6 +109,12 @@ def test_blocks_that_a_fault_held_up_are_not_blamed_on_the_timeout(tables):
     assert not advice_on_timeouts(result)
 
 
+def test_a_run_without_a_block_gets_no_advice_on_timeouts():
+    result = with_timeout("pbft", 40, fault=[fault("crash", ["replica/0", "replica/1", "replica/2"], 0)])
+    assert result.consensus.proposed_blocks == 0
+    assert not advice_on_timeouts(result)
+
+
 class Understating(HotStuff):
     """Leaders claim half the size of a block's transactions, which honest voters reject."""
 

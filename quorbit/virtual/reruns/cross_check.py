@@ -254,7 +254,7 @@ class _Reruns:
 
     def _is_delta_short(self, run: FirstBlocks) -> bool:
         """Return True also if a whole run would find that blocks are late, among the timeouts of a fault."""
-        has_own_timeouts = bool(self._own.run.block_log.view_changes_ns) and not self._plan.forks
+        has_own_timeouts = bool(self._own.run.block_log.view_changes_ns and run.machine.setup.facts.timeout_deltas)
         setup, watch, end_ns = run.machine.setup, run.machine.watch, run.report.reached_ns
         is_blamed = has_own_timeouts and BlockTimes(setup, block_metrics(setup, watch, end_ns)[0]).are_late
         return is_blamed or self._has_more_timeouts(run.block_log)
