@@ -124,7 +124,7 @@ def test_a_row_without_a_name_has_no_heading() -> None:
     """What a fault cost stands in a second row."""
     crash = 'fault=[{kind="crash", target="replica/3", window_s=[1, 1.5]}]'
     page = report_page(simulate(load_scenario("smoke", ["duration_s=2", crash])), Path("runs/one"))
-    assert re.search(r"committed during the fault; \d+ blocks? by honest proposers went stale", page)
+    assert "committed during the fault; 0 blocks by honest proposers went" in page
     assert not re.search(r'<th scope="row">\s*<td', page)
 
 
