@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from quorbit.network.transport.silences import Silence
     from quorbit.world.run_settings import Setup
 
+SILENT_CONNECTIONS: Final = "silent_connections"
 SHORT_WAIT_NS: Final = 2 * SECOND_NS
 """The advice does not shorten such a wait: a new connection sends its handshake after 0, 1 and 3 of its 5 seconds."""
 EXAMINED: Final = 8
@@ -34,7 +35,7 @@ def silence_caveats(setup: Setup, metrics: BlockMetrics, silences: Sequence[Sile
     for returned_ns in sorted(waits_ns, key=lambda at_ns: -max(waits_ns[at_ns]))[:EXAMINED]:
         if detail := _describe_wait(metrics, returned_ns, waits_ns[returned_ns]):
             yield RunCaveat(
-                kind="silent_connections",
+                kind=SILENT_CONNECTIONS,
                 summary="most of a recovery is the transport's wait for its next retransmission",
                 detail=detail,
                 remedy="real programs dial again sooner, so set network.transport.give_up_s ="

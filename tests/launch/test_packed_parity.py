@@ -48,6 +48,11 @@ CASES = {
         "committee": [{"on": "laboratory", "count": 3, "parameters": {"block_interval_ms": each}} for each in (0, 50)]
     },
     "tcp": {"network": {"transport": {"kind": "tcp", "lanes": "by_type"}}, "client": CLIENTS},
+    "connections that give up": {
+        "duration_s": 1.5,
+        "network": {"transport": {"kind": "tcp", "give_up_s": 0.2}},
+        "fault": [{"kind": "partition", "target": "replica/3", "window_s": [0.2, 0.7]}],
+    },
 }
 QUICK = {"small mempools, slow hashing and a crash", "pull gossip with clients and a crash"}
 

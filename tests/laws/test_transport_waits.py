@@ -4,6 +4,7 @@ import pytest
 
 from quorbit import make_scenario, simulate
 from tests.cases import validated
+from tests.study.test_chart import study_of
 
 OUTAGES_S = [[10, 30], [60, 105], [135, 225], [255, 415]]
 
@@ -63,6 +64,9 @@ def test_a_run_that_ends_in_silence_says_so_once():
     result = run("raft", [[2, 12], [14, 28]], 33, count=3)
     assert [each.recovery.silent_ms for each in result.faults] == [2000, 5000]
     (note,) = notes(result)
+    study = study_of(["title=a,b"], (1, 2), fields=lambda _: {"caveats": [note], "warnings": [note.warning]})
+    assert [each.text for each in study.caveats if "give_up_s" in each.text] == [note.footnote]
+    assert not study.describe_warnings(), "a study has only the footnote"
     assert "still silent when the run ended, 5 s after their paths returned at 28 s" in note.detail
 
 

@@ -16,6 +16,7 @@ from typing import Final
 
 from quorbit.diagnosis.caveats import CLUSTERED, UNDELIVERED, UNREACHABLE_REPLICA, RunCaveat
 from quorbit.diagnosis.run_length import advise_length
+from quorbit.diagnosis.silent_connections import SILENT_CONNECTIONS
 from quorbit.measure.lead_in import counted_s
 from quorbit.measure.result_structs import OutOf
 from quorbit.report.number_format import counted, named_replicas
@@ -504,7 +505,7 @@ def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
     groups: dict[tuple[str, int], list[tuple[str, str]]] = {}
     for row in rows:
         seen: list[str] = []
-        in_footnotes = {caveat.warning for caveat in row.caveats if not caveat.detail}
+        in_footnotes = {each.warning for each in row.caveats if not each.detail or each.kind == SILENT_CONNECTIONS}
         # Similar warnings of one run are about different things, such as two faults.
         for text in (text for text in row.warnings if text not in in_footnotes):
             groups.setdefault((skeleton := _normalise_warning(text), seen.count(skeleton)), []).append(
