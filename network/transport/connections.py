@@ -126,7 +126,8 @@ class Connections:
 
     def reopen(self, source: int, targets: Sequence[int], now_ns: int) -> None:
         """Replace the connections from `source` to `targets` by cold ones, which wait for no retransmission timer."""
-        self.counters.silences.end(source, targets, now_ns)
+        if targets:
+            self.counters.silences.give_up(source, targets, now_ns)
         lanes = [by_target for (sender, _), by_target in self._open.items() if sender == source]
         for by_target in lanes:
             for target in by_target.keys() & targets:

@@ -28,14 +28,15 @@ class SilenceLog:
 
     by_source: dict[int, list[Silence]] = field(default_factory=dict)
     gave_up_ns: list[int] = field(default_factory=list)
-    """The times at which connections gave up, and so lost the messages that they held."""
+    """The times at which connections gave up, or gossip took back peers that it had dropped. Both lose messages."""
 
     def note(self, silence: Silence) -> None:
         self.by_source.setdefault(silence.source, []).append(silence)
 
-    def end(self, source: int, targets: Collection[int], now_ns: int) -> None:
-        """End the silences of connections that are replaced at `now_ns`, before their timers expire."""
-        if targets and (noted := self.by_source.get(source)):
+    def give_up(self, source: int, targets: Collection[int], now_ns: int) -> None:
+        """Note that connections are replaced at `now_ns`, which ends their silences before their timers expire."""
+        self.gave_up_ns.append(now_ns)
+        if noted := self.by_source.get(source):
             noted[:] = [
                 each._replace(until_ns=min(each.until_ns, now_ns)) if each.target in targets else each
                 for each in noted
