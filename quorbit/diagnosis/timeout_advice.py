@@ -54,8 +54,8 @@ class BlockTimes:
         kinds = (FAULTS[fault.kind] for fault in scenario.active_faults)
         is_lost = scenario.network.loss and scenario.network.transport.kind == "none"
         if is_lost or not all(kind.stops_nodes or kind.harms == "places" for kind in kinds):
-            # A lost or withheld block is fetched after a timer, so only the fastest one is sure to show the network.
-            took_ms[:] = self.sorted_ms.min(initial=np.inf)
+            # A lost or withheld block comes after a timer or never, so only the fastest is sure to show the network.
+            took_ms[:], self.missing_ms = self.sorted_ms.min(initial=np.inf), 0.0
         is_overtaken = overlaps(log.proposed_ns, until_ns, [(at_ns, at_ns) for at_ns in log.view_changes_ns.values()])
         late = np.sum(arrived & (took_ms > np.where(is_overtaken, self.timeout_ms / 2, self.timeout_ms)))
         self.are_late = bool(late >= max(FEW_VIEW_CHANGES if log.commits else 1, FEW_PER_BLOCK * arrived.sum()))

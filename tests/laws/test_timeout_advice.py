@@ -93,3 +93,13 @@ def test_faults_are_not_blamed_on_blocks_and_a_smaller_delta_deposes_no_live_lea
         intact, faulty = run(settings), run(settings | {"fault": FAULTS[faults]})
         assert intact.consensus.committed_blocks > intact.consensus.view_changes == 0
         assert not [each for each in (*intact.warnings, *faulty.warnings) if "too short" in each]
+
+
+def test_a_block_in_a_blackhole_gives_no_lower_limit():
+    """A transport keeps resending it, so the run counts no dropped message."""
+    relays = [f"sat/s1/0{plane}/0{slot}" for plane in range(8) for slot in (1, 4, 7)]
+    result = run(
+        {"duration_s": 14, "consensus.protocol": "hotstuff", "fault": [{"kind": "blackhole", "target": relays}]}
+    )
+    assert (result.consensus.committed_blocks, dict(result.network.drops)) == (0, {})
+    assert not advice_on_timeouts(result)
