@@ -15,7 +15,6 @@ from quorbit.time_units import format_duration
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
     from quorbit.network.transport.silences import Silence
-    from quorbit.world.run_settings import Setup
 
 SILENT_CONNECTIONS: Final = "silent_connections"
 SHORT_WAIT_NS: Final = 2 * SECOND_NS
@@ -24,14 +23,14 @@ EXAMINED: Final = 8
 """Number of the times at which paths returned that are examined, from the one with the longest wait."""
 
 
-def silence_caveats(setup: Setup, metrics: BlockMetrics, silences: Sequence[Silence]) -> Iterator[RunCaveat]:
-    """Yield at most one caveat, and none if connections already give up as soon as it would advise."""
-    if setup.scenario.network.transport.give_up_s <= ETCD_GIVE_UP_S:
-        return
+def silence_caveats(metrics: BlockMetrics, silences: Sequence[Silence]) -> Iterator[RunCaveat]:
+    """Yield at most one caveat, and only for a wait that its advice would shorten."""
     waits_ns: dict[int, list[int]] = {}
     for each in silences:
-        if each.until_ns - each.returned_ns > SHORT_WAIT_NS:
-            waits_ns.setdefault(each.returned_ns, []).append(each.until_ns - each.returned_ns)
+        down_ns, wait_ns = each.returned_ns - each.cut_ns, each.until_ns - each.returned_ns
+        # After a shorter cut, giving up comes hardly sooner than the retransmission, and loses messages too.
+        if wait_ns > SHORT_WAIT_NS and max(down_ns, wait_ns) > ETCD_GIVE_UP_S * SECOND_NS:
+            waits_ns.setdefault(each.returned_ns, []).append(wait_ns)
     for returned_ns in sorted(waits_ns, key=lambda at_ns: -max(waits_ns[at_ns]))[:EXAMINED]:
         if detail := _describe_wait(metrics, returned_ns, waits_ns[returned_ns]):
             yield RunCaveat(

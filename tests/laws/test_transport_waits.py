@@ -70,6 +70,13 @@ def test_a_run_that_ends_in_silence_says_so_once():
     assert "still silent when the run ended, 5 s after their paths returned at 28 s" in note.detail
 
 
+def test_a_short_cut_gets_no_advice_that_would_slow_its_recovery():
+    waiting, redialling = (run("simplex", [[2, 6]], 14, **keys) for keys in ({}, {"give_up_s": 5}))
+    recovery = waiting.faults[0].recovery
+    assert 2000 < recovery.silent_ms < recovery.level_ms < redialling.faults[0].recovery.level_ms
+    assert not notes(waiting)
+
+
 def test_a_silence_that_the_recovery_did_not_need_gets_no_note():
     """Only two followers are cut off from each other, and a quorum does without their link."""
     result = run("pbft", [[2, 17]], 30, fault={"kind": "loss", "rate": 1.0, "target": "link/lab/2~lab/3"})
