@@ -29,6 +29,7 @@ from quorbit.scenario.assumptions.alternatives import (
     has_connections,
     has_hosts_on_stations,
     has_queues,
+    has_shortcuts,
     uses_satellites,
 )
 from quorbit.scenario.checks.protocol import load_scenario_protocol
@@ -269,6 +270,6 @@ def _estimate_costs(scenario: Scenario, numbers: Mapping[str, float], *, suspect
         full = bursts + _SHRED_CROSSING * crossings / blocks
     elif suspect:
         full = bursts + _LIGHT_MESSAGE * deliveries / blocks
-    own = full if scenario.network.model == "full" else exact if has_queues(scenario) else handlers
+    own = full if has_shortcuts(scenario) else exact if has_queues(scenario) else handlers
     full_parts: list[Part] = ["full", "tuned"] if scenario.network.transport.kind == "none" else ["full"]
     return _Costs(satellites * (_SATELLITE + _ROUTE_PER_SATELLITE * _hosts(scenario)), own, full, full_parts)
