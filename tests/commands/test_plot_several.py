@@ -142,7 +142,7 @@ def test_each_run_carries_its_caveats():
     runs = [LabelledRun.of(*each, "finality") for each in zip("abcd", (plain, partial, invalid, large), strict=True)]
     figure = several_runs(runs, "finality", 3.5)
     assert legend_of(figure)[:3] == ["a", "b †", "c ‡"]
-    for note in ("† Partial", "‡ Invalid", "There is no transport"):
+    for note in ("† Partial", "‡ Invalid", "TCP is not modelled"):
         assert note in notes_of(figure)
 
 

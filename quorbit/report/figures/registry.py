@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import numpy as np
 
 from quorbit.bounds.run_setup import SHORT_RUN_NS
-from quorbit.diagnosis.caveats import as_notes
 from quorbit.report.figures.block_times import is_mined
 from quorbit.report.figures.canvas import FULL_IN, HALF_IN, add_footnotes
+from quorbit.report.figures.caveat_keys import describe_briefly
 from quorbit.report.figures.contact_timeline import timeline, timeline_summary
 from quorbit.report.figures.laser_map import has_busy_lasers, lasers, lasers_summary, links, links_summary
 from quorbit.report.figures.latency_curves import finality, finality_summary, propagation, propagation_summary
@@ -130,7 +130,8 @@ def standalone_figure(result: Result, name: str, /, **options: Any) -> Figure:
     """Draw the figure `name` for use outside the report, with the run's caveats below it."""
     entry = FIGURES[name]
     figure = entry.draw(result, **{"width_in": entry.width_in, **options})
-    add_footnotes(figure, [note.footnote for note in as_notes(result.caveats or ())])
+    briefs = dict.fromkeys(describe_briefly(each.kind, each.summary) for each in result.caveats or ())
+    add_footnotes(figure, [" ".join(briefs)] if briefs else [])
     return figure
 
 

@@ -7,9 +7,9 @@ import textwrap
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from quorbit.diagnosis.caveats import as_notes
 from quorbit.network.tables.text_files import without_controls
 from quorbit.report.figures.canvas import LETTER_IN, add_footnotes, add_legend, new_figure, styled
+from quorbit.report.figures.caveat_keys import describe_briefly
 from quorbit.report.figures.latency_curves import RunCurve, draw_run_curves, finality_of_run, propagation_of_run
 from quorbit.report.number_format import mark_footnotes
 from quorbit.report.run_tables import is_overloaded
@@ -90,8 +90,7 @@ def _doubts(result: Result) -> Iterator[str]:
         yield "A check failed."
     if is_overloaded(result):
         yield "The chain is overloaded."
-    # The remedies of many runs would fill the figure.
-    yield from (f"{note.summary[:1].upper()}{note.summary[1:]}." for note in as_notes(result.caveats or ()))
+    yield from (describe_briefly(each.kind, each.summary) for each in result.caveats or ())
 
 
 def describe_missing(runs: Sequence[LabelledRun], name: str) -> list[str]:

@@ -1,0 +1,35 @@
+"""A few words for each caveat. Figures go into papers, so details and advice stay on the page and in the terminal."""
+
+from __future__ import annotations
+
+from typing import Final
+
+_SHORTER: Final = {
+    "no_transport": "TCP is not modelled",
+    "overloaded_link": "queues at links are not modelled",
+    "handover_gaps": "messages lost in handovers are not sent again",
+    "slow_start": "TCP's slow start delays large messages",
+    "unlimited_antennas": "stations have unlimited antennas",
+    "no_access_delay": "ground links have no access delay",
+    "unscaled_peers": "gossip peers do not fit the number of hosts",
+    "full_uplinks": "uplinks are full",
+    "full_buffers": "buffers overflowed",
+    "silent_connections": "the transport's wait delays the recovery",
+    "unreachable": "a replica was unreachable for a time",
+    "missed_events": "the run ends before its events",
+    "few_blocks": "too few blocks",
+    "stalled_lead_in": "the window began with a stall",
+    "failed": "some runs have no value",
+    "undecided": "some runs are undecided",
+    "unfilled": "the load did not fill the blocks",
+    "spared_leader": "the fault hit the leader unequally",
+    "refused": "cannot run",
+    "model": "at the limit of the model",
+}
+"""By kind, for the caveats whose summary is long, or may name a key, an option or an error."""
+
+
+def describe_briefly(kind: str, summary: str) -> str:
+    """Return a caveat as a short sentence."""
+    words = _SHORTER.get(kind, summary)
+    return f"{words[:1].upper()}{words[1:]}."
