@@ -38,8 +38,10 @@ BLOCK: Final = re.compile(
     r".*?(<!-- /\2 -->)",
     re.DOTALL,
 )
+VERDICT: Final = re.compile(r"\A(?:[^|\n].*\n\n){1,2}(?:- .*\n)+")
+"""The headings and the list above a study's table. The pages tell the findings in their own words."""
 LEFT_OUT: Final = re.compile(
-    r"^(\d+ repetitions |.+: replica \d+ committed nothing |Blocks are mined at "
+    r"^(\d+ repetitions |.+, replica \d+ committed nothing |Blocks are mined at "
     r"|Hosts in orbit start |Some ground links are idealised|Delays over fibre are estimated ).*\n+",
     re.MULTILINE,
 )
@@ -118,7 +120,7 @@ def printed(command: str) -> str:
     program, *words = command.split()
     words = ["-m", program, *words, "--format", "markdown"] if program == "quorbit" else words
     done = subprocess.run([sys.executable, *words], check=True, stdout=subprocess.PIPE, text=True)
-    return LEFT_OUT.sub("", done.stdout).strip() + "\n"
+    return LEFT_OUT.sub("", VERDICT.sub("", done.stdout)).strip() + "\n"
 
 
 def draw(study: str) -> None:

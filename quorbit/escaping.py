@@ -66,6 +66,12 @@ def markdown_table(
     return "\n".join([*above, table, *(f"{_markdown_paragraph(note)}\n" for note in notes)])
 
 
+def markdown_list(above: Sequence[str], items: Sequence[str]) -> str:
+    """Format a Markdown list, below some paragraphs."""
+    paragraphs = "".join(f"{_markdown_paragraph(text)}\n\n" for text in above)
+    return paragraphs + "".join(f"- {_markdown_paragraph(item)}\n" for item in items)
+
+
 def _markdown_line(cells: Sequence[str]) -> list[str]:
     return [_MARKDOWN.sub(r"\\\g<0>", _LINE_BREAKS.sub(" ", cell)) for cell in cells]
 

@@ -57,7 +57,6 @@ def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *
     from quorbit.report.number_format import counted
     from quorbit.study.design.run_labels import label_variant
     from quorbit.study.runs.first_runs import FIRST_RUNS
-    from quorbit.study.worlds.traded_rates import RATES
 
     if name not in SHARED_FIGURES:
         why = f"{name}: shows one run; for a study, draw {' or '.join(SHARED_FIGURES)}, or name no figure"
@@ -78,8 +77,7 @@ def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *
     if len(rows) < len(with_curve):
         notes.append("They are spread from the fastest to the slowest.")
         print(f"to draw others, quorbit run their files in {folder / FIRST_RUNS}, and plot these runs", file=sys.stderr)
-    of_all = (each for each in study.caveats if each.kind == RATES or not (each.variants or each.marked))
-    notes += map(study.for_paper, of_all)
+    notes += study.describe_assumed()
     runs = _repeat(study, rows, scenarios, name)
     runs += [
         LabelledRun(label_variant(study.design, row.variant), None, ()) for row in firsts if metric not in row.numbers

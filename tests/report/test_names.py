@@ -72,13 +72,12 @@ def test_a_studys_page_and_its_chart(names):
 
 
 def test_the_first_sentence_of_a_verdict_is_whole():
-    title, *_ = Page(study_page(study_of(["St. Louis (a) b", "c"]))).of("p")
-    assert title.startswith("St. Louis (a) b and c tie in median finality at 10")
-    assert title.endswith("ms; they may still differ by 6.5 %.")
+    (line,) = Page(study_page(study_of(["St. Louis (a) b", "c"]))).of("li")
+    assert line == '"c" is within 7 % of "St. Louis (a) b".'
 
 
 def test_a_number_and_its_interval_stand_on_one_line():
-    assert re.search(r"answer.>.*\d\xa0±\xa0[\d.]+\xa0ms.*</p>", study_page(study_of(["fast", "slow"])))
+    assert re.search(r"answer.>.*\d\xa0±\xa0[\d.]+\xa0ms", study_page(study_of(["fast"])))
 
 
 @pytest.fixture(scope="module")

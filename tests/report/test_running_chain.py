@@ -146,7 +146,7 @@ def test_a_study_shows_what_the_shortest_slot_loses(tmp_path):
     findings = run_study(late, vary=vary, repeat=2, workers=1, out=tmp_path)._findings
     assert findings.metric == "running.finality_ms.p50"
     assert make_tables(findings)[0].header[2:4] == ["Stale rate (%)", "Share of wrong votes (%)"]
-    assert "of the votes named a wrong head" in findings.verdict
+    assert "consensus.heads.wrong_vote_share" in {each.metric for each in findings.contrasts}
 
 
 def test_the_answer_says_if_only_the_first_epoch_is_final():
@@ -169,4 +169,4 @@ def test_a_study_does_not_blame_the_shortest_slot_for_what_all_lose(tmp_path):
     vary = {"consensus.parameters.slot_ms": [4000, 4001]}
     study = run_study(late, vary=vary, repeat=2, workers=1, out=tmp_path)
     assert min(study.table("consensus.heads.wrong_vote_share")["mean"].to_pylist()) > 0.1
-    assert "wrong head" not in study._findings.verdict
+    assert "wrong votes" not in study.answer

@@ -127,7 +127,7 @@ def test_a_variant_that_does_not_report_a_name_is_not_ranked():
     assert "no honest replica measured a value of this name" in caveat.text
 
 
-@pytest.mark.parametrize(("size", "shown"), [(-1, "has -2"), (1e-12, "1 × 1e-12"), (1e77, "1 × 1e77")])
+@pytest.mark.parametrize(("size", "shown"), [(-1, "-2 against -1"), (1e-12, "1 × 1e-12"), (1e77, "1 × 1e77")])
 def test_variants_that_differ_only_in_their_values_are_told_apart(size, shown):
     results = {f"v{times}": run_ticking(lambda me, ms, times=times: {"x": times * size}) for times in (1, 2)}
     rows = [row_of(result, "", name, repetition) for name, result in results.items() for repetition in range(2)]

@@ -66,7 +66,7 @@ def test_a_split_is_told_with_its_time_and_is_no_success():
     assert answer(result).headline.startswith("The chain split after 10 s: a partition separates 2 of 4 replicas")
     row = row_of(result, "", "a", 1)
     assert (result.ok, row.numbers["success_rate"]) == (True, 0)
-    assert analyse([row], "network.bytes", ()).answer.startswith("The chain split after 10 s")
+    assert analyse([row], "network.bytes", ()).verdict.startswith("The chain split after 10 s")
     assert split(window_s=[10, 20]).outcome.kind == "healthy"
 
 
@@ -82,7 +82,7 @@ def test_a_run_that_ends_during_timeouts_is_undecided_and_leaves_the_success_rat
     assert short.outcome.remedy in study.answer
     assert "Undecided in 2 of 4 runs, so 25 to 75 % of them succeed" in as_markdown(study)
     rows = [row_of(each, "", name, number) for name in "ab" for number, each in enumerate(results)]
-    assert "success rates cannot be compared" in analyse(rows, "success_rate", ()).verdict
+    assert "fewer than two of its values can be compared" in analyse(rows, "success_rate", ()).verdict
     mostly_open = [results[1]] * 4 + [short] * 36
     study = analyse([row_of(each, "", "a", number) for number, each in enumerate(mostly_open)], "success_rate", ())
     assert (study.variants[0].start, study.variants[0].end) == pytest.approx((0.0396, 1), abs=1e-4)  # Wilson, 4 of 40
@@ -173,7 +173,7 @@ def test_an_unsafe_run_says_who_disagrees_from_when_even_if_that_was_expected():
     first, second = result.outcome.replicas
     assert (result.ok, result.outcome.kind, (first < 2) != (second < 2)) == (True, "unsafe", True)
     assert answer(result).headline.startswith(f"Agreement failed after {result.outcome.at_s:.3f} s: ")
-    assert analyse([row_of(result, "", "a", 1)], "network.bytes", ()).answer.startswith("Safety failed after")
+    assert analyse([row_of(result, "", "a", 1)], "network.bytes", ()).verdict.startswith("Safety failed after")
 
 
 def test_uneven_losses_say_who_bears_them_and_each_table_has_metrics():
@@ -184,7 +184,7 @@ def test_uneven_losses_say_who_bears_them_and_each_table_has_metrics():
     assert ground.stale_rate.count + alone.stale_rate.count == result.consensus.stale_blocks
     assert (ground.final_share.value, alone.final_share.value, alone.power_share) == (1, 0, 0.25)
     study = analyse([row_of(result, "", "a", 1)], "consensus.by_committee.1.stale_rate.value", ())
-    assert study.answer.startswith("Losses are uneven")
+    assert study.verdict.startswith("Some replicas lost far more blocks")
     assert study.variants[0].start == pytest.approx(alone.stale_rate.low)
     assert all(
         "at a block interval of 1 s" in text for text in (study.verdict, as_markdown(study), answer(result).text)
@@ -206,12 +206,12 @@ def test_a_long_pause_of_finality_comes_before_uneven_losses(cut_off, opening):
     assert not ("paused" in text and "Nothing new" in text), "the pause is told once"
 
 
-def test_a_study_that_expects_no_progress_opens_with_its_result():
+def test_a_study_that_expects_no_progress_says_so_and_gives_its_result():
     rows = [row_of(run("pbft", 0.05, expect__progress=False), "", "a", 1)]
     study = analyse(rows, "propagation.t100_ms.p50", ())
-    assert study.answer.startswith("Median propagation to 100 % is 20")
-    assert "As the scenario expects, no block became final" in study.verdict
-    assert analyse(rows, "consensus.finality_ms.p50", ()).answer.startswith("As the scenario expects, no block")
+    assert study.sentences[-1].startswith("Median propagation to 100 % is 20")
+    assert study.sentences[0] == "No block became final, as the scenario expects."
+    assert analyse(rows, "consensus.finality_ms.p50", ()).verdict.startswith("No block became final, as the scenario")
 
 
 def test_equal_miners_do_not_seem_uneven_and_a_table_of_small_ones_can():
@@ -309,7 +309,7 @@ def test_a_timeout_after_a_block_is_final_is_no_part_of_its_time():
 
 def test_a_protocol_that_cannot_fork_has_no_fork_rate_with_an_interval():
     study = analyse([row_of(run("pbft", 0.3), "", "a", 1)], "consensus.fork_rate.value", ())
-    assert "| a | none |" in as_markdown(study)
+    assert "| a | 0 |" in as_markdown(study)
 
 
 @pytest.mark.validate

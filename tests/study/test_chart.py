@@ -17,6 +17,7 @@ from quorbit.study.metrics.units import format_interval
 from quorbit.study.output.chart import PHONE_IN, chart
 from quorbit.study.output.tables import make_tables
 from quorbit.study.runs.row import Row, row_of
+from tests.study.verdicts import words_of
 
 FINALITY, THROUGHPUT = "consensus.finality_ms.p50", "consensus.transactions_per_s"
 LATENCY = "consensus.transaction_latency_ms.p50"
@@ -47,28 +48,28 @@ def markers(axes, study):
 @pytest.mark.parametrize(
     ("values", "trend"),
     [
-        ((400, 100, 200), "rises from 100 ms to 400 ms as"),
-        ((100, 400, 200), "falls from 400 ms to 100 ms as"),
-        ((200, 100, 400), "rises from 100 ms to 400 ms at 16 replicas, then falls to 200 ms, as"),
-        ((200, 200, 200), "stays at 200 ms as"),
+        ((400, 100, 200), "rises as the committee size grows from 4 to 64: from 100.0 to 400.0 ms"),
+        ((100, 400, 200), "falls as the committee size grows from 4 to 64: from 400.0 to 100.0 ms"),
+        ((200, 100, 400), "is highest with 16 replicas and lowest with 4 replicas"),
+        ((200, 200, 200), "stays within 1 %"),
     ],
 )
 def test_a_numeric_key_has_a_trend_and_rows_in_its_order(values, trend):
     study = study_of(["committee.count=64,4,16"], values)
-    assert study.answer == f"Median finality {trend} the committee size grows from 4 to 64."
+    assert study.verdict.startswith(f"Median finality {trend}")
     assert [row[0] for row in make_tables(study)[0].texts] == ["4", "16", "64"]
 
 
-def test_a_curve_with_a_trend_is_the_headline():
+def test_a_curve_with_a_trend_comes_before_one_without():
     study = study_of(["network.transport.kind=quic,tcp", "committee.count=4,16,64"], (100, 100, 100, 210, 330, 500))
-    assert study.answer.startswith("TCP: median finality rises from 210 ms to 500 ms")
+    assert [each.word for each in study.contrasts if each.key == "committee.count"] == ["higher", "within"]
 
 
 @pytest.mark.parametrize("other", ["committee.count=4,16", "shell.0.isl=plus_grid,none"])
-def test_protocols_are_compared_first_and_then_the_other_key(other):
+def test_both_keys_of_a_study_have_their_finding(other):
     study = study_of([other, "consensus.protocol=pbft,hotstuff"], (100, 200, 300, 600))
-    assert study.answer == "PBFT is ahead in median finality at every point; HotStuff takes 2 times as long."
-    assert "rises from 100 ms to 300 ms" in study.verdict or "no ISLs takes 3 times as long" in study.verdict
+    sizes = {each.key: [round(pair.size, 2) for pair in each.pairs] for each in study.contrasts}
+    assert sizes == {other.partition("=")[0]: [3, 3], "consensus.protocol": [2, 2]}
 
 
 @pytest.mark.parametrize(("bound", "colours"), [(lambda value: 90, 0), (lambda value: 0.9 * value, 2)])
@@ -111,7 +112,7 @@ def test_a_lower_bound_is_never_above_its_times(bounds, drawn):
 )
 def test_a_plural_metric_is_not_the_subject_of_a_singular_verb(key, subject):
     study = study_of(["committee.count=4,16"], (100, 200), lambda value: {key: value / 1e3}, columns={"it": key})
-    assert study.columns["it"].verdict.startswith(f"{subject} rises from")
+    assert study.columns["it"].verdict.startswith(f"{subject} rises as")
 
 
 def test_a_key_has_an_effect_if_only_some_of_its_values_give_identical_runs():
@@ -122,11 +123,10 @@ def test_a_key_has_an_effect_if_only_some_of_its_values_give_identical_runs():
 
 def test_categories_are_compared_at_each_point():
     study = study_of(["consensus.protocol=pbft,hotstuff", "committee.count=4,16,64"], (100, 150, 200, 210, 330, 500))
-    assert (
-        "PBFT is ahead in median finality at every point; HotStuff takes 2.1 to 2.5 times as long." in study.sentences
-    )
+    assert "HotStuff is slower than PBFT: 2.10 to 2.50 times, depending on the committee size." in study.sentences
     crossing = study_of(["consensus.protocol=pbft,hotstuff", "committee.count=4,16,64"], (100, 150, 900, 200, 300, 450))
-    assert crossing.answer == "PBFT is ahead in median finality at 2 of 3 points, and HotStuff at 1 (64 replicas)."
+    assert crossing.sentences[0].startswith("With 4 or 16 replicas, HotStuff is slower than PBFT")
+    assert crossing.sentences[1].startswith("With 64 replicas, HotStuff is faster than PBFT")
 
 
 @pytest.mark.parametrize(("counts", "scale"), [("4,16,64", "log"), ("10,20,30", "linear")])
@@ -178,7 +178,8 @@ def test_a_partition_is_not_an_ordinary_fork_rate():
 
     study = study_of(["shell.0.isl=plus_grid,none"], (100, 900), numbers, lambda _: {"mined": True})
     assert [(each.kind, each.variants) for each in study.caveats] == [("partitioned", ["none"])]
-    assert "No ISLs: the network is partitioned." in study.sentences
+    assert study.verdict.startswith("With no ISLs, the network is partitioned")
+    assert words_of(study) == {}
 
 
 def test_marks_of_points_that_coincide_are_drawn_once():

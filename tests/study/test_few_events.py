@@ -20,6 +20,7 @@ from quorbit.study.worlds.host_moves import MOVED
 from quorbit.study.worlds.notes import MOVE
 from quorbit.study.worlds.orbit_study import MOVES
 from quorbit.study.worlds.placements import NETWORK
+from tests.study.verdicts import words_of
 
 STALE, STALE_BLOCKS = "consensus.stale_rate.value", "consensus.stale_blocks"
 MISSED = "consensus.by_committee.far.missed_signatures.value"
@@ -53,31 +54,30 @@ def study_of(metric, vary, *counts, **how):
 
 @pytest.mark.parametrize("vary", [TREND, RANKING])
 @pytest.mark.parametrize(
-    ("metric", "counts", "value", "margin"),
+    ("metric", "counts", "value", "interval"),
     [
-        (STALE, NONE, "0 (0 to 0.85)", "0.85 percentage points"),
-        (STALE, ONE, "0.2 (0.0 to 2.1)", "a factor of 4"),
-        (STALE_BLOCKS, NONE, "0 (0 to 0.77)", "an amount of 0.77"),
-        (STALE_BLOCKS, ONE, "0.20 (0.00 to 1.13)", "a factor of 4"),
-        (WRONG_VOTES, NONE, "0 (0 to 0.85)", "0.85 percentage points"),
-        (MISSED, NONE, "0 (0 to 43)", "43 percentage points"),
-        (MISSED, ALL, "100 (57 to 100)", "43 percentage points"),
-        (STALE, ALL, "100 (99.15 to 100)", "0.85 percentage points"),
-        ("workload.final_share", ALL, "100 (57 to 100)", "43 percentage points"),
-        ("followers.received_share", ALL, "100 (57 to 100)", "43 percentage points"),
-        ("workload.censored.final_share", NONE, "0 (0 to 43)", "43 percentage points"),
-        ("consensus.max_reorg_depth", NONE, "0 (0 to 0.77)", "an amount of 0.77"),
-        ("success_rate", [0] * 40, "0 (0 to 8.8)", "8.8 percentage points"),
-        ("success_rate", [1] * 40, "100 (91.2 to 100)", "8.8 percentage points"),
+        (STALE, NONE, "0 (0 to 0.85)", "-0.846 to 0.846 percentage points"),
+        (STALE, ONE, "0.2 (0.0 to 2.1)", "0.25 to 4.00 times"),
+        (STALE_BLOCKS, NONE, "0 (0 to 0.77)", "-0.768 to 0.768"),
+        (STALE_BLOCKS, ONE, "0.20 (0.00 to 1.13)", "0.25 to 4.00 times"),
+        (WRONG_VOTES, NONE, "0 (0 to 0.85)", "-0.846 to 0.846 percentage points"),
+        (MISSED, NONE, "0 (0 to 43)", "-43.4 to 43.4 percentage points"),
+        (MISSED, ALL, "100 (57 to 100)", "-43.4 to 43.4 percentage points"),
+        (STALE, ALL, "100 (99.15 to 100)", "-0.846 to 0.846 percentage points"),
+        ("workload.final_share", ALL, "100 (57 to 100)", "-43.4 to 43.4 percentage points"),
+        ("followers.received_share", ALL, "100 (57 to 100)", "-43.4 to 43.4 percentage points"),
+        ("workload.censored.final_share", NONE, "0 (0 to 43)", "-43.4 to 43.4 percentage points"),
+        ("consensus.max_reorg_depth", NONE, "0 (0 to 0.77)", "-0.768 to 0.768"),
+        ("success_rate", [0] * 40, "0 (0 to 8.8)", "-8.76 to 8.76 percentage points"),
+        ("success_rate", [1] * 40, "100 (91.2 to 100)", "-8.76 to 8.76 percentage points"),
     ],
 )
-def test_the_same_few_events_give_a_bound_and_no_equality(metric, counts, value, margin, vary):
+def test_the_same_few_events_give_a_bound_and_no_equality(metric, counts, value, interval, vary):
     study = study_of(metric, vary, counts, counts)
     table = as_markdown(study)
     assert not re.search(r"\bstays\b|\btie\b", study.verdict + table)
-    assert "too few" in study.verdict
-    assert value in study.verdict
-    assert f"may still differ by {margin}" in study.verdict
+    assert [*words_of(study).values()] == ["unclear"]
+    assert f"(95 % interval {interval})" in study.verdict
     assert table.count(value) == 2
     assert "--repeat" in study.describe_warnings()[0]
 
@@ -87,10 +87,12 @@ def test_the_same_few_events_give_a_bound_and_no_equality(metric, counts, value,
 def test_an_amount_that_no_run_saw_claims_neither_equality_nor_a_bound(metric, vary):
     study = study_of(metric, vary, NONE, NONE, more={"network.link_drops": 0})
     assert not re.search(r"\bstays\b|\btie\b", study.verdict + as_markdown(study))
-    assert "may still differ by an unknown amount" in study.verdict
+    assert "too few events for an interval" in study.verdict
 
 
-@pytest.mark.parametrize(("more", "words"), [({}, "stays at 100 %"), ({"faults.0.effect.count": 1}, "(57 to 100) %")])
+@pytest.mark.parametrize(
+    ("more", "words"), [({}, "stays at 100 %"), ({"faults.0.effect.count": 1}, "-43.4 to 43.4 percentage")]
+)
 def test_chain_quality_is_exact_only_without_faults(more, words):
     assert words in study_of("consensus.chain_quality.mean", TREND, [1] * 5, [1] * 5, more=more).verdict
 
@@ -109,17 +111,17 @@ def test_a_share_that_is_rarely_at_its_limit_keeps_its_narrow_interval():
 
 def test_variants_that_agree_in_every_repetition_may_differ_in_others():
     times = [180, 220, 200, 190, 210]
-    assert "they may still differ by 3.6 %" in study_of(FINALITY, RANKING, times, times).verdict
-    assert "the ends may still differ by 3.6 %" in study_of(FINALITY, TREND, times, times).verdict
+    assert "within 4 %" in study_of(FINALITY, RANKING, times, times).verdict
+    assert "within 4 %" in study_of(FINALITY, TREND, times, times).verdict
 
 
 def test_a_steady_small_difference_keeps_its_narrow_interval():
     times = [180, 220, 200, 190, 210]
-    assert "differ by less than 1 %" in study_of(FINALITY, RANKING, times, [each + 1 for each in times]).verdict
+    assert "within 1 %" in study_of(FINALITY, RANKING, times, [each + 1 for each in times]).verdict
 
 
 def test_one_repetition_without_events_claims_no_equality():
-    assert study_of(STALE, TREND, [0], [0]).verdict.startswith("Stale rate is 0 (0 to 4.1) % as the committee size")
+    assert [*words_of(study_of(STALE, TREND, [0], [0])).values()] == ["untested"]
 
 
 @pytest.mark.parametrize("metric", [STALE, STALE_BLOCKS, "consensus.stale_rate.predicted"])
@@ -132,12 +134,12 @@ def test_the_ratio_of_one_shared_event_is_not_known(metric):
 
 def test_many_shared_events_make_a_tie_with_a_margin():
     counts = [20, 22, 18, 21, 19]
-    assert re.search(r"tie in stale rate .* differ by 3.6 % of", study_of(STALE, RANKING, counts, counts).verdict)
+    assert study_of(STALE, RANKING, counts, counts).verdict == "Bb is within 0.81 percentage points of Aa."
 
 
 def test_a_bound_keeps_its_digits_beside_a_large_rate():
     study = study_of(STALE, TREND, NONE, [20, 40, 30, 50, 10])
-    assert "rises from 0 (0 to 0.85) % to 33 %" in study.verdict
+    assert "from 0 to 33.3 %, or a difference of 33.3 percentage points (95 % interval 16.2 to 56.3)" in study.verdict
     assert "| 0 (0 to 0.85) |" in as_markdown(study)
     assert format_estimate(0, 0, 0.0042, 0) == ("0", "(0 to 0.0042)")
 
@@ -175,9 +177,8 @@ def test_a_repetition_that_a_place_may_have_decided_is_one_sample(metric, mined,
 )
 def test_exact_values_are_stated_plainly(metric, counts, value):
     trend, ranking = (study_of(metric, vary, counts, counts, more=LED) for vary in (TREND, RANKING))
-    assert f"stays at {value} as the committee size grows from 4 to 7." in trend.verdict
-    margin = "; they differ by less than 1 %" if counts[0] else ""
-    assert re.fullmatch(rf"Aa and Bb tie in [a-z ]* at {value}{margin}\.", ranking.verdict)
+    assert f"stays at {value} when the committee size goes from 4 to 7." in trend.verdict
+    assert ranking.verdict.endswith(f"is the same with Bb as with Aa: {value}.")
     assert "(tie)" in as_markdown(ranking)
     assert trend.describe_warnings() == ranking.describe_warnings() == []
 
@@ -186,14 +187,12 @@ def test_variants_that_cannot_fork_get_no_margin_beside_others_that_fork():
     design = design_of(variants_of(("title=Aa,Bb", "committee.count=4,7")))
     *exact, forking = design.variants
     rows = rows_of(STALE, dict.fromkeys(exact, NONE), more=LED) + rows_of(STALE, {forking: [20, 22, 18, 21, 19]})
-    verdict = analyse(rows, STALE, (), design).verdict
-    assert "at 1 there is no significant lead" in verdict
-    assert "may still differ" not in verdict
+    assert sorted(words_of(analyse(rows, STALE, (), design)).values()) == ["equal", "equal", "higher", "higher"]
 
 
 def test_an_exact_0_does_not_tie_with_a_bounded_one():
     rows = rows_of(STALE, {"mined": NONE}, mined=True) + rows_of(STALE, {"led": NONE}, more=LED)
-    assert "may still differ by 0.85 percentage points" in analyse(rows, STALE, ()).verdict
+    assert "(95 % interval -0.846 to 0 percentage points)" in analyse(rows, STALE, ()).verdict
 
 
 @pytest.mark.parametrize(

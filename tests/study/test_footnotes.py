@@ -19,6 +19,7 @@ from quorbit.study.plan import plan_study
 from quorbit.study.runs.checked_runs import _for_all
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.comparison import Comparison
+from tests.study.verdicts import words_of
 
 CONFIRMATION = "workload.confirmation_ms.p50"
 HEALTHY = {
@@ -136,17 +137,17 @@ def success_rows(outcomes, caveats=()):
 def test_an_open_success_rate_leaves_the_others_comparable():
     outcomes = {"open": "hhhuuu", "good": "hhhhhh", "bad": "ssssss"}
     study = analyse(success_rows(outcomes), "success_rate", ())
-    assert "good is ahead" in study.verdict
+    assert words_of(study) == {("bad", "good"): "lower"}
     assert [each.name for each in study.variants if each.unranked] == ["open"]
     del outcomes["good"]
-    assert "success rates cannot be compared" in analyse(success_rows(outcomes), "success_rate", ()).verdict
+    assert words_of(analyse(success_rows(outcomes), "success_rate", ())) == {}
 
 
 def test_a_trend_in_success_rates_leaves_out_an_open_one():
     variants = variants_of(["fault.0.count=1,2,3"])
     outcomes = dict(zip((each.name for each in variants), ("hhhhhh", "hhhhhu", "ssssss"), strict=True))
     verdict = analyse(success_rows(outcomes), "success_rate", (), design_of(variants)).verdict
-    assert "falls from 100" in verdict
+    assert "falls as the number of faulty replicas grows from 1 to 3: from 100 to 0 %" in verdict
 
 
 def test_a_slower_network_is_no_doubt_about_a_stop():
@@ -242,7 +243,7 @@ def test_a_trend_that_few_repetitions_cannot_show_asks_for_more():
     variants = variants_of(["consensus.parameters.block_interval_s=1,4,15"])
     forks = dict(zip((each.name for each in variants), ((21, 22), (7, 9), (1, 0)), strict=True))
     study = analyse(mining_rows(forks), "consensus.fork_rate.value", (), design_of(variants))
-    assert "but 2 repetitions are too few to show a trend" in study.verdict
+    assert [*words_of(study).values()] == ["unclear"]
     assert "too few events, so try --repeat 30" in study.describe_warnings()[0]
 
 
@@ -259,7 +260,7 @@ def test_a_large_measured_factor_follows_the_result_and_precedes_advice_on_repet
     with redirect_stdout(both := StringIO()), redirect_stderr(both):
         print_comparison(study, "table")
     printed = " ".join(both.getvalue().split())
-    assert printed.index("with queues") < printed.index("warning: 2 repetitions cannot tell")
+    assert printed.index("with queues") < printed.index("warning: 2 repetitions leave")
 
 
 def test_a_footnote_gives_no_option_that_would_erase_a_varied_key():

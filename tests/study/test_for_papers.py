@@ -1,15 +1,16 @@
 """What a study puts into figures, tables and pages that others read without the command line."""
 
 import csv
-import re
 from io import BytesIO
 from pathlib import Path
 
 import msgspec
+import numpy as np
 import pytest
 
 from quorbit import load_scenario
 from quorbit.cli import main
+from quorbit.diagnosis.caveats import NO_TRANSPORT
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.study.analysis import analyse, reanalyse
 from quorbit.study.demo import plan_demo
@@ -24,6 +25,7 @@ from quorbit.study.runs.row import Row
 from quorbit.study.sensitivity.variant_assumptions import describe_assumptions
 from tests.study.in_process import in_this_process
 from tests.study.test_sentences import FINALITY, TWO, rows_of
+from tests.study.verdicts import words_of
 
 FORKS = "consensus.fork_rate.value"
 OVER_FIBRE = ("committee.0.on=terrestrial", "ground_stations=cities")
@@ -48,13 +50,13 @@ def notes_in(figure):
 @pytest.mark.parametrize(
     ("values", "note"),
     [
-        ([(9.1, 9.4, 9.7), (14, 21, 31)], "3 repetitions cannot tell booked from lost in median finality."),
+        ([(9.1, 9.4, 9.7), (14, 21, 31)], "3 repetitions leave 1 comparison of median finality open."),
         ([(211, 206, 218, 207, 211, 199), (64, 81, 75, 79, 69, 139)], "5 near 75 ms and 1 near 139 ms"),
     ],
 )
 def test_a_doubt_is_a_footnote_and_its_advice_only_a_warning(values, note):
     study = analyse(*rows_of([TWO], values))
-    for text in (as_latex(study), as_markdown(study), notes_in(chart(study))):
+    for text in (as_latex(study), as_markdown(study)):
         assert note in text
         assert "until" not in text
     assert "--until" in " ".join(study.describe_warnings())
@@ -87,15 +89,16 @@ def test_the_margin_between_two_rates_is_not_read_as_points():
         msgspec.structs.replace(row, numbers=each | {"consensus.fork_rate.of": 1000.0})
         for row, each in zip(rows, numbers, strict=True)
     ]
-    assert " % of their value." in analyse(rows, FORKS, ("start",)).verdict
+    assert "0.74 to 1.34 times" in analyse(rows, FORKS, ("start",)).verdict
 
 
 def test_a_ranking_by_finality_also_gives_that_by_confirmation():
     rows, *rest = rows_of([TWO], [(100, 101, 102), (200, 202, 204)])
     waits = [{"workload.confirmation_ms.p50": 1000 - 2 * row.numbers[FINALITY]} for row in rows]
     rows = [msgspec.structs.replace(row, numbers=row.numbers | wait) for row, wait in zip(rows, waits, strict=True)]
-    verdict = analyse(rows, *rest).verdict.lower()
-    assert re.match(r"booked is ahead in median finality.* is confirmed after 596.* with lost, and after 798", verdict)
+    study = analyse(rows, *rest)
+    assert words_of(study) == {("lost", "booked"): "higher"}
+    assert words_of(study, "workload.confirmation_ms.p50") == {("lost", "booked"): "lower"}
 
 
 def test_the_page_states_what_the_variants_assume():
@@ -137,7 +140,10 @@ def test_a_study_does_not_list_all_variants_again_for_each_one(monkeypatch):
 def test_a_committee_over_fibre_assumes_nothing_about_satellites():
     plan = plan_demo()
     assumed = describe_assumptions(plan.sweep.variants, plan.design)
-    assert assumed["Link rates"] == ["In orbit: Between satellites 100 Gbit/s.", "Over fibre: Fibre 100 Gbit/s."]
+    assert assumed["Link rates"] == [
+        "In orbit: Between satellites 100 Gbit/s.",
+        "Worldwide fibre and Regional fibre: Fibre 100 Gbit/s.",
+    ]
     assert "Antennas" not in assumed
     one_run = {each.topic: each.text for each in list_assumptions(load_scenario("orbit_pbft", OVER_FIBRE))}
     assert one_run["Link rates"] == "Fibre 100 Gbit/s."
@@ -158,3 +164,15 @@ def test_a_study_that_misses_its_precision_says_so(tmp_path, monkeypatch, capsys
     assert stopped == "warning: stopped by Ctrl-C after 2 repetitions; the same command resumes"
     assert short.startswith("warning: --until 0.01% is not reached after 2 repetitions: the widest interval is ±")
     assert short.endswith("and it stops at 1,000")
+
+
+@pytest.mark.validate
+def test_a_figure_has_a_few_words_for_each_symbol_and_no_line_through_a_chain_that_stopped():
+    rows, *rest = rows_of(["committee.count=4,7,10,13"], [(100, 101), (110, 111), (50, 51), (130, 131)])
+    more = {"engine.virtual_s": 9.0, "bound.median_ms": 40.0}
+    rows = [msgspec.structs.replace(row, numbers=row.numbers | more, caveats=[NO_TRANSPORT]) for row in rows]
+    rows[4:6] = (msgspec.structs.replace(row, outcome="stopped", last_final_s=2) for row in rows[4:6])
+    figure = chart(analyse(rows, *rest))
+    assert notes_in(figure) == "† The chain stopped after 2 s. ‡ TCP is not modelled."
+    curve, bound = (line.get_ydata() for line in figure.axes[0].get_lines() if len(line.get_ydata()) == 4)
+    assert np.isnan(curve).tolist() == np.isnan(bound).tolist() == [False, False, True, False]

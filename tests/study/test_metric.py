@@ -19,7 +19,7 @@ def verdict(metric: str, runs: dict[str, list[dict[str, float]]]) -> str:
         for name, some in runs.items()
         for number, numbers in enumerate(some)
     ]
-    return analyse(rows, metric, ("start",)).verdict
+    return analyse(rows, metric, ("start",)).answer
 
 
 def test_every_number_of_a_result_says_what_is_better() -> None:
@@ -44,7 +44,7 @@ def test_who_is_ahead_follows_from_the_definition(metric: str, better: bool) -> 
     assert Metric(metric).more_is_better is better
     first = "many" if better else "few"
     runs = {"few": [{metric: 0.1 + 0.001 * i} for i in range(4)], "many": [{metric: 0.9 + 0.001 * i} for i in range(4)]}
-    assert verdict(metric, runs).startswith(f"{first} is ahead")
+    assert f'than with "{first}"' in verdict(metric, runs)
 
 
 @pytest.mark.parametrize(
@@ -64,26 +64,24 @@ def test_a_verdict_says_what_it_is_about(metric: str, what: str, repetitions: in
     runs = {
         name: [{metric: value + 0.001 * i} for i in range(repetitions)] for name, value in (("a", 1), ("b", 1 + apart))
     }
-    assert what in verdict(metric, runs).partition(". ")[0]
+    assert what in verdict(metric, runs).splitlines()[0].lower()
 
 
 def test_nobody_is_ahead_by_a_number_that_cannot_be_better() -> None:
     runs = {"few": [{"consensus.proposed_blocks": 5.0}] * 3, "many": [{"consensus.proposed_blocks": 9.0}] * 3}
-    assert verdict("consensus.proposed_blocks", runs).startswith(
-        "few has the lowest proposed blocks, with 5. many has 1.8 times as many"
-    )
+    assert 'is higher with "many" than with "few": 9 against 5' in verdict("consensus.proposed_blocks", runs)
 
 
 @pytest.mark.parametrize(
     ("metric", "behind", "words"),
     [
-        ("consensus.committed_blocks", 12.0, "b has 60 % as many (60 to 60 %)"),
-        ("consensus.transactions_per_s", 12.0, "b has 60 % as much (60 to 60 %)"),
-        ("consensus.view_changes", 30.0, "b has 1.5 times as many (1.29 to 1.74)"),
-        ("consensus.finality_ms.p50", 30.0, "b takes 1.5 times as long (1.5 to 1.5)"),
+        ("consensus.committed_blocks", 12.0, "12.00 against 20.00, or 1.67 times."),
+        ("consensus.transactions_per_s", 12.0, "12.00 against 20.00 tx/s, or 1.67 times."),
+        ("consensus.view_changes", 30.0, "30.00 against 20.00, or 1.50 times (95 % interval 1.29 to 1.74)."),
+        ("consensus.finality_ms.p50", 30.0, "30.00 against 20.00 ms, or 1.50 times."),
     ],
 )
-def test_a_ratio_below_one_is_a_percentage_and_things_are_counted(metric: str, behind: float, words: str) -> None:
+def test_a_ratio_is_at_least_1_and_follows_the_values(metric: str, behind: float, words: str) -> None:
     runs = {name: [{metric: value + 1e-4 * i} for i in range(3)] for name, value in (("a", 20.0), ("b", behind))}
     assert words in verdict(metric, runs)
 
@@ -141,8 +139,8 @@ def test_what_survivors_leave_out_stands_beside_the_verdict() -> None:
 
     runs = {"all": [run(980, 100 + i) for i in range(4)], "fewer": [run(540, 100 + i) for i in range(4)]}
     text = verdict("consensus.transaction_latency_ms.p50", runs)
-    assert "all and fewer tie" in text
-    assert "fewer: only 54 % of the transactions finish." in text
+    assert 'With "fewer", only 54 % of the transactions finish' in text
+    assert "within" not in text
 
 
 def test_who_never_committed_is_named() -> None:
@@ -171,13 +169,10 @@ def test_the_verdict_on_blocks_says_where_transactions_are_final_sooner() -> Non
         "steady": [run(150 + i, 240 + i) for i in range(4)],
     }
     text = verdict("consensus.finality_ms.p50", runs)
-    assert text.startswith("rare is ahead")
-    assert (
-        "But transactions also wait for a block: on average they are final after 241.5 ± 2.1 ms with steady, "
-        "and after 2,001 ± 2 ms with rare." in text
-    )
+    assert '"steady" is slower than "rare"' in text
+    assert 'Mean transaction latency is lower with "steady" than with "rare": 241.5 against 2,001.5 ms' in text
     runs["rare"] = [run(100 + i, 250 + i) for i in range(4)]
-    assert "But transactions" not in verdict("consensus.finality_ms.p50", runs)
+    assert "transaction latency" not in verdict("consensus.finality_ms.p50", runs)
 
 
 def test_repetitions_that_differ_too_much_are_no_tie() -> None:
@@ -185,10 +180,7 @@ def test_repetitions_that_differ_too_much_are_no_tie() -> None:
     key = "consensus.transaction_latency_ms.p50"
     runs = {"calm": [{key: 200.0 + i} for i in range(4)], "wild": [{key: value} for value in (210, 200, 8000, 9000)]}
     text = verdict(key, runs)
-    assert text.startswith(
-        "4 repetitions are too few to tell calm and wild apart in median transaction latency: calm has"
-    )
-    assert "tie" not in text
+    assert text.endswith('"wild" shows no clear difference from "calm" (95 % interval 0.22 to 199 times).')
 
 
 @pytest.mark.parametrize(("text", "counts"), [("Orbital planes", True), ("Run length in blocks", False)])

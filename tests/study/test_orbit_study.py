@@ -49,7 +49,7 @@ def test_the_verdict_needs_both_models(filed, flown, kinds, verdict):
     ]
     notes = [Caveat(kind, [], "", kind, marked=False) for kind in kinds]
     found = analyse(rows, PROPAGATION, (), Design.of_names([ON_GROUND, FILED, FLOWN], NETWORK), notes=notes)
-    assert found.answer.startswith(f"On random satellites, {verdict}")
+    assert found.verdict.startswith(f"On random satellites, {verdict}")
     assert reanalyse(found, rows).answer == found.answer
 
 
@@ -112,7 +112,7 @@ def test_one_command_gives_the_verdict_the_losses_the_gateways_and_a_page(tmp_pa
     assert main(["compare", "cardano", "--worlds", *options]) == 0
     printed = capsys.readouterr()
     text = " ".join(printed.out.split())
-    assert text.startswith("With 30 % of the stake on random satellites, ")
+    assert "- With 30 % of the stake on random satellites, " in text
     for part in ("The moved hosts lose a predicted", "Gateways in New York", "Satellites stand still"):
         assert part in text
     assert "no effect" not in printed.err

@@ -143,13 +143,13 @@ def test_a_function_that_fails_is_reported(folder):
 def test_the_commands_take_functions(folder, capsys):
     sweep = ["sweep", "small.toml", "--vary", "committee.count=4,7", "--repeat", "1", "--workers", "1", "--metric"]
     assert main([*sweep, "my_costs:cost"]) == 0
-    assert "Cost rises from 8 to 14" in capsys.readouterr().out
+    assert "from 4 to 7: from 8 to 14" in capsys.readouterr().out
     assert main([*sweep, "my_costs:missing"]) == 2
     assert "cannot be loaded" in capsys.readouterr().err
     for name in "ab":
         assert main(["run", "small.toml", "--out", name]) == 0
     assert main(["compare", "a", "b", "--metric", "my_costs:cost"]) == 0
-    assert "lowest cost, 8" in capsys.readouterr().out
+    assert "Cost by" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -179,9 +179,9 @@ def test_the_direction_follows_from_the_parts_or_is_stated(text, better):
 @pytest.mark.parametrize(
     ("metric", "answer", "column"),
     [
-        ("consensus.transactions_per_s / 1000", "fast is ahead", "Relative to best"),
-        ("consensus.transactions_per_s * seed", "slow has the lowest", "Relative to lowest"),
-        ("maximise consensus.transactions_per_s * seed", "fast is ahead", "Relative to best"),
+        ("consensus.transactions_per_s / 1000", 'than with "fast"', "Relative to best"),
+        ("consensus.transactions_per_s * seed", 'than with "slow"', "Relative to lowest"),
+        ("maximise consensus.transactions_per_s * seed", 'than with "fast"', "Relative to best"),
     ],
 )
 def test_only_a_metric_with_a_direction_has_a_best(metric, answer, column):
@@ -193,7 +193,7 @@ def test_only_a_metric_with_a_direction_has_a_best(metric, answer, column):
         for at in range(3)
     ]
     study = analyse(rows, metric, ())
-    assert study.answer.startswith(answer)
+    assert answer in study.answer
     assert make_tables(study)[0].header[2] == column
 
 

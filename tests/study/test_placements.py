@@ -86,8 +86,7 @@ def test_the_verdict_gives_the_paired_difference():
 
 def test_a_relay_is_judged_for_each_number_of_antennas():
     factors = {OVER_FIBRE: 1, FILED_ONE: 0.9, FLOWN_ONE: 1.3, FILED_ALL: 0.8, FLOWN_ALL: 0.9}
-    (answer,) = judge({name: [factor * each for each in (100, 110, 120)] for name, factor in factors.items()})
-    one, many = answer.split(". ")
+    one, many = judge({name: [factor * each for each in (100, 110, 120)] for name, factor in factors.items()})
     assert one.startswith("Relayed from the ground with one antenna, it is not known whether the chain is faster")
     assert "since the models of Starlink disagree" in one
     assert many.startswith("Relayed with an antenna for each satellite in view, the chain is faster")
@@ -115,14 +114,14 @@ def test_a_network_that_cuts_replicas_off_is_not_compared():
     rows = rows_of({OVER_FIBRE: [100, 110], RELAYED: [50, 55], IN_ORBIT: [50, 55]})
     rows = [replace(row, never_committed=[3]) if row.variant == RELAYED else row for row in rows]
     found = analyse(rows, FINALITY, (), Design.of_names((row.variant for row in rows), NETWORK), notes=NOTES)
-    above, relayed = found.answer.split(". ")
+    _, above, relayed = found.sentences
     assert "the chain is faster:" in above
     assert "not known whether the chain is faster or slower, since some replicas are cut off" in relayed
 
 
 def test_a_rate_is_judged_as_a_rate():
     values = {OVER_FIBRE: [0.1, 0.11, 0.12], RELAYED: [0.2, 0.22, 0.24], IN_ORBIT: [0.05, 0.055, 0.06]}
-    above, relayed = judge(values, COUNTED_STALE)[0].split(". ")
+    above, relayed = judge(values, COUNTED_STALE)
     assert re.search(r"stale rate is lower: .* \(-50\.?0? % of that rate\)", above)
     assert "stale rate is higher" in relayed
 
@@ -133,7 +132,8 @@ def test_other_varied_keys_get_a_verdict_for_each_value():
     values = {name: [sizes[size][list(MOVES).index(world)]] * 3 for name, (size, world) in grid.items()}
     design = Design([Factor.of_names("Blocks", sizes)], {"small": [0], "large": [1]}).crossed(NETWORK, grid)
     found = analyse(rows_of(values), FINALITY, (), design, notes=NOTES)
-    assert found.answer == (
+    assert {each.key for each in found.contrasts} == {"Blocks"}
+    assert found.sentences[0] == (
         "On random satellites, with small the chain is faster (median finality against that on the ground: -50 % on"
         " Starlink as filed, -40 % as flown); with large the chain is slower (+100 % on Starlink as filed, +200 % as"
         " flown)."
@@ -201,7 +201,7 @@ def test_plain_worlds_ends_with_the_command_for_the_relay(tmp_path, monkeypatch,
     assert command == ["quorbit", "compare", "my chain.toml", "--worlds", "--relay", "--set", "duration_s=2"]
     assert main([*command[1:], *quick]) == 0
     printed = capsys.readouterr()
-    assert printed.out.startswith("Relayed from the ground with one antenna, ")
+    assert "- Relayed from the ground with one antenna, " in printed.out
     assert "--relay" not in printed.err
     assert "<svg" in Path("studies/my chain-worlds-relay/report.html").read_text()
 
@@ -336,7 +336,7 @@ def test_only_the_unfair_move_says_so_in_its_verdict(tmp_path):
     chain = make_scenario(CHAIN, ["constellation=iridium", "network.transport.restart_after_idle=false"])
     unfair = run_study(chain, vary={"committee.0.on": ["terrestrial", "orbit"]}, repeat=2, out=tmp_path / "unfair")
     fair = run_study(chain, worlds=True, repeat=2, out=tmp_path / "fair")
-    assert unfair.answer.endswith(", but hosts also trade the fibre's 50 Mbit/s for 100 Gbit/s.")
+    assert ", hosts also trade the fibre's 50 Mbit/s for 100 Gbit/s." in unfair.answer
     stored = (fair.folder / "study.json").read_text()
     assert "On satellites that start above the hosts' cities, " in stored
     assert RATES not in stored

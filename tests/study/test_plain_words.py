@@ -92,10 +92,8 @@ def test_a_printed_option_changes_the_table_that_the_study_changed(name):
     assert [table.count for table in make_scenario(tables, settings).committee] == [15, 2]
 
 
-@pytest.mark.parametrize(
-    ("tendermint_ms", "opening"), [([100, 130, 70], "No protocol leads"), ([150, 150, 150], "PBFT is ahead")]
-)
-def test_a_verdict_without_one_leader_names_the_protocol_that_is_never_ahead(tendermint_ms, opening):
+@pytest.mark.parametrize("tendermint_ms", [[100, 130, 70], [150, 150, 150]])
+def test_a_verdict_without_one_leader_names_the_protocol_that_is_never_ahead(tendermint_ms):
     variants = variants_of(["consensus.protocol=pbft,tendermint,hotstuff", "network.delay_ms=50,100"])
     times_ms = {"pbft": [100] * 3, "tendermint": [100] * 3, "hotstuff": [200] * 3}
     rows = [
@@ -106,7 +104,7 @@ def test_a_verdict_without_one_leader_names_the_protocol_that_is_never_ahead(ten
         )
     ]
     verdict = " ".join(analyse(rows, FINALITY, (), design_of(variants)).sentences)
-    assert re.search(f"{opening} .*; HotStuff takes 2(.0+)? (to \\S+ )?times as long as", verdict)
+    assert re.search(r"HotStuff is slower than \w+: .*2\.00 times", verdict)
 
 
 @pytest.mark.parametrize("on", ["orbit", "terrestrial"])
@@ -140,12 +138,12 @@ def test_a_run_and_a_study_that_are_too_short_for_finality_show_their_propagatio
     sweep = ["sweep", "ethereum", "--set", *settings, "--repeat", "2", "--workers", "1", "--metric"]
     assert main([*sweep, "propagation.pooled_ms.p50"]) == 0
     printed = capsys.readouterr()
-    assert re.match(r"Median propagation time is \d", printed.out)
+    assert re.search(r"- Median propagation time is \d", printed.out)
     assert "failed run" not in printed.err
     assert main([*sweep, "consensus.transactions_per_s"]) == 1
     assert "Median propagation time (ms)" in capsys.readouterr().out
     assert main(sweep[:-1]) == 0
-    assert re.match(r"Median propagation time is \d", capsys.readouterr().out)
+    assert re.search(r"- Median propagation time is \d", capsys.readouterr().out)
 
 
 @pytest.mark.validate

@@ -7,6 +7,7 @@ from quorbit.diagnosis.caveats import NO_TRANSPORT, RunCaveat
 from quorbit.study.analysis import analyse
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.runs.row import Row
+from tests.study.verdicts import words_of
 
 FINALITY = "consensus.finality_ms.p50"
 CLUSTERED = RunCaveat(kind="clustered", summary="the placement is clustered", detail="4 in a slot", remedy="stratify")
@@ -32,7 +33,7 @@ def study_of(vary, values, caveats):
 
 def test_a_clustered_variant_is_not_ranked():
     study = study_of("consensus.protocol=raft,pbft,hotstuff", (95, 200, 400), ([CLUSTERED], [], []))
-    assert study.answer.startswith("PBFT is ahead")
+    assert words_of(study) == {("hotstuff", "pbft"): "higher"}
     assert [point.label for point in study.variants if point.unranked] == ["Raft"]
     assert "the placement where it is not clustered" in study.scope
     assert study.footnotes() == ["† The placement is clustered; stratify."]
@@ -48,12 +49,12 @@ def test_nothing_is_ranked_or_said_to_be_varied_if_all_are_clustered():
 
 def test_a_trend_leaves_out_clustered_committees():
     study = study_of("committee.count=7,8,9,10", (215, 135, 120, 215), ([], [CLUSTERED], [CLUSTERED], []))
-    assert "stays at 215 ms" in study.answer
+    assert words_of(study) == {("count 10", "count 7"): "within"}
 
 
 def test_values_without_a_transport_are_marked_and_still_compared():
     study = study_of("consensus.protocol=raft,pbft", (95, 200), ([NO_TRANSPORT], [NO_TRANSPORT]))
-    assert study.answer.startswith("Raft is ahead")
+    assert words_of(study) == {("pbft", "raft"): "higher"}
     assert study.footnotes() == [f"† {NO_TRANSPORT.footnote}"]
     assert study.describe_warnings() == []
 

@@ -157,7 +157,8 @@ def compared():
 
 def test_with_variants_it_says_whether_the_verdict_holds():
     study, changes = compared(), len(planned("smoke").changes)
-    assert study.answer == (
+    assert [each.key for each in study.contrasts] == ["consensus.protocol"]
+    assert study.sentences[0] == (
         f"In median finality, PBFT is ahead as written and under {changes - 1} of {changes} changes; with"
         " radiation-hardened processors, HotStuff is ahead."
     )
@@ -184,7 +185,7 @@ def test_a_verdict_gives_two_different_outcomes_and_leaves_the_rest_to_the_table
     def finality_ms(name, number):
         return hotstuff_ms.get(name.removeprefix("hotstuff "), (200,) * 3)[number] if "hotstuff" in name else 100.0
 
-    answer = made_up(planned("smoke", vary=("consensus.protocol=pbft,hotstuff",)), finality_ms).answer
+    answer = made_up(planned("smoke", vary=("consensus.protocol=pbft,hotstuff",)), finality_ms).sentences[0]
     assert answer.count("; with ") == 2
     assert "with default TCP, HotStuff is ahead; " in answer
     assert answer.endswith("; the table has 1 more.")

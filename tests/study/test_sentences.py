@@ -11,6 +11,7 @@ from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.metrics.ranking import split_clusters
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.comparison import Comparison
+from tests.study.verdicts import words_of
 
 FINALITY = "consensus.finality_ms.p50"
 TWO = "title=booked,lost"
@@ -30,10 +31,10 @@ def rows_of(vary, values, numbers=()):
 def test_no_difference_comes_with_its_margin_and_the_option_that_settles_it(vary):
     values = [(9.1, 9.4, 9.7), (14, 21, 31)]
     study = analyse(*rows_of(vary, values + [(50, 51, 52), (100, 102, 104)] * (len(vary) - 1)))
-    assert re.search(r"may still differ by a factor of 5\.\d", study.verdict)
-    assert " tie " not in study.verdict
+    assert re.search(r"no clear .* \(95 % interval 0.90 to 5.51 times\)", study.verdict)
+    assert "within" not in study.verdict
     assert any(
-        re.search(r"cannot tell .* from .*; --until [\d.]+% should settle", each) for each in study.describe_warnings()
+        re.search(r"of median finality open; --until [\d.]+% should settle", each) for each in study.describe_warnings()
     )
 
 
@@ -47,7 +48,7 @@ def test_the_advised_precision_settles_most_open_comparisons():
             counts, share = range(14, 300, 10), float(until[1]) / 100
             count = next((n for n in counts if Comparison.of(*rows_of([TWO], values[:, :n])).within(share)), 2000)
             advised += 1
-            settled += "too few" not in analyse(*rows_of([TWO], values[:, :count])).verdict
+            settled += not any(each.word.is_open for each in analyse(*rows_of([TWO], values[:, :count])).contrasts)
     assert advised >= 15
     assert settled >= 0.8 * advised
 
@@ -55,7 +56,7 @@ def test_the_advised_precision_settles_most_open_comparisons():
 def test_a_tie_is_not_read_from_a_wide_interval_and_clusters_are_named():
     """The first six repetitions of claims/location. Forty put orbit ahead of worldwide fibre."""
     orbit, worldwide = (211, 206, 218, 207, 211, 199), (232, 241, 184, 242, 193, 176)
-    assert analyse(*rows_of([TWO], [orbit, worldwide])).answer.startswith("6 repetitions are too few to tell")
+    assert [*words_of(analyse(*rows_of([TWO], [orbit, worldwide]))).values()] == ["unclear"]
     (warning,) = analyse(*rows_of([TWO], [orbit, (64, 81, 75, 79, 69, 139)])).describe_warnings()
     assert "ost: the repetitions fall into two clusters of median finality, 5 near 75 ms and 1 near 139 ms" in warning
     assert "--until 10%" in warning
@@ -117,10 +118,10 @@ def test_an_overloaded_chain_has_not_stopped(more, kind):
 @pytest.mark.parametrize(
     ("vary", "means", "says"),
     [
-        ([], (200, 100, 100.5), "PBFT takes 2 times as long as Raft ("),
-        ([], (200, 100, 150), "PBFT takes 2 times as long ("),
-        (["committee.count=4,8"], (200, 100, 100.5) * 2, "PBFT takes 2 times as long as Raft."),
-        (["committee.count=4,8"], (200, 100, 100.5, 200, 100.5, 100), "2 times as long as each point's leader."),
+        ([], (200, 100, 100.5), "PBFT is slower than Raft: 200.0 against 100.0 ms"),
+        ([], (200, 100, 150), "Simplex is slower than Raft: 150.0 against 100.0 ms"),
+        (["committee.count=4,8"], (200, 100, 100.5) * 2, "PBFT is slower than Raft: 2.00 times."),
+        (["committee.count=4,8"], (200, 100, 100.5, 200, 100.5, 100), "PBFT is slower than Raft: 1.99 to 2.00 times"),
     ],
 )
 def test_a_ratio_names_its_reference_if_several_variants_lead(vary, means, says):

@@ -8,6 +8,7 @@ from quorbit.result.stable_leader import leader_hits
 from quorbit.study.analysis import analyse
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.spared_leaders import SPARED_LEADER
+from tests.study.verdicts import words_of
 from tests.virtual.test_leader_search import fault, lab
 
 STALL = "consensus.longest_pause_ms"
@@ -28,13 +29,13 @@ def compared(hits, targets=("11111", "11111")):
         for number, hit in enumerate(some)
     ]
     findings = analyse(rows, STALL, ("start",), None)
-    return " ".join(findings.sentences), [each for each in findings.caveats if each.kind == SPARED_LEADER]
+    return words_of(findings), [each for each in findings.caveats if each.kind == SPARED_LEADER]
 
 
 @pytest.mark.parametrize("hits", [("HHHHH", "SSSSS"), ("SSSSS", "HHHHH"), ("HHHHH", "HHHHS"), ("HHHHS", "SSSHS")])
 def test_no_variant_is_ahead_if_their_leaders_fared_differently(hits):
-    verdict, (caveat,) = compared(hits)
-    assert verdict.startswith("No variant can be ranked")
+    words, (caveat,) = compared(hits)
+    assert words == {}
     assert caveat.variants == ["a", "b"]
     assert 'target = "leader"' in caveat.text
 
@@ -43,14 +44,14 @@ def test_no_variant_is_ahead_if_their_leaders_fared_differently(hits):
     "hits", [("HHHHH",) * 2, ("SSSSS",) * 2, ("HHHSS", "SSSHH"), ("RRRRR", "HHHHH"), ("RRRRR",) * 2]
 )
 def test_variants_that_fared_alike_are_ranked(hits):
-    verdict, caveats = compared(hits)
-    assert "is ahead" in verdict
+    words, caveats = compared(hits)
+    assert words == {("a", "b"): "higher"}
     assert not caveats
 
 
 def test_a_rare_hit_gets_a_note_but_leaves_the_ranking():
-    verdict, (caveat,) = compared(("HHSSS", "SSSSS"))
-    assert "is ahead" in verdict
+    words, (caveat,) = compared(("HHSSS", "SSSSS"))
+    assert words == {("a", "b"): "higher"}
     assert "had the lead in 2 of 5 runs" in caveat.text
 
 
@@ -60,8 +61,8 @@ def test_a_study_may_vary_the_target_or_draw_it():
 
 
 def test_a_spared_leader_beside_leaders_in_turn_is_ranked_with_a_note():
-    verdict, (caveat,) = compared(("RRRRR", "SSSSS"))
-    assert "is ahead" in verdict
+    words, (caveat,) = compared(("RRRRR", "SSSSS"))
+    assert words == {("a", "b"): "higher"}
     assert (caveat.variants, caveat.comparable) == (["b"], True)
 
 
@@ -99,8 +100,8 @@ def test_raft_and_pbft_are_compared_only_if_both_lose_their_leader(tmp_path, mon
         return " ".join(capsys.readouterr().out.split())
 
     numbered = printed("--over", "chance")
-    assert numbered.startswith("No variant can be ranked")
+    assert "The effect of the protocol is unknown" in numbered
     assert "had the lead in 3 of 3 runs with Raft, but in 0 of 3 runs with PBFT" in numbered
     by_role = printed("--set", "fault.0.target=leader", "--metric", "consensus.view_changes")
-    assert "not ranked" not in by_role
-    assert "tie in view changes at 1" in by_role
+    assert "not compared" not in by_role
+    assert "is the same with PBFT as with Raft: 1" in by_role

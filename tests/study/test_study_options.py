@@ -132,13 +132,13 @@ def test_refusals(command, sentence, capsys):
 def test_the_verdict_says_that_programs_did_not_run(capsys):
     caveat = "This is simulated PBFT: etcd did not run (see quorbit emulate)."
     assert main(["sweep", "etcd.toml", "--set", "consensus.protocol=pbft", "--repeat", "1"]) == 0
-    assert capsys.readouterr().out.startswith(caveat)
+    assert capsys.readouterr().out.splitlines()[1].startswith(f"- {caveat}")
     assert json.loads(Path("studies/etcd/study.json").read_text())["sentences"][0] == caveat
     for out in "ab":
         assert main(["run", "etcd.toml", "--set", "consensus.protocol=pbft", "--out", out]) == 0
     capsys.readouterr()
     assert main(["compare", "a", "b", "--set", "duration_s=5", "--seed", "0"]) == 0
     said = capsys.readouterr()
-    assert said.out.startswith(caveat)
+    assert said.out.splitlines()[1].startswith(f"- {caveat}")
     assert "--set has no effect on stored runs" in said.err
     assert "--seed has no effect on stored runs" in said.err

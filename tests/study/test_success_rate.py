@@ -75,16 +75,16 @@ def test_failed_runs_are_data_and_the_interval_is_wilsons():
         assert (point.mean, point.start, point.end) == pytest.approx((wins[name] / 10, *interval), abs=1e-6)
         assert (point.failures, point.unranked) == (0, "")
     assert found.caveats == []
-    assert found.answer.startswith("Success rate falls from 100 (72 to 100) % to 0 (0 to 28) %")
+    assert "from 100 to 0 %, or a difference of 100 percentage points (95 % interval 60.8 to 100)" in found.answer
     assert chart(found).axes[0].get_ylim() == (-3, 103)
 
 
 @pytest.mark.parametrize(
     ("one", "other", "words"),
     [
-        ([1] * 5, [0] * 5, "too few"),  # p = 2 / 2⁵
-        ([1] * 6, [0] * 6, "a is ahead"),
-        ([1] * 5, [1] * 5, "may still differ by 43 percentage points"),
+        ([1] * 5, [0] * 5, "perhaps lower"),  # p = 2 / 2⁵
+        ([1] * 6, [0] * 6, "is lower"),
+        ([1] * 5, [1] * 5, "-43.4 to 43.4 percentage points"),
     ],
 )
 def test_few_repetitions_prove_neither_a_lead_nor_a_tie(one, other, words):

@@ -29,6 +29,7 @@ from quorbit.study.output.tables import as_csv, as_latex, as_markdown, make_tabl
 from quorbit.study.runs.row import Job, Row, run_jobs
 from quorbit.study.runs.sweep import Rows, Sweep, run_missing_jobs
 from quorbit.study.runs.workers import on_all_cores
+from tests.study.verdicts import words_of
 
 VARIANTS = {
     name: load_scenario("smoke", ["duration_s=0.5", f"consensus.protocol={name}"]) for name in ("pbft", "hotstuff")
@@ -49,7 +50,7 @@ class Fatal(Pbft):
     def on_start(self, recovered):
         os.kill(os.getpid(), signal.SIGKILL)
 """
-ALL_LOST = "(message loss leaves at most 1 of 4 votes connected, and it needs 3)"
+ALL_LOST = "message loss leaves at most 1 of 4 votes connected, and it needs 3"
 
 
 def test_a_row_is_the_run_that_its_scenario_gives() -> None:
@@ -158,11 +159,11 @@ def compared(slower: float = 1.0) -> Findings:
 
 
 def test_the_verdict_in_words() -> None:
-    text = compared().verdict
-    assert text.startswith("fast and even tie in median finality at 105 ± 14 ms; they may still differ by 9.5 %.")
-    assert "slow takes 2 times as long as fast (1.95 to 2.05)." in text
-    assert "slow takes 2,000 times as long as fast (1,950 to 2,050)." in compared(1000).verdict
-    assert "even: no value in 1 of 3 repetitions (nothing was committed)" in text
+    assert compared().sentences == [
+        'With "even", no value in 1 of 3 repetitions (nothing was committed).',
+        '"slow" is slower than "fast": 210 against 105 ms, or 2.00 times (95 % interval 1.95 to 2.05).',
+    ]
+    assert "or 2,000 times (95 % interval 1,955 to 2,047)." in compared(1000).verdict
     assert compared().remarks() == [
         "Intervals are 95 %, over 3 repetitions that vary the start time and the placement."
     ]
@@ -175,9 +176,9 @@ def test_who_fails_more_often_is_not_called_faster() -> None:
 
     values = {"steady": (100.0, 101.0, 102.0, 103.0), "hasty": (50.0, 51.0, 52.0, -1.0)}
     rows = [row(name, number, value) for name, each in values.items() for number, value in enumerate(each)]
-    text = analyse(rows, "consensus.finality_ms.p50", ("start",)).verdict
-    assert text.startswith("steady is ahead")
-    assert "but fails more often. hasty: no value in 1 of 4 repetitions (stuck)." in text
+    study = analyse(rows, "consensus.finality_ms.p50", ("start",))
+    assert study.sentences[0] == 'With "hasty", no value in 1 of 4 repetitions (stuck).'
+    assert words_of(study) == {}
 
 
 def test_a_run_with_one_block_has_no_time_between_blocks() -> None:
@@ -193,7 +194,7 @@ def test_a_run_with_one_block_has_no_time_between_blocks() -> None:
         ["calm", "0 (0 to 1.3)", "1.00", "30", "2"],
         ["stormy", "7.00", "–", "30", "2"],
     ]
-    assert "calm is ahead in view changes, with 0 (0 to 1.3). stormy has 7." in comparison.verdict
+    assert "7.00 against 0, or a difference of 7 (95 % interval 5.72 to 7)." in comparison.verdict
 
 
 def test_differences_of_scenarios_are_short() -> None:
@@ -305,8 +306,8 @@ def test_sweep_and_compare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caps
     capsys.readouterr()
     assert main(["compare", "pbft", "hotstuff"]) == 0
     out = capsys.readouterr().out
-    assert out.index("consensus.protocol: pbft | hotstuff") > out.index("has the lowest")
-    assert "one repetition cannot tell which is ahead" in out
+    assert out.index("consensus.protocol: pbft | hotstuff") > out.index("perhaps slower")
+    assert "untested" in out
 
 
 @pytest.mark.validate
@@ -318,9 +319,7 @@ def test_runs_that_fail_can_be_repeated_and_warnings_are_said(
     assert main(["sweep", "smoke", "--vary", "network.loss=0,1", *short, "--repeat", "4", "--until", "99%"]) == 0
     found = capsys.readouterr()
     text = " ".join(found.out.split())
-    assert text.startswith(
-        f"Message loss 100 %: the chain never started in 4 of 4 runs {ALL_LOST}. Median finality is "
-    )
+    assert f"- With message loss 100 %, the chain never started in 4 of 4 runs: {ALL_LOST}." in text
     assert "No value in 4 of 4 repetitions" in text
     command = next(line for line in found.err.splitlines() if "run of message" in line).partition("quorbit ")[2]
     assert main(command.split()) == 1
@@ -343,7 +342,7 @@ def test_a_study_without_any_value_says_why(
     monkeypatch.chdir(tmp_path)
     assert main(["sweep", "smoke", "--set", "network.loss=1", "duration_s=0.5", "--repeat", "2"]) == 1
     text = " ".join(capsys.readouterr().out.split())
-    assert text.startswith(f"The chain never started in 2 of 2 runs {ALL_LOST}. No run has a value of median finality.")
+    assert f"- The chain never started in 2 of 2 runs: {ALL_LOST}. - No run has a value of median finality." in text
     assert main(["report", "studies/smoke"]) == 0
     assert "<svg" not in Path("studies/smoke/report.html").read_text()
     assert main(["plot", "studies/smoke"]) == 2
@@ -434,7 +433,7 @@ def test_times_of_hours_are_compared_in_minutes_and_stored_in_ms() -> None:
     ]  # fmt: skip
     design = design_of(variants_of(["network.delay_ms=1200000,2400000,3600000"]))
     found = analyse(rows, "consensus.finality_ms.p50", ("chance",), design)
-    assert found.answer == "Median finality rises from 60 min to 180 min as the one-way delay grows from 20 to 60 min."
+    assert "as the one-way delay grows from 20 to 60 min: from 60 to 180 min" in found.answer
     (table,) = make_tables(found)
     assert table.header[1:3] == ["Median finality (min)", "Block interval (min)"]
     assert [row[1] for row in table.texts] == [row[2] for row in table.texts] == ["60", "120", "180"]

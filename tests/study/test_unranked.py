@@ -16,6 +16,7 @@ from quorbit.study.findings import Findings
 from quorbit.study.output.tables import as_markdown, make_tables
 from quorbit.study.runs.row import Row, row_of
 from quorbit.study.verdict.caveats import _find_stopped
+from tests.study.verdicts import words_of
 
 FINALITY = "consensus.finality_ms.p50"
 BLOCKS = "consensus.committed_blocks"
@@ -56,20 +57,20 @@ def test_a_protocol_that_an_outage_stops_is_not_ahead(
     study += ["--set", "duration_s=2", "committee.0.count=10", *outage]
     assert main(study) == 0
     text = " ".join(capsys.readouterr().out.split())
-    assert text.startswith("Minimmit: the chain stopped after 0.")
-    assert "runs (8 of 10 votes are left, and it needs 9). PBFT: median finality" in text
+    assert "- With Minimmit, the chain stopped after 0." in text
+    assert "runs: 8 of 10 votes are left, and it needs 9. - The effect of the protocol is unknown" in text
     assert main([*study, "--format", "markdown"]) == 0
     assert "† Stopped after 0.63 s" in capsys.readouterr().out
     assert main(["report", "studies/smoke"]) == 0
     page = Path("studies/smoke/report.html").read_text()
-    assert "Minimmit: the chain stopped after 0." in page
+    assert "With Minimmit, the chain stopped after 0." in page
     assert ">† Stopped after 0.63 s" in page, "in the chart"
 
 
 def test_who_stopped_is_compared_with_nobody_and_stands_last() -> None:
     found = compared({"stops": [(100, 1.0)] * 3, "slow": [(300, 5.9)] * 3, "fast": [(200, 5.9)] * 3})
-    assert found.verdict.startswith("fast is ahead in median finality, with 201.0 ± 2.5 ms. slow takes")
-    assert "stops: the chain stopped after 1 s (not ranked)." in found.verdict
+    assert words_of(found) == {("slow", "fast"): "higher"}
+    assert found.verdict.startswith('With "stops", the chain stopped after 1 s')
     assert [cells[0] for cells in make_tables(found)[0].texts] == ["fast", "slow", "stops"]
     assert [variant["unranked"] for variant in found.to_dict()["variants"]] == ["", "", "stopped after 1 s"]
 
@@ -77,25 +78,25 @@ def test_who_stopped_is_compared_with_nobody_and_stands_last() -> None:
 def test_a_run_that_pauses_at_its_end_has_not_stopped() -> None:
     """Leaders in turn pause while it is the turn of those that are down; not in every repetition when the run ends."""
     pauses = compared({"pauses": [(100, 3.1), (100, 4.4), (100, 5.3)], "steady": [(200, 5.9)] * 3})
-    assert pauses.verdict.startswith("pauses is ahead")
+    assert words_of(pauses) == {("steady", "pauses"): "higher"}
 
 
 def test_where_everybody_stops_all_are_ranked() -> None:
     """A block that was under way when the network fell silent is no sign that its variant went on."""
-    assert compared({"fast": [(100, 4.4)] * 3, "slow": [(200, 4.6)] * 3}).verdict.startswith("fast is ahead")
+    assert words_of(compared({"fast": [(100, 4.4)] * 3, "slow": [(200, 4.6)] * 3})) == {("slow", "fast"): "higher"}
 
 
 def test_a_run_whose_checks_failed_shows_nobody_what_going_on_is() -> None:
     runs = {"one": [(100, 1.0), (100, 5.9)], "other": [(200, 5.9), (200, 1.0)]}
     found = compared(runs, broken={("one", 1), ("other", 0)})
-    assert found.verdict.startswith("one is ahead in median finality, with 100 ms.")
+    assert words_of(found) == {("other", "one"): "untested"}
     alone = compared({"stops": [(100, 1.0)] * 3, "fails": [(200, 5.9)] * 3}, broken={("fails", i) for i in range(3)})
-    assert alone.verdict.startswith("stops is ahead in median finality, with 101.0 ± 2.5 ms.")
+    assert [each.kind for each in alone.caveats] == ["failed"]
 
 
 def test_who_stops_is_ranked_by_what_counts_whole_runs() -> None:
     found = compared({"stops": [(100, 1.0)] * 3, "steady": [(200, 5.9)] * 3}, BLOCKS)
-    assert "steady is ahead in committed blocks, with 59. stops has 16.9 % as many" in found.verdict
+    assert words_of(found) == {("stops", "steady"): "lower"}
 
 
 def test_who_gets_far_fewer_of_the_same_transactions_through_is_not_ranked() -> None:
@@ -104,9 +105,9 @@ def test_who_gets_far_fewer_of_the_same_transactions_through_is_not_ranked() -> 
         return Row(key="", variant=variant, repetition=number, ok=True, numbers=numbers)
 
     rows = [row(name, i, *each) for name, each in {"few": (240, 90), "all": (980, 100)}.items() for i in range(3)]
-    text = analyse(rows, FINALITY, ("start",)).verdict
-    assert text.startswith("all: median finality")
-    assert "few: only 24 % of the transactions finish (not ranked)." in text
+    study = analyse(rows, FINALITY, ("start",))
+    assert study.verdict.startswith('With "few", only 24 % of the transactions finish')
+    assert words_of(study) == {}
 
 
 def test_a_grid_says_beside_the_value_that_it_is_not_ranked() -> None:

@@ -9,10 +9,12 @@ import pytest
 
 from quorbit.study.analysis import analyse
 from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.findings import Word
 from quorbit.study.output.tables import as_csv, as_markdown
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.comparison import Comparison
-from quorbit.study.verdict.wording import _list_places
+from tests.cases import sized
+from tests.study.verdicts import words_of
 
 FINALITY, FORKS, SUCCESS = "consensus.finality_ms.p50", "consensus.fork_rate.value", "success_rate"
 WAIT = "consensus.transaction_latency_ms.mean"
@@ -57,89 +59,68 @@ def draw_rows(rng, name, repetitions):
         yield Row(key="", variant=name, repetition=at, ok=outcome != "unsafe", numbers=numbers, **told)
 
 
-def value_of(text):
-    return float(text.replace(",", ""))
+def numbers_in(text):
+    return [float(each.replace(",", "")) for each in re.findall(NUMBER, text)]
 
 
 def check_form(study, rows):
     verdict = study.verdict
-    assert 1 <= len(study.sentences) == len(re.findall(r"\.(?: |$)", verdict)) <= 3
-    assert len(verdict.split()) <= 120
+    assert len(study.sentences) == len(re.findall(r"\.(?: |$)", verdict))
     assert not re.search(r"\b(nan|inf|None)\b", f"{verdict} {as_markdown(study)} {study.describe_warnings()}")
-    assert verdict.count(CAUSE) <= 1
+    assert not re.search(r"(?<!percentage )\b(points|leaders|ends|windows)\b", verdict)
     assert as_csv(study).count("\n") == len(study.variants) + 1
-    for low, high, percent in re.findall(rf"(?:times|%) as \w+(?: as [^(.;]+)? \({NUMBER} to {NUMBER}( %)?\)", verdict):
-        one = 100 if percent else 1
-        assert not value_of(low) < one < value_of(high), "a variant that is behind has a ratio that leaves out 1"
-    if study.metric == SUCCESS:
-        assert not re.search(r"differ by (a factor|[\d.]+ %)", verdict)
     if study.metric == FORKS and study.has_values:
         assert "block interval of 0.5 s" in verdict
     for clause, kind in (("afety failed", "unsafe"), ("chain stopped after 2 s in", "stopped")):
         count = sum(row.outcome == kind for row in rows)
+        assert bool(count) == (clause.removesuffix(" in") in verdict)
         if found := re.search(rf"{clause}[^.]*? (\d+) of \d+ runs", verdict):
             assert int(found[1]) == count
-        if count and kind == "unsafe" and study.metric != SUCCESS:
-            assert clause in study.answer
 
 
-def check_ranking(study):
-    """Check the claims on one row of categories, and yield their names."""
-    verdict, points, sign = study.verdict, study.points, -1 if study.better == "more" else 1
-    ranked = [each for each in study.variants if each.mean is not None and not each.unranked]
-    if found := re.search(r"(\w\w) is ahead in", verdict):
-        first = points[found[1]]
-        assert study.better
-        assert study.repetitions > 1
-        assert all(sign * first.mean <= sign * each.mean or each.failures > first.failures for each in ranked)
-        assert [each.name for each in ranked if each.ties] in ([first.name], [])
-        yield "ahead"
-    if found := re.search(r"(\w\w) has the (lowest|highest)", verdict):
-        assert points[found[1]].mean == (min if found[2] == "lowest" else max)(each.mean for each in ranked)
-        yield "extreme"
-    for name, ratio, unit in re.findall(rf"\b([A-F][a-f]) (?:takes|has|succeeds) {NUMBER} (times|%) as", verdict):
-        if not (points[name].failures or ranked[0].failures):
-            scale = 100 if unit == "%" else 1
-            assert value_of(ratio) == pytest.approx(scale * points[name].mean / ranked[0].mean, rel=0.01)
-            yield "ratio"
-    for name in re.findall(r"(?:times|%) as \w+ as ([A-F][a-f])\b", verdict):
-        assert name == ranked[0].name
-    if " tie in " in verdict:
-        tied = [each.mean for each in ranked if each.ties and not each.failures]
-        assert all(mean == pytest.approx(ranked[0].mean, rel=0.12) for mean in tied) or ranked[0].failures
-        yield "tie"
-    if found := re.search(rf"may still differ by {NUMBER} percentage points", verdict):
-        assert all(100 * abs(each.mean - ranked[0].mean) <= value_of(found[1]) + 0.5 for each in ranked if each.ties)
-        yield "points"
-    for pair in re.findall(r"cannot tell (\w\w) from (\w\w)", " ".join(study.footnotes())):
-        assert all(points[name].ties for name in pair)
-        yield "open"
+def check_keys(study):
+    """Each key has a finding, or the line that says why not."""
+    told = {each.key for each in study.contrasts if each.metric == study.metric}
+    unknown = study.verdict.count("is unknown, because")
+    assert len(told) + unknown == len(study.design.factors) * study.has_values
 
 
-def check_trend(study):
-    design = study.design
-    span = r"as the committee size grows from (\d+) to (\d+)"
-    pattern = rf"(?:([^.:]*): )?[A-Za-z ]* (rises|falls) from {NUMBER}[^;]*? to {NUMBER}[^;,]*? {span}"
-    for sentence in study.sentences:
-        if found := re.match(pattern, sentence):
-            series, verb, *shown, begin, end = found.groups()
-            curve = next(each for each in design.groups() if design.label(each[0], design.others) == (series or ""))
-            first, last = (study.points[name].mean for name in curve if design.level(name).text in (begin, end))
-            assert (first < last) == (verb == "rises")
-            scale = 100 if study.metric in (FORKS, SUCCESS) else 1
-            assert value_of(shown[0]) == pytest.approx(scale * first, rel=0.06, abs=0.5)
-            yield "trend"
+def check_pair(study, rows, contrast, pair):
+    design, level = study.design, int(contrast.by == "ratio")
+    differing = zip(design.factors, design.variants[pair.variant], design.variants[pair.reference], strict=True)
+    assert [factor.key for factor, one, other in differing if one != other] == [contrast.key]
+    own, other = study.points[pair.variant], study.points[pair.reference]
+    assert own.unranked == other.unranked == ""
+    if study.metric == FINALITY:
+        troubles = Counter(row.variant for row in rows if row.outcome != "healthy")
+        assert troubles[pair.variant] == troubles[pair.reference]
+    if not (own.failures or other.failures):
+        assert pair.size == pytest.approx(own.mean / other.mean if level else own.mean - other.mean)
+    if contrast.word.endswith("higher"):
+        assert (own.mean > other.mean, pair.low > level) == (True, True)
+    if contrast.word.endswith("lower"):
+        assert (own.mean < other.mean, pair.high < level) == (True, True)
+    if contrast.word in ("within", "equal"):
+        assert max(pair.high - level, level - pair.low) <= 0.1 + 1e-9
+    assert contrast.word == "untested" or study.repetitions > 1
 
 
-def check_grid(study):
-    design = study.design
-    if found := re.search(r"(?:^|\. )(PBFT|Raft|Simplex) is ahead in [a-z ]* at every point", study.verdict):
-        sign = -1 if study.better == "more" else 1
-        for group in design.groups(0):
-            (first,) = (study.points[name] for name in group if design.label(name, [0]) == found[1])
-            sound = [study.points[name] for name in group if not study.marked_caveats(name)]
-            assert all(sign * first.mean <= sign * each.mean for each in sound)
-        yield "everywhere"
+def check_line(contrast):
+    """The figures of a line cover those of its pairs."""
+    line, pairs = contrast.sentence, contrast.pairs
+    if contrast.by == "ratio" and contrast.word.is_clear:
+        shown = numbers_in(re.search(rf"{NUMBER}( to {NUMBER})? times", line)[0])
+        ratios = [max(pair.size, 1 / pair.size) for pair in pairs]
+        assert (shown[0], shown[-1]) == pytest.approx((min(ratios), max(ratios)), rel=0.006)
+        assert ("depending on" in line) == (len(shown) == 2)
+    if found := re.search(r"within (\d+) %", line):
+        assert all(100 * max(pair.high - 1, 1 - pair.low) <= int(found[1]) + 1e-6 for pair in pairs)
+    if contrast.by == "ratio" and contrast.word == "unclear" and all(pair.high for pair in pairs):
+        ends = min(pair.low for pair in pairs), max(pair.high for pair in pairs)
+        assert numbers_in(line)[-2:] == pytest.approx(ends, rel=0.006, abs=0.006)
+    words = {"higher": "slower|higher|rises|highest", "lower": "faster|lower|falls"}
+    assert re.search(words.get(contrast.word.removeprefix("perhaps "), ""), line)
+    assert ("perhaps" in line) == contrast.word.startswith("perhaps") or contrast.word == "untested"
 
 
 @pytest.mark.parametrize("studies", [60, pytest.param(900, marks=pytest.mark.validate)])
@@ -151,8 +132,40 @@ def test_every_claim_follows_from_the_numbers(studies):
         rows = [row for name in planned(vary).variants for row in draw_rows(rng, name, repetitions)]
         study = analyse(rows, metric, ("start",), planned(vary))
         check_form(study, rows)
-        seen.update(check_ranking(study) if vary in SHAPES[:2] else [*check_trend(study), *check_grid(study)])
-    assert len(seen) >= (8 if studies > 100 else 4), seen
+        check_keys(study)
+        for contrast in study.contrasts:
+            check_line(contrast)
+            for pair in contrast.pairs if contrast.metric == metric else ():
+                check_pair(study, rows, contrast, pair)
+            seen[contrast.word] += 1
+    assert len(seen) == len(Word), seen
+
+
+def study_with_effect(rng, vary, effect):
+    """Draw a study of ten repetitions in which only the last key has an effect, on finality and on the wait."""
+    design = planned(vary)
+    rows = [
+        Row(key="", variant=name, repetition=at, ok=True, numbers={FINALITY: time_ms, WAIT: time_ms + rng.gamma(9, 20)})
+        for name, levels in design.variants.items()
+        for at in range(10)
+        for time_ms in [200 * effect ** bool(levels[-1]) * rng.lognormal(0, 0.1)]
+    ]
+    return analyse(rows, FINALITY, ("start",), design)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("vary", [SHAPES[0], SHAPES[3], SHAPES[5]], ids=["one key", "two keys", "three keys"])
+def test_about_one_study_of_twenty_claims_an_effect_where_there_is_none(vary):
+    rng, studies = np.random.default_rng(len(vary)), sized(150, 1000)
+    claims = sum(any(each.word.is_clear for each in study_with_effect(rng, vary, 1).contrasts) for _ in range(studies))
+    assert 0 < claims / studies < 0.05 + 2.5 * (0.05 * 0.95 / studies) ** 0.5
+
+
+@pytest.mark.parametrize("last", ["network.model=latency,full", "shell.0.altitude_km=900,2600"])
+def test_the_effect_of_the_last_of_three_keys_is_told(last):
+    study = study_with_effect(np.random.default_rng(1), (*SHAPES[3], last), 1.7)
+    (told,) = (each for each in study.contrasts if each.word.is_clear)
+    assert (told.key, len(told.pairs), told.sentence) == (last.partition("=")[0], 9, study.sentences[0])
 
 
 @pytest.mark.parametrize(
@@ -171,9 +184,8 @@ def test_every_shape_tells_when_transactions_wait_much_longer_at_the_same_finali
         for name, levels in design.variants.items()
         for at in range(3)
     ]
-    assert re.search(
-        r"also wait for a block: .* after 329\b.* after 1,209\b", analyse(rows, FINALITY, (), design).verdict
-    )
+    (wait,) = (each for each in analyse(rows, FINALITY, (), design).contrasts if each.metric == WAIT)
+    assert (wait.word, wait.pairs[0].size) == ("higher", pytest.approx(1209 / 329, rel=0.01))
 
 
 def test_rare_forks_that_differ_significantly_have_a_ratio_that_leaves_out_1():
@@ -213,10 +225,11 @@ def test_caveats_do_not_crowd_out_a_factor_that_matters(second, step_ms):
         for at in range(3)
         for numbers in [{FINALITY: 300 + step_ms * level + at}]
     ]
-    main, timers, waiting = analyse(rows, FINALITY, ("start",), design).sentences
-    assert "a pace" in timers
-    assert "also wait" in waiting
-    assert bool(re.search(r"matters \(PBFT: 301.0 .* against [45]01.0 ", main)) == bool(step_ms)
+    study = analyse(rows, FINALITY, ("start",), design)
+    assert study.sentences[-1] == "Timers, not the network, make most of a block's time: a pace."
+    told = {(each.metric, each.key) for each in study.contrasts if each.word.is_clear}
+    assert (WAIT, "consensus.protocol") in told
+    assert ((FINALITY, second.partition("=")[0]) in told) == bool(step_ms)
 
 
 def test_ends_that_share_one_repetition_have_no_known_margin():
@@ -226,7 +239,7 @@ def test_ends_that_share_one_repetition_have_no_known_margin():
         for name, (_, size) in design.variants.items()
         for at in range(size, size + 3)
     ]
-    assert "the ends may still differ by an unknown amount" in analyse(rows, FINALITY, ("start",), design).verdict
+    assert words_of(analyse(rows, FINALITY, ("start",), design))["pbft count 10", "pbft count 4"] == "untested"
 
 
 def test_a_factor_with_a_plural_name_is_the_subject_of_a_singular_verb():
@@ -247,7 +260,7 @@ def test_a_curve_over_an_orbit_names_its_extremes_although_they_are_not_confirme
         for at in range(3)
     ]
     verdict = analyse(rows, FINALITY, ("start",), design).verdict
-    assert re.search(r"is lowest at 0 min .* highest at 75 min .*, but 3 repetitions are too few to confirm", verdict)
+    assert re.search(r"no clear change between its high after 75 min of flight and its low after 0 min", verdict)
 
 
 @pytest.mark.parametrize("predicted", ["consensus.stale_rate.predicted", ""])
@@ -259,15 +272,3 @@ def test_too_few_stale_blocks_lead_to_their_prediction_if_the_runs_have_one(pred
     rows = [row(name, at, int(name == "Aa" and at == 0)) for name in ("Aa", "Bb") for at in range(4)]
     study = analyse(rows, "consensus.stale_rate.value", ())
     assert (f"try --metric {predicted}," if predicted else "try --repeat 30") in study.describe_warnings()[0]
-
-
-@pytest.mark.parametrize(
-    ("places", "listed"),
-    [
-        (["10 kB", "1 MB"], "10 kB and 1 MB"),
-        (["fibre, 10 kB", "orbit, 1 MB"], "fibre, 10 kB; orbit, 1 MB"),
-        ([f"fibre, {size} kB" for size in range(8)], "at 8 points"),
-    ],
-)
-def test_the_points_of_open_comparisons_can_be_told_apart(places, listed):
-    assert _list_places(places) == listed

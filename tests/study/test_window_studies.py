@@ -108,9 +108,9 @@ def test_the_windows_of_one_repetition_run_side_by_side(tmp_path):
 @pytest.mark.validate
 def test_the_verdict_names_the_lowest_and_highest_window(tmp_path):
     study = run_study(make_scenario(SEAM), vary={"at_s": [0, 720, 1440, 2160, 2880]}, out=tmp_path, workers=1)
-    assert study.answer == "Median finality is lowest at 12 min of flight (112 ms), and highest at 36 min (157 ms)."
+    assert "is highest after 36 min of flight and lowest after 12 min of flight: 157 against 112 ms" in study.answer
     stored = (tmp_path / "study.json").read_text(encoding="utf-8")
-    assert "Windows show no rare events" in stored
+    assert "misses rare events" in stored
     assert "may be random" not in stored
     assert len(study.runs) == 5
 

@@ -126,6 +126,16 @@ class Design(msgspec.Struct, frozen=True):
         categories = [index for index, factor in enumerate(self.factors) if not factor.numeric and sizes[index] > 1]
         return msgspec.structs.replace(self, main=max(curves, key=sizes.__getitem__, default=[*categories, 0][0]))
 
+    def without_main(self, variants: Collection[str]) -> Design:
+        """Return the design of one variant of each curve, in which only the other keys vary."""
+        factors = [self.factors[index] for index in self.others]
+        levels = {name: [self.variants[name][index] for index in self.others] for name in variants}
+        return Design(factors, levels, self.values)
+
+    def has_baseline(self, factor: int) -> bool:
+        """Return True if a study file names the values of this factor, so that their order is the user's choice."""
+        return self.factors[factor].named and any(self.values.values())
+
     def level(self, variant: str, factor: int | None = None) -> Level:
         """Return the value that a variant gives to the factor with this index, by default that of the x-axis."""
         factor = self.main if factor is None else factor
@@ -150,8 +160,7 @@ class Design(msgspec.Struct, frozen=True):
 
     def under(self, variant: str, factors: Iterable[int] | None = None) -> str:
         """Return a variant's label as an adverbial: "with PBFT", but "on the ground"."""
-        label = self.label(variant, factors)
-        return label if label.startswith(("on ", "in ", "over ", "relayed ", "with")) else f"with {label}"
+        return as_adverbial(self.label(variant, factors))
 
     def name(self, variant: str, factors: Iterable[int]) -> str:
         """Return the part of a variant's name that the settings with the indices `factors` give it: "delay_ms 10".
@@ -207,6 +216,10 @@ class Design(msgspec.Struct, frozen=True):
         return Design([*self.factors, msgspec.structs.replace(factor, named=False)], levels, values)
 
 
+def as_adverbial(phrase: str) -> str:
+    return phrase if phrase.startswith(("on ", "in ", "over ", "relayed ", "with")) else f"with {phrase}"
+
+
 def name_value(key: str, value: str) -> str:
     """Return the name that JSON and CSV output use for the variant that sets `key` to `value`.
 
@@ -215,7 +228,7 @@ def name_value(key: str, value: str) -> str:
     return value.strip('"') if re.match(r'"?[a-zA-Z]', value) else f"{key.split('.')[-1]} {value}"
 
 
-def list_levels(factor: Factor, indices: Sequence[int]) -> str:
+def list_levels(factor: Factor, indices: Sequence[int], conjunction: str = "and") -> str:
     """Format the values of `factor` at `indices` as a phrase, such as "1 and 10 MB" or "4 to 128 replicas"."""
     phrases = [factor.levels[index].phrase for index in indices]
     if not factor.numeric:
@@ -224,7 +237,7 @@ def list_levels(factor: Factor, indices: Sequence[int]) -> str:
         return " to ".join(drop_shared_words([phrases[0], phrases[-1]]))
     if len(indices) > 2 * MOST_NAMED:
         return f"{len(indices)} values from {' to '.join(drop_shared_words([phrases[0], phrases[-1]]))}"
-    return join_words(drop_shared_words(phrases))
+    return join_words(drop_shared_words(phrases), conjunction)
 
 
 def drop_shared_words(phrases: Sequence[str]) -> list[str]:

@@ -156,6 +156,12 @@ class Metric:
         return tuple((each.got or own, each) for each in self._definition.among)
 
     @property
+    def is_latency(self) -> bool:
+        """True for a time that blocks or transactions take, of which less makes a variant "faster"."""
+        is_time = self.label.unit == "ms" and self.better == LESS.which and not self.is_own
+        return is_time and bool(self.among or self.key.startswith("propagation."))
+
+    @property
     def is_success(self) -> bool:
         return self.key == SUCCESS
 

@@ -91,7 +91,7 @@ class Contender:
 
 
 class Verdict(NamedTuple):
-    """What a ranking says about its first place. Every sentence that compares variants follows from this."""
+    """What a ranking says about its first place."""
 
     kind: Literal["alone", "untested", "ahead", "tie", "unsure"]
     """It is "alone" if there is no rival, and "untested" if there is only one repetition."""
@@ -214,13 +214,27 @@ def compare_paired(
 
 
 def find_differences(
-    values: Mapping[str, Sequence[float | None]], binary: bool = False, pooled: Mapping[str, Estimate] | None = None
+    values: Mapping[str, Sequence[float | None]],
+    binary: bool = False,
+    pooled: Mapping[str, Estimate] | None = None,
+    level: float = SIGNIFICANCE_LEVEL,
 ) -> set[frozenset[str]]:
     """Return the pairs of variants that differ significantly. The arguments are those of `rank_variants`."""
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
-    geometric = not any((row <= 0).any() for row in arrays.values())
+    geometric = not (binary or pooled) and not any((row <= 0).any() for row in arrays.values())
     logarithms = {name: np.log(row) if geometric else row for name, row in arrays.items()}
-    return _significant_pairs(logarithms, geometric, binary, SIGNIFICANCE_LEVEL, pooled)
+    return _significant_pairs(logarithms, geometric, binary, level, pooled)
+
+
+def subtract(one: Estimate, other: Estimate) -> Estimate:
+    """Return the difference of two means, with an interval that combines theirs and so ignores any pairing.
+
+    See Zou and Donner, Statistics in Medicine 2008.
+    """
+    below = math.hypot(one.mean - one.low, other.high - other.mean)
+    above = math.hypot(one.high - one.mean, other.mean - other.low)
+    difference = one.mean - other.mean
+    return Estimate(difference, difference - below, difference + above, min(one.count, other.count))
 
 
 def split_clusters(values: Sequence[float | None]) -> tuple[list[float], list[float]] | None:
@@ -255,6 +269,9 @@ def _significant_pairs(
         if len(differences) > 1:
             close_counts = pooled is not None and _overlap(pooled[one], pooled[other])
             p_values[one, other] = _p_value(differences, binary, close_counts)
+        if pooled and not binary and len(differences) and not _overlap(pooled[one], pooled[other]):
+            # A few repetitions may have many events, which the intervals of rates count and a paired test does not.
+            p_values[one, other] = min(p_values.get((one, other), 1.0), _unpaired_p_value(pooled[one], pooled[other]))
     apart: set[frozenset[str]] = set()
     for number, (pair, p_value) in enumerate(sorted(p_values.items(), key=lambda entry: entry[1])):
         if p_value > level / (len(p_values) - number):
@@ -290,6 +307,12 @@ def _p_value(differences: FloatArray, binary: bool, close_counts: bool) -> float
     if error == 0:
         return 1.0 if mean == 0 else 0.0
     return 2 * float(stdtr(len(differences) - 1, -abs(mean) / error))
+
+
+def _unpaired_p_value(one: Estimate, other: Estimate) -> float:
+    difference = subtract(*sorted((one, other), key=lambda each: -each.mean))
+    error = (difference.mean - difference.low) / NORMAL_95
+    return math.erfc(difference.mean / error / math.sqrt(2)) if error else 0.0
 
 
 def _geometric_mean_interval(logarithms: FloatArray) -> tuple[float, float, float]:

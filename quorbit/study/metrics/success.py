@@ -8,7 +8,7 @@ from dataclasses import replace
 from quorbit.measure.statistics import wilson
 from quorbit.result.model import Result
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
-from quorbit.study.metrics.ranking import Contender, Estimate, are_few
+from quorbit.study.metrics.ranking import Contender, Estimate, are_few, subtract
 
 
 def judge_success(result: Result) -> float | None:
@@ -49,11 +49,8 @@ def widen_ratio(contender: Contender, reference: Estimate) -> Contender:
     """
     own = contender.estimate
     if own.count and reference.count:
-        lower, upper = sorted((own, reference), key=lambda each: each.mean)
-        more = math.hypot(upper.high - upper.mean, lower.mean - lower.low)
-        less = math.hypot(upper.mean - upper.low, lower.high - lower.mean)
-        difference = upper.mean - lower.mean
-        gap = min(1.0, max(difference + more, less - difference))
+        difference = subtract(own, reference)
+        gap = min(1.0, max(difference.high, -difference.low))
         contender = replace(contender, gap=gap, has_few_events=own.has_few_events or reference.has_few_events)
     if math.isnan(contender.ratio):
         return contender

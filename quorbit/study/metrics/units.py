@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -110,11 +110,33 @@ def format_estimate(
     At 0 or at the `most` that is possible, the other end is all that is known. It then has two significant digits,
     whatever the `decimals`: `0` and `(0 to 0.85)`.
     """
+    if low == high == 0:  # an exact 0, as where a protocol cannot fork
+        return "0", ""
     if low is None or high is None or not 0 < high - low < math.inf or not (low == mean == 0 or high == mean == most):
         return f"{mean:,.{decimals}f}", format_interval(mean, low, high, decimals, most)
     decimals = max(0, 1 - math.floor(math.log10(high - low)))
     ends = (f"{end:,.{0 if end == mean else decimals}f}" for end in (low, high))
     return f"{mean:.0f}", f"({' to '.join(ends)})"
+
+
+def format_estimates(
+    estimates: Mapping[str, tuple[float, float | None, float | None]], unit: DisplayUnit
+) -> dict[str, tuple[str, str]]:
+    """Format a column of (mean, low, high) in `unit`, with the same decimals except where an interval is much wider."""
+    scaled = {
+        name: (mean / unit.size, low and low / unit.size, high and high / unit.size)
+        for name, (mean, low, high) in estimates.items()
+    }
+    halves = [(high - low) / 2 for _, low, high in scaled.values() if low is not None and high is not None]
+    decimals = count_decimals([mean for mean, _, _ in scaled.values()], halves)
+    return {
+        name: format_estimate(mean, low, high, limit_decimals(decimals, low, high), unit.most)
+        for name, (mean, low, high) in scaled.items()
+    }
+
+
+def format_ratio(ratio: float) -> str:
+    return "∞" if math.isinf(ratio) else f"{ratio:,.{2 if ratio < 10 else 1 if ratio < 100 else 0}f}"
 
 
 def format_interval(mean: float, low: float | None, high: float | None, decimals: int, most: float = math.inf) -> str:

@@ -1,4 +1,4 @@
-"""The figure of a study: a panel for each metric, the legend above them, and the footnotes below."""
+"""The figure of a study: a panel for each metric, the legend above them, and what its symbols mean below."""
 
 from __future__ import annotations
 
@@ -79,7 +79,9 @@ def chart(
     others = [design.factors[index] for index in design.others]
     title = ", ".join(each.label.text for each in others if each.numeric and each.label.unit not in ("", "%"))
     legend_in = LINE_IN * (math.ceil(len(entries) / per_line) + bool(title)) + 0.05 if entries else 0.0
-    notes, notes_in = wrap_footnotes([*findings.footnotes() * footnotes, *_explain_theory(findings) * curves], width_in)
+    notes, notes_in = wrap_footnotes(
+        [*findings.figure_keys() * footnotes, *_explain_theory(findings) * curves], width_in
+    )
     height_in = legend_in + rows * panel_in + notes_in
     layout = ConstrainedLayoutEngine(rect=(0, notes_in / height_in, 1, rows * panel_in / height_in), w_pad=0.06)
     figure = Drawing(figsize=(width_in, height_in), layout=layout)

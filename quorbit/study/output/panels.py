@@ -34,6 +34,9 @@ MARK_GAP: Final = 0.07
 
 Place = tuple[float, float, float]
 """A coordinate, with the lower and the upper end of its interval."""
+Line = tuple[tuple[float, float], ...]
+_GAP: Final = math.nan, math.nan
+"""A point at which Matplotlib breaks a line."""
 
 
 def style_of(design: Design, series: int, *, line: bool) -> dict[str, Any]:
@@ -66,23 +69,24 @@ class Panel:
         heading, unit = self.measure.display(self.name)
         ys = _read_places(self.measure, unit.size)
         xs = self._set_key_axis(x_scale) if self.findings.x is None else self._set_metric_axis(self.findings.x, x_scale)
-        theory: dict[tuple[tuple[float, float], ...], str] = {}
+        theory: dict[Line, str] = {}
         series = len(design.groups())
         for index, group in enumerate(design.groups()):
             style = style_of(design, index, line=design.axis.numeric)
             hides_bars = self.findings.x is None and series <= 4 and self.findings.repetitions > 1
             shift_pt = DODGE_PT * (index - (series - 1) / 2) if hides_bars else 0.0
             places = {name: (xs[name], ys[name]) for name in group if name in xs and name in ys}
-            self._draw_series(places, style, shift_pt)
-            known = [(xs[one][0], value / unit.size) for one in group if one in xs and (value := points[one].predicted)]
-            if known and design.axis.numeric:
+            self._draw_series(places, style, shift_pt, self._join(group, {name: y[0] for name, y in ys.items()}, xs))
+            predicted = {name: value / unit.size for name in group if (value := points[name].predicted)}
+            known = self._join(group, predicted, xs)
+            if any(point is not _GAP for point in known) and design.axis.numeric:
                 # A line that holds for series of several colours must not seem to belong to one of them.
-                is_own = design.others and theory.get(tuple(known), style["color"]) == style["color"]
-                theory[tuple(known)] = style["color"] if is_own else DIM
+                is_own = design.others and theory.get(known, style["color"]) == style["color"]
+                theory[known] = style["color"] if is_own else DIM
         for line, colour in theory.items():
             axes.plot(*zip(*line, strict=True), color=colour, zorder=1, **THEORY)
         _scale_values(
-            axes, "y", self.measure, [*ys.values(), *((y, y, y) for line in theory for _, y in line)], y_scale
+            axes, "y", self.measure, [*ys.values(), *((y, y, y) for line in theory for _, y in line if y > 0)], y_scale
         )
         axes.set_ylabel(textwrap.fill(heading, 28), labelpad=4)
         axes.spines["left"].set_visible(True)
@@ -106,14 +110,28 @@ class Panel:
         _scale_values(axes, "x", self.measure, list(xs.values()), scale)
         axes.set_xlabel(textwrap.fill(heading, 26) if len(self.findings.shown) > 1 else heading, loc="center")
 
+    def _join(self, curve: Sequence[str], ys: Mapping[str, float], xs: Mapping[str, Place]) -> Line:
+        """Return the line through a curve's variants. It breaks at one without a value, or whose chain stopped.
+
+        Such a chain's times are those from before it stopped, and would look like a gain.
+        """
+        stopped = {name for each in self.measure.caveats if each.kind == "stopped" for name in each.variants}
+        stopped |= {point.name for point in self.measure.variants if point.unranked}
+        joined = (ys.keys() & xs.keys()) - stopped
+        return tuple((xs[name][0], ys[name]) if name in joined else _GAP for name in curve)
+
     def _draw_series(
-        self, places: Mapping[str, tuple[Place, Place]], style: Mapping[str, Any], shift_pt: float = 0.0
+        self,
+        places: Mapping[str, tuple[Place, Place]],
+        style: Mapping[str, Any],
+        shift_pt: float = 0.0,
+        line: Line = (),
     ) -> None:
         axes, symbols, colour = self.axes, self.findings.marks, style["color"]
         earlier = {*axes.lines, *axes.collections}
         measures = [self.measure, *filter(None, [self.findings.x])]
         if style["linestyle"] and places:
-            axes.plot(*zip(*((x[0], y[0]) for x, y in places.values()), strict=True), **{**style, "marker": ""})
+            axes.plot(*zip(*line, strict=True), **{**style, "marker": ""})
         for name, (x, y) in places.items():
             marks = dict.fromkeys(symbols[each.text] for measure in measures for each in measure.marked_caveats(name))
             xerr, yerr = ([[mid - low], [high - mid]] if high > low else None for mid, low, high in (x, y))

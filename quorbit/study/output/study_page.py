@@ -21,7 +21,6 @@ def study_page(findings: Findings, *, globe: str = "", on_nodes: str = "") -> st
         globe=globe,
         on_nodes=on_nodes,
         style=Markup(report_style()),
-        details=" ".join(sentence for sentence in findings.marked_sentences if sentence != findings.answer),
         chart=Markup(chart_svg(findings) if drawable else ""),
         phone_chart=Markup(chart_svg(findings, PHONE_IN) if drawable else ""),
         tables=make_tables(findings),

@@ -10,11 +10,11 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from quorbit.escaping import command_line, latex_table, markdown_table, write_csv
+from quorbit.escaping import command_line, latex_table, markdown_list, markdown_table, write_csv
 from quorbit.study.findings import Findings, Measure, Point, Sensitivity
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.metrics.ranking import UNSURE_FACTOR
-from quorbit.study.metrics.units import DisplayUnit, count_decimals, format_estimate, format_interval, limit_decimals
+from quorbit.study.metrics.units import DisplayUnit, count_decimals, format_estimates, format_interval
 from quorbit.study.sensitivity.effects import describe_refusal
 from quorbit.study.verdict.answer import INTERVALS
 
@@ -151,28 +151,13 @@ def _tabulate_series(findings: Findings, name: str, measure: Measure) -> Table:
 
 
 def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str, dict[str, Cell]]:
-    """Format one metric (`measure`) as the table column called `name`.
-
-    Returns the column's heading and {variant name: cell}. All cells show the same number of decimals, except
-    those with a much wider confidence interval.
-    """
+    """Format one metric as the table column called `name`. Returns the column's heading and each variant's cell."""
     heading, unit = measure.display(name)
-    scaled = {
-        point.name: [None if value is None else value / unit.size for value in (point.mean, point.start, point.end)]
-        for point in measure.variants
-    }
-    halves = [(high - low) / 2 for _, low, high in scaled.values() if low is not None and high is not None]
-    decimals = count_decimals([mean for mean, _, _ in scaled.values() if mean is not None], halves)
-    cells, symbols = {}, findings.marks
-    for variant, (mean, low, high) in scaled.items():
-        marks = " ".join(symbols[caveat.text] for caveat in measure.marked_caveats(variant))
-        if mean is None:
-            cells[variant] = Cell("–", marks=marks)
-        elif high == 0 and Metric(measure.metric).counts_forks:  # the protocol cannot fork here
-            cells[variant] = Cell("none", marks=marks)
-        else:
-            shown = limit_decimals(decimals, low, high)
-            cells[variant] = Cell(*format_estimate(mean, low, high, shown, unit.most), marks)
+    known = {each.name: (each.mean, each.start, each.end) for each in measure.variants if each.mean is not None}
+    texts, cells, symbols = format_estimates(known, unit), {}, findings.marks
+    for point in measure.variants:
+        marks = " ".join(symbols[caveat.text] for caveat in measure.marked_caveats(point.name))
+        cells[point.name] = Cell(*texts.get(point.name, ("–", "")), marks)
     return heading, cells
 
 
@@ -221,15 +206,20 @@ def _is_unsure(point: Point, measure: Measure) -> bool:
 
 
 def as_markdown(findings: Findings) -> str:
-    """Format the tables in Markdown, with their footnotes."""
-    return _join_tables(findings, make_tables(findings), markdown_table)
+    """Format the verdict and the tables in Markdown, with their footnotes."""
+    tables = make_tables(findings)
+    notes = [note for note in table_footnotes(findings, tables) if note not in findings.marked_sentences]
+    return (
+        f"{markdown_list(findings.headings, findings.marked_sentences)}\n{_join_tables(tables, markdown_table, notes)}"
+    )
 
 
 def as_latex(findings: Findings) -> str:
     """Format the tables in LaTeX for the package booktabs, with their footnotes and the meaning of the intervals."""
     intervals = [findings.scope] if findings.scope.startswith(INTERVALS) else []
     tables, settings = zip(*(each.split_settings() for each in make_tables(findings)), strict=True)
-    return _join_tables(findings, tables, latex_table, [*intervals, *dict.fromkeys(chain.from_iterable(settings))])
+    notes = [*table_footnotes(findings, tables), *intervals, *dict.fromkeys(chain.from_iterable(settings))]
+    return _join_tables(tables, latex_table, notes)
 
 
 def table_footnotes(findings: Findings, tables: Sequence[Table], *, unmarked: bool = True) -> list[str]:
@@ -243,10 +233,7 @@ def table_footnotes(findings: Findings, tables: Sequence[Table], *, unmarked: bo
     return notes if unmarked else [*notes, *findings.remarks()]
 
 
-def _join_tables(
-    findings: Findings, tables: Sequence[Table], write: Callable[..., str], more_notes: Sequence[str] = ()
-) -> str:
-    notes = [*table_footnotes(findings, tables), *more_notes]
+def _join_tables(tables: Sequence[Table], write: Callable[..., str], notes: Sequence[str]) -> str:
     return "\n".join(
         write(
             each.header,

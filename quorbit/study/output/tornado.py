@@ -28,7 +28,6 @@ from quorbit.report.figures.canvas import (
 from quorbit.study.design.factors import AxisScale
 from quorbit.study.findings import Effect, Findings, Sensitivity
 from quorbit.study.output.panels import format_tick, set_axis_scale
-from quorbit.study.output.tables import make_tables, table_footnotes
 from quorbit.time_units import three_digits
 
 if TYPE_CHECKING:
@@ -47,7 +46,7 @@ LINE_IN: Final = 0.125
 def draw_tornado(findings: Findings, width_in: float, scale: AxisScale, *, footnotes: bool) -> Figure:
     """Draw a panel for each of `findings.sensitivity`, one below the other."""
     panels = [_Tornado(findings, each, width_in) for each in findings.sensitivity]
-    notes, notes_in = wrap_footnotes(table_footnotes(findings, make_tables(findings)) * footnotes, width_in)
+    notes, notes_in = wrap_footnotes(findings.figure_keys() * footnotes, width_in)
     top_in = height_in = sum(each.head_in + each.rows_in + FOOT_IN for each in panels) + notes_in
     figure = Drawing(figsize=(width_in, height_in))
     for panel in panels:

@@ -21,8 +21,10 @@ from quorbit.study.findings import Capacity, Caveat, Findings, Measure
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.sweep import Sweep
 from quorbit.study.saturation.knee import THROUGHPUT, Knee, search_knee, with_load
-from quorbit.study.verdict.answer import MOST_SENTENCES
+from quorbit.study.verdict.answer import Answer, compare_keys
 from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.troubles import describe_outcomes
+from quorbit.study.verdict.wording import Writer
 
 LOADS: Final = (0.1, 0.4, 0.7, 0.9, 1.0, 1.2)
 """The offered loads at which each curve is measured, as multiples of that curve's maximum throughput."""
@@ -111,14 +113,16 @@ def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]
     backlog builds up.
     """
     design = findings.design
-    points = {point.name: point for point in Comparison.of(rows, THROUGHPUT, findings.over, design).points()}
-    capacities = []
+    throughput = Comparison.of(rows, THROUGHPUT, findings.over, design)
+    points, capacities, tops = {point.name: point for point in throughput.points()}, [], []
     for name, knee in knees.items():
         top = max((points[_name_load(name, share)] for share in LOADS), key=lambda point: point.mean or 0.0)
+        tops.append(top.name)
         label = design.label(top.name, design.others)
         capacities.append(Capacity(name, label, top.mean or 0.0, top.start, top.end, knee.bottleneck, knee.gain))
     beyond = [_name_load(name, share) for name in knees for share in LOADS if share >= 1]
-    notes = [Caveat("knee", beyond, "a backlog builds up", _BEYOND), Caveat("model", [], "", _OF_THE_MODEL, False)]
+    of_the_model = Caveat("model", [], "the knee is not validated against real programs", _OF_THE_MODEL, marked=False)
+    notes = [Caveat("knee", beyond, "a backlog builds up", _BEYOND), of_the_model]
     below = {_name_load(name, share) for name in knees for share in LOADS if share < 1}
     if draining := list(dict.fromkeys(row.variant for row in rows if row.variant in below and is_draining(row))):
         notes.append(Caveat("draining", draining, "the runs are too short for a steady state", _DRAINING))
@@ -131,12 +135,13 @@ def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]
         return msgspec.structs.replace(measure, caveats=[*measure.caveats, *notes])
 
     # A run beyond the knee may stall, which the footnotes say. Only a violation outweighs the capacities.
-    unsafe = findings.sentences[:1] if any(row.outcome == UNSAFE for row in rows) else []
-    first, *others = _describe(design, capacities)
+    unsafe = describe_outcomes(throughput, [row for row in rows if row.outcome == UNSAFE])
+    others = compare_keys(Writer(throughput.without_main(tops))) if design.others else Answer([], [])
     measured = [each for each in findings.sentences if each in findings.marks]
-    sentences = [*unsafe, first, *measured, *others, _OF_THE_MODEL][:MOST_SENTENCES]
+    sentences = [*unsafe, *_describe(design, capacities), *others.lines, *measured, _OF_THE_MODEL]
     return msgspec.structs.replace(
         findings,
+        contrasts=others.contrasts,
         caveats=[*findings.caveats, *notes],
         columns={name: noted(measure) for name, measure in findings.columns.items()},
         sentences=sentences,

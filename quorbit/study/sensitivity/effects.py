@@ -15,16 +15,17 @@ from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
 from quorbit.study.design.factors import MOST_NAMED, join_words
 from quorbit.study.findings import Caveat, Change, Effect, Findings, Sensitivity, of_one_metric
 from quorbit.study.metrics.ranking import UNSURE_FACTOR, Contender, Verdict
+from quorbit.study.metrics.units import format_ratio
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.answer import (
     ONE_REPETITION,
-    Importance,
-    Sentence,
-    choose_sentences,
+    Answer,
+    compare_keys,
     describe_mining_interval,
-    describe_outcomes,
+    mention_programs,
 )
 from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.troubles import describe_outcomes
 from quorbit.study.verdict.wording import Writer
 
 LARGE: Final = UNSURE_FACTOR - 1
@@ -52,15 +53,15 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
     caveats += of_one_metric(analyst.find_caveats())
     described = [list(analyst.describe(each)) for each in found]
     caveats += of_one_metric(analyst.writer.find_wide_intervals())
-    first, *further = described[0] if len(found) == 1 else [some[0] for some in described]
-    offered = [
-        *_describe_written(comparison),
-        Sentence(Importance.ESSENTIAL, first),
-        *(Sentence(Importance.COMPARISON, text) for text in further),
-    ]
-    sentences = choose_sentences(offered, caveats)
+    written = [group[0] for group in findings.design.groups()]
+    # A stop under a change is that change's effect, and no trouble.
+    troubles = describe_outcomes(comparison, [row for row in rows if row.variant in written or row.outcome == UNSAFE])
+    others = compare_keys(Writer(comparison.without_main(written))) if findings.design.others else Answer([], [])
+    effects = described[0] if len(found) == 1 else [some[0] for some in described]
+    sentences = [*mention_programs(caveats), *troubles, *effects, *others.lines]
     scope = findings.scope or ONE_REPETITION
     answer = {"scope": scope, "sentences": sentences, "verdict": " ".join(sentences), "caveats": caveats}
+    answer["contrasts"] = others.contrasts
     columns = {
         name: msgspec.structs.replace(each, **answer) if each.metric == findings.metric else each
         for name, each in findings.columns.items()
@@ -68,25 +69,8 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
     return msgspec.structs.replace(findings, **answer, columns=columns, changes=list(changes), sensitivity=found)
 
 
-def _describe_written(comparison: Comparison) -> list[Sentence]:
-    """Return the opening sentence on runs that are unsafe, or not healthy as written. Other stops are effects."""
-    written = {group[0] for group in comparison.design.groups()}
-    runs = {
-        name: [
-            row if name in written or row.outcome == UNSAFE else msgspec.structs.replace(row, outcome="")
-            for row in rows
-        ]
-        for name, rows in comparison.runs.items()
-    }
-    return describe_outcomes(Writer(replace(comparison, runs=runs)))[0]
-
-
 def describe_refusal(change: Change) -> str:
     return f"Cannot run with {change.name}: {change.refused}."
-
-
-def format_ratio(ratio: float) -> str:
-    return f"{ratio:,.{2 if ratio < 10 else 1 if ratio < 100 else 0}f}"
 
 
 class _Analyst:
@@ -189,7 +173,7 @@ class _Analyst:
             ahead = kind == "ahead" and self.comparison.metric.has_direction
             most = "highest" if self.comparison.metric.more_is_better else "lowest"
             return f"{who[0]} is {'ahead' if ahead else most}", ""
-        self.writer.unsettled += [(leaders[0].name, each) for each in leaders if each.unsure]
+        self.writer.leave_open(leaders[0].name, (each for each in leaders if each.unsure))
         margin = self.writer.format_margin(leaders[1:])
         if kind == "tie":
             return f"{join_words(who)} tie", margin and f" (within {margin})"
@@ -262,7 +246,7 @@ class _Analyst:
         listed = f"{', most of all' if large[MOST_LISTED:] else ':'} {join_words(large[:MOST_LISTED])}" if large else ""
         yield f"{'; '.join(clauses)}; {moving}{clearly} by more than {100 * LARGE:.0f} %{listed}"
         if unsure := [self.contrasts[each.variants[0]] for each in by["unsure"]]:
-            writer.unsettled += [(name, each) for each in unsure if each.ratio >= 0 or each.has_few_events]
+            writer.leave_open(name, (each for each in unsure if each.ratio >= 0 or each.has_few_events))
             count = self.comparison.repetitions
             few = f"{count} repetitions are" if count > 1 else "one repetition is"
             changes = _join_changes(by["unsure"])

@@ -24,9 +24,10 @@ from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import unknown_name_message
 from quorbit.study.design.factors import Design, drop_shared_words, list_levels
-from quorbit.study.findings import Caveat, RunWarning
+from quorbit.study.findings import FAILED, Caveat, RunWarning
 from quorbit.study.metrics.metric import Metric, Numbers
 from quorbit.study.runs.row import Row, mean_block_bytes
+from quorbit.study.verdict.names import as_line, name_condition
 from quorbit.study.verdict.spared_leaders import find_spared_leaders
 from quorbit.time_units import format_duration
 
@@ -34,6 +35,7 @@ Runs = Mapping[str, Sequence[Row]]
 """The runs of each variant."""
 
 REVERSED: Final = "reversed"
+SILENT: Final = "silent"
 STOPPED_TAIL_SHARE: Final = 0.25
 """The fraction of a run, at its end, that must pass without a final block for a run without a stored outcome to count
 as stopped. Another variant must also have kept finalising blocks."""
@@ -59,6 +61,7 @@ MOST_UNDECIDED: Final = 0.1
 """With a larger share of undecided runs, the success rate of the decided ones is too biased to be compared."""
 OPTIMISTIC: Final = ("no_transport", "no_access_delay", "unlimited_antennas")
 """The kinds of a run's caveats which say that a real network is slower. Queues can also make it faster."""
+_BESIDE_NUMBERS: Final = ("to", "and", "more", "of", "no", "two", "is", "are", "ms", "s", "min", "h")
 
 
 @dataclass(frozen=True)
@@ -68,6 +71,8 @@ class Caveats:
     found: list[Caveat]
     unranked: dict[str, str]
     """For each variant that is left out of the ranking, the reason, such as "stopped after 1 s"."""
+    doubtful: frozenset[str]
+    """The variants whose values no line of a verdict compares."""
 
 
 def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[str]) -> Caveats:
@@ -108,7 +113,15 @@ def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[st
     if len(runs) > 1:
         clustered = (name for caveat in found if caveat.kind == CLUSTERED for name in caveat.variants)
         unranked = dict.fromkeys(clustered, "clustered placement") | unranked
-    return Caveats([*found, *_find_silent_replicas(runs, design), *_find_idle_keys(valid, design)], unranked)
+    found += [*_find_silent_replicas(runs, design), *_find_idle_keys(valid, design)]
+    doubts = (each for each in found if each.is_doubt and not _is_fair(each, valid))
+    return Caveats(found, unranked, frozenset(unranked).union(*(each.variants for each in doubts)))
+
+
+def _is_fair(doubt: Caveat, runs: Runs) -> bool:
+    """Return True if a doubt holds for all variants and favours none. A load is dropped to different degrees."""
+    is_shared = all(name in doubt.variants for name, rows in runs.items() if rows)
+    return is_shared and doubt.kind in ("stopped", "short", "partitioned")
 
 
 # Times that cover only a part of a run
@@ -264,8 +277,10 @@ def _describe_open_rates(metric: Metric, runs: Runs) -> Iterator[Caveat]:
             low, high = (100 * (sum(values) + more) / total for more in (0, undecided))
             clause = f"undecided in {undecided} of {total} runs, so {low:.3g} to {high:.3g} % of them succeed"
             found.setdefault(clause, []).append(name)
+    too_open = find_open_rates(runs)
     for clause, names in found.items():
-        yield Caveat(UNDECIDED, names, clause, f"U{clause[1:]}. The rate counts only decided runs.")
+        text = f"U{clause[1:]}. The rate counts only decided runs."
+        yield Caveat(UNDECIDED, names, clause, text, comparable=names[0] not in too_open)
 
 
 def find_open_rates(runs: Runs) -> list[str]:
@@ -395,7 +410,7 @@ def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
         lacking = [row for row in lacking if not is_open(row, metric)]
         if count := len(lacking) + repetitions - len(rows):
             why = _explain_failure(lacking[0], metric) if lacking else "the run was not made"
-            similar = next((other for other in reasons if _normalise_warning(other) == _normalise_warning(why)), why)
+            similar = next((other for other in reasons if normalise_warning(other) == normalise_warning(why)), why)
             reasons.setdefault(similar, {})[name] = count
     if (general := _describe_lack(metric)) in reasons:  # it also holds for runs that committed nothing
         for why in [why for why in reasons if why.endswith(NOTHING_COMMITTED)]:
@@ -405,7 +420,7 @@ def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
         is_nowhere = why == general and sum(counts.values()) == sum(map(len, runs.values()))
         cause = f"this metric exists {metric.condition}" if is_nowhere and metric.condition else why
         clause = f"no value in {some} of {repetitions} repetitions ({cause})"
-        yield Caveat("failed", list(counts), clause, f"N{clause[1:]}.")
+        yield Caveat(FAILED, list(counts), clause, f"N{clause[1:]}.")
 
 
 def _explain_failure(row: Row, metric: Metric) -> str:
@@ -443,7 +458,8 @@ def _find_silent_replicas(runs: Runs, design: Design) -> Iterator[Caveat]:
         sets = {tuple(row.never_committed) for row in rows}
         who = named_replicas(sets.pop()) if len(sets) == 1 else f"up to {max(map(len, sets)):,} of the replicas"
         clause = f"{who} committed nothing in {len(rows)} of {sum(len(runs[name]) for name in silent)} runs"
-        yield Caveat("silent", list(silent), clause, design.qualify(design.describe(silent), clause), marked=False)
+        text = as_line(design, name_condition(design, silent), clause)
+        yield Caveat(SILENT, list(silent), clause, text, marked=False)
 
 
 # Varied keys without effect
@@ -508,7 +524,7 @@ def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
         in_footnotes = {each.warning for each in row.caveats if not each.detail or each.kind == SILENT_CONNECTIONS}
         # Similar warnings of one run are about different things, such as two faults.
         for text in (text for text in row.warnings if text not in in_footnotes):
-            groups.setdefault((skeleton := _normalise_warning(text), seen.count(skeleton)), []).append(
+            groups.setdefault((skeleton := normalise_warning(text), seen.count(skeleton)), []).append(
                 (row.variant, text)
             )
             seen.append(skeleton)
@@ -518,12 +534,10 @@ def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
     ]
 
 
-def _normalise_warning(text: str) -> str:
+def normalise_warning(text: str) -> str:
     """Strip the numbers, units and endpoint names from a warning, so that similar warnings compare equal."""
     words = (word.strip(",;:()") for word in text.split() if not re.search(r"[\d/]", word))
-    return " ".join(
-        word.removesuffix("s") for word in words if word not in ("to", "and", "more", "ms", "s", "min", "h")
-    )
+    return " ".join(word.removesuffix("s") for word in words if word not in _BESIDE_NUMBERS)
 
 
 def format_times(times_s: Collection[float]) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import combinations
 from statistics import fmean
 from typing import Any, Final
@@ -26,6 +27,7 @@ from quorbit.study.metrics.ranking import (
     estimate,
     find_differences,
     rank_variants,
+    subtract,
 )
 from quorbit.study.metrics.rare_events import bound_difference
 from quorbit.study.metrics.success import advise_repetitions, estimate_success, widen_ratio
@@ -74,7 +76,7 @@ class Comparison:
     def repetitions(self) -> int:
         return len(next(iter(self.values.values())))
 
-    @property
+    @cached_property
     def estimates(self) -> dict[str, Estimate]:
         """The mean of each variant, with its interval."""
         return {each.name: each.estimate for each in self.standings}
@@ -111,28 +113,32 @@ class Comparison:
             return found
         return widen_ratio(found, means[1]) if binary else bound_difference(found, means[1], *values)
 
-    def find_differences(self, names: Collection[str]) -> set[frozenset[str]]:
-        """Return the pairs of variants among `names` whose values clearly differ.
+    def difference(self, name: str, reference: str) -> Estimate:
+        """Return by how much a variant exceeds another. Beside a value of 0, only the two intervals can bound that."""
+        own, other = self.estimates[name], self.estimates[reference]
+        if min(own.mean, other.mean) >= 0:
+            return subtract(own, other)
+        one, base = (np.array(self.values[each], dtype=np.float64) for each in (name, reference))
+        return estimate(one - base)
 
-        A pair differs if a paired test is significant, or if the two confidence intervals do not overlap. Differences
-        below 1 % do not count. Single values without an interval cannot be tested, and are taken as they are.
+    def find_differences(self, names: Collection[str], claims: int = 1) -> set[frozenset[str]]:
+        """Return the pairs of variants among `names` that differ significantly, as one of several `claims`.
+
+        Differences below 1 % do not count. Single values without an interval cannot be tested, and are taken as they
+        are.
         """
-        found = self.estimates
-        if self.repetitions < 2 and not (self.metric.is_share or self.metric.is_success):
-            pairs = combinations(names, 2)
-            return {
-                frozenset(pair)
-                for pair in pairs
-                if not math.isclose(*(found[one].mean for one in pair), rel_tol=NEGLIGIBLE)
-            }
-        disjoint = {
-            frozenset((one, other))
-            for one in names
-            for other in names
-            if found[one].high < found[other].low and found[one].mean < (1 - NEGLIGIBLE) * found[other].mean
-        }
+        found, metric = self.estimates, self.metric
+        pooled = found if metric.is_share or metric.is_success else None
+        if self.repetitions < 2 and pooled is None:
+            pairs = map(frozenset, combinations(names, 2))
+            return {pair for pair in pairs if not math.isclose(*(found[one].mean for one in pair), rel_tol=NEGLIGIBLE)}
         values = {name: self.values[name] for name in names}
-        return disjoint | find_differences(values, self.metric.is_success, found if self.metric.is_share else None)
+        return find_differences(values, metric.is_success, pooled, SIGNIFICANCE_LEVEL / claims)
+
+    def without_main(self, names: Collection[str]) -> Comparison:
+        """Compare one variant of each curve by the other keys alone."""
+        rows = [row for name in names for row in self.runs[name]]
+        return Comparison.of(rows, self.metric.text, self.over, self.design.without_main(names))
 
     def widest(self) -> float:
         """Return the half-width of the widest interval as a share of its mean, such as 0.02 for ±2 %.
@@ -186,12 +192,12 @@ class Comparison:
         return [
             Point(
                 name=each.name,
-                mean=_finite(each.estimate.mean),
-                start=_finite(each.estimate.low),
-                end=_finite(each.estimate.high),
-                ratio=_finite(each.ratio) if has_ratios else None,
-                low=_finite(each.low) if has_ratios else None,
-                high=_finite(each.high) if has_ratios else None,
+                mean=finite(each.estimate.mean),
+                start=finite(each.estimate.low),
+                end=finite(each.estimate.high),
+                ratio=finite(each.ratio) if has_ratios else None,
+                low=finite(each.low) if has_ratios else None,
+                high=finite(each.high) if has_ratios else None,
                 ties=each.ties,
                 failures=each.failures,
                 predicted=self._average_prediction(each.name),
@@ -236,7 +242,7 @@ class Comparison:
             return None
         bound, measured = estimate(bounds, geometric=bool(bounds.all())).mean, self.estimates[name].mean
         holds = bound <= measured or math.isclose(bound, measured) or "bound.se_ms" in runs[0]
-        return _finite(bound) if holds else None
+        return finite(bound) if holds else None
 
     def _list_known(self, name: str) -> list[float]:
         return [value for value in self.values[name] if value is not None]
@@ -265,6 +271,6 @@ def _average_costs(rows: Sequence[Row]) -> dict[str, Any]:
     return {name: fmean(values) for name, values in costs.items() if values}
 
 
-def _finite(value: float) -> float | None:
+def finite(value: float) -> float | None:
     """Round to 12 digits, which removes the rounding errors of logarithms. Returns None for NaN and infinity."""
     return float(f"{value:.12g}") if math.isfinite(value) else None

@@ -47,7 +47,7 @@ def describe_move(writer: Writer, notes: Sequence[Caveat]) -> list[str]:
         judged = [point[world] for point in points for world in placement.worlds]
         sentences.append(with_traded_rates(sentence, notes, judged))
     losses = describe_moved_losses(writer.comparison) if len(points) == 1 and FILED in points[0] else ""
-    return list(filter(None, [" ".join(sentences), losses]))
+    return list(filter(None, [*sentences, losses]))
 
 
 def _name_placement(writer: Writer, placement: Placement, points: Sequence[_Point]) -> str:

@@ -1,39 +1,34 @@
-"""Words a study's numbers: values, margins and ratios, and the comparisons that its repetitions leave open."""
+"""Words a study's numbers: values and margins, and the comparisons that its repetitions leave open."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from statistics import median
 from typing import Final
 
-from quorbit.report.number_format import number
-from quorbit.study.design.factors import drop_shared_words, join_words
+from quorbit.report.number_format import counted, number
 from quorbit.study.findings import Caveat
-from quorbit.study.metrics.labels import as_subject, is_count
+from quorbit.study.metrics.labels import as_subject
 from quorbit.study.metrics.ranking import NEGLIGIBLE, Contender, split_clusters
-from quorbit.study.metrics.units import DisplayUnit, count_decimals, format_estimate
-from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.metrics.units import DisplayUnit, count_decimals, format_estimate, format_estimates
+from quorbit.study.verdict.comparison import Comparison, finite
 from quorbit.time_units import three_digits
 
 CLUSTERS_MATTER: Final = 0.1
 """Clusters among the repetitions get a warning until the mean's interval is within this share of it."""
-MOST_PAIRS: Final = 2
-"""The largest number of open comparisons that a footnote names."""
 
 
 class Writer:
-    """The wording of one comparison's numbers. It remembers what the sentences so far have named, and left open."""
+    """The wording of one comparison's numbers. It remembers what the sentences so far have left open."""
 
     def __init__(self, comparison: Comparison) -> None:
         self.comparison, self.design, self.metric = comparison, comparison.design, comparison.metric
         self.estimates, self.noun = comparison.estimates, comparison.metric.label.noun
         self.subject = self.noun if self.metric.is_own else as_subject(self.metric.label)
-        self.caveats = comparison.caveats.found
-        self.unsettled: list[tuple[str, Contender]] = []
-        """The open comparisons, each as the name of a variant and another one's standing against it."""
-        self.named: list[Caveat] = []
+        self.unsettled: dict[frozenset[str], Contender] = {}
+        """The open comparisons, by the names of their two variants."""
 
     # Numbers
 
@@ -53,6 +48,17 @@ class Writer:
         text, spread = format_estimate(mean, low, high, decimals, unit.most)
         return f"{text} {spread if interval else ''}".rstrip() + unit.suffix
 
+    @cached_property
+    def _means(self) -> dict[str, str]:
+        known = {name: each for name, each in self.estimates.items() if each.count}
+        found = {name: (finite(each.mean) or 0.0, finite(each.low), finite(each.high)) for name, each in known.items()}
+        return {name: mean for name, (mean, _) in format_estimates(found, self.unit).items()}
+
+    def format_means(self, names: Sequence[str]) -> str:
+        """Format the range of some variants' means with the digits of the table, and without a unit."""
+        ends = (end(names, key=lambda name: self.estimates[name].mean) for end in (min, max))
+        return " to ".join(dict.fromkeys(self._means[name] for name in ends))
+
     def format_margin(self, contenders: Sequence[Contender]) -> str:
         """Format the largest difference that some comparisons allow: at least "1 %", or "" for exact zeros."""
         if not (contenders := [each for each in contenders if each.gap != 0]):
@@ -66,52 +72,10 @@ class Writer:
             return self.unit.format_difference(most)
         return f"{number(100 * most, 1.0)} %" if most < 1 else f"a factor of {three_digits(1 + most)}"
 
-    def describe_margin(self, rankings: Sequence[Sequence[Contender]], who: str) -> str:
-        """Return a clause that says by how much the others of each ranking may still differ from its first."""
-        if not (size := self.format_margin([each for _, *others in rankings for each in others])):
-            return ""
-        self.unsettled += [(first.name, each) for first, *others in rankings for each in others if each.unsure]
-        if size == "1 %":
-            return f"; {who} differ by less than 1 %"
-        # Beside a rate, a bare percentage would read as percentage points.
-        relative = " of their value" if self.unit.name == "%" and size.endswith("%") else ""
-        return f"; {who} may still differ by {size}{relative}"
-
-    def format_ratios(
-        self,
-        who: str,
-        ratios: Sequence[float],
-        *,
-        plural: bool = False,
-        reference: str = "",
-        interval: tuple[float, float] | None = None,
-    ) -> str:
-        """Return a clause such as "PBFT takes 1.5 times as long". Ratios below 1 become percentages."""
-        scale, unit = (100, " %") if max(ratios) < 1 else (1, "")
-        span = " to ".join(dict.fromkeys(three_digits(scale * each) for each in (min(ratios), max(ratios))))
-        if self.metric.is_success:
-            verb, measure = "succeed" if plural else "succeeds", "often"
-        elif self.metric.label.unit in ("ms", "s"):
-            verb, measure = "take" if plural else "takes", "long"
-        else:
-            verb, measure = "have" if plural else "has", "many" if is_count(self.metric.label) else "much"
-        than = f" as {reference}" if reference else ""
-        ends = "" if interval is None else f" ({' to '.join(three_digits(scale * end) for end in interval)}{unit})"
-        return f"{who} {verb} {span}{unit or ' times'} as {measure}{than}{ends}"
-
     # Doubts
 
-    def find_doubt(self, name: str) -> Caveat | None:
-        """Return a reason to distrust the value of the variant `name`, if there is one."""
-        biased = (each for each in self.caveats if each.marked and each.kind not in ("unfilled", "failed"))
-        return next((each for each in biased if name in each.variants and not each.comparable), None)
-
-    def describe_doubt(self, name: str, where: str = "") -> str:
-        """Return a clause with the reason to distrust a variant's value, unless a sentence has named that reason."""
-        if (doubt := self.find_doubt(name)) is None or doubt in self.named:
-            return ""
-        self.named.append(doubt)
-        return f", but {doubt.summary}{where}"
+    def leave_open(self, reference: str, contenders: Iterable[Contender]) -> None:
+        self.unsettled |= {frozenset((reference, each.name)): each for each in contenders}
 
     def find_clusters(self) -> Iterator[Caveat]:
         """Yield a caveat if repetitions fall into two groups, whose shares are too uncertain for a precise mean."""
@@ -134,35 +98,12 @@ class Writer:
         yield Caveat("clusters", list(found), note.removesuffix("."), f"{note} {advice}", marked=False)
 
     def find_wide_intervals(self) -> Iterator[Caveat]:
-        """Yield a caveat that names the comparisons which the sentences so far had to leave open."""
+        """Yield a caveat that counts the comparisons which the lines so far had to leave open."""
         if not self.unsettled:
             return
-        count, places = self.comparison.repetitions, dict[str, dict[str, None]]()
-        for first, each in sorted(self.unsettled, key=lambda each: -each[1].estimate.half):
-            pair, place = self._name_pair(first, each.name)
-            places.setdefault(pair, {})[place] = None
-        pairs = [f"{pair} ({_list_places(list(some))})" if any(some) else pair for pair, some in places.items()]
-        clause = f"{count} repetitions cannot tell {', or '.join(pairs)} in {self.noun}"
-        if (total := sum(map(len, places.values()))) > MOST_PAIRS:
-            clause = f"{count} repetitions leave {total} comparisons of {self.noun} open; they cannot tell {pairs[0]}"
-        contenders = [each for _, each in self.unsettled]
-        names = list(dict.fromkeys(each.name for each in contenders))
-        yield Caveat("wide", names, clause, f"{clause}; {self.comparison.advise(contenders)}.", marked=False)
-
-    def _name_pair(self, *names: str) -> tuple[str, str]:
-        """Return a phrase such as "40 from 150 replicas", and the values that the two variants share."""
-        design = self.design
-        one, other = sorted(names, key=design.variants.__getitem__)
-        levels = zip(design.variants[one], design.variants[other], strict=True)
-        apart = [index for index, (own, its) in enumerate(levels) if own != its]
-        shared = [index for index, factor in enumerate(design.factors) if index not in apart and factor.levels[1:]]
-        pair = [design.label(one, apart), design.label(other, apart)]
-        is_numeric = all(design.factors[index].numeric for index in apart)
-        return join_words(drop_shared_words(pair) if is_numeric else pair, "from"), design.label(one, shared)
-
-
-def _list_places(places: Sequence[str]) -> str:
-    """List the points of a study. Those that several values name are set apart by semicolons, or only counted."""
-    if not any(", " in place for place in places):
-        return join_words(places)
-    return "; ".join(places) if len(places) <= MOST_PAIRS else f"at {len(places)} points"
+        count, comparisons = self.comparison.repetitions, counted(len(self.unsettled), "comparison")
+        clause = f"{count} repetitions leave {comparisons} of {self.noun} open"
+        names = list(dict.fromkeys(each.name for each in self.unsettled.values()))
+        yield Caveat(
+            "wide", names, clause, f"{clause}; {self.comparison.advise([*self.unsettled.values()])}.", marked=False
+        )

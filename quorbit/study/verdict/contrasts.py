@@ -1,0 +1,179 @@
+"""Writes a line for each finding. Pairs with the same word share a line, whose range covers them all."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from quorbit.scenario.labels import PERCENT
+from quorbit.study.design.factors import Design, drop_shared_words, join_words
+from quorbit.study.findings import Contrast, PairedSize, Word
+from quorbit.study.metrics.ranking import Estimate
+from quorbit.study.metrics.units import format_ratio
+from quorbit.study.verdict import templates
+from quorbit.study.verdict.comparison import finite
+from quorbit.study.verdict.names import as_line, name_condition, name_key, name_values, with_values
+from quorbit.study.verdict.pairs import Pair
+from quorbit.study.verdict.wording import Writer
+from quorbit.time_units import three_digits
+
+MOST_LINES: Final = 4
+"""If a key would have more lines, its values share one wherever they have the same word under the same settings."""
+_SEEMS: Final = {1: Word.PERHAPS_HIGHER, -1: Word.PERHAPS_LOWER, 0: Word.UNCLEAR}
+"""The template of an untested pair, by its direction."""
+
+
+def write_contrasts(writer: Writer, pairs: Sequence[Pair], *, are_trade_offs: bool = False) -> list[Contrast]:
+    """Return the findings, clear ones first. Trade-offs name their metric, which the heading does not."""
+    design = writer.design
+    lines = [
+        line
+        for factor in range(len(design.factors))
+        for line in _share_lines(design, [pair for pair in pairs if pair.factor == factor])
+    ]
+    # A study file's question is about its first key.
+    leads = design.has_baseline(0)
+    lines.sort(key=lambda line: (leads and line[0].factor > 0, not line[0].word.is_clear))
+    return [_Line(writer, line, are_trade_offs).as_contrast() for line in lines]
+
+
+def _share_lines(design: Design, pairs: Sequence[Pair]) -> list[list[Pair]]:
+    """Group the pairs of one key into lines."""
+    by_value: dict[tuple[object, ...], list[Pair]] = {}
+    for pair in pairs:
+        value, reference = (design.variants[name][pair.factor] for name in pair.names)
+        by_value.setdefault((value, reference, pair.form), []).append(pair)
+    if len(by_value) <= MOST_LINES or design.factors[pairs[0].factor].numeric:
+        return list(by_value.values())
+    by_setting: dict[tuple[object, ...], list[Pair]] = {}
+    for line in by_value.values():
+        shared = (pair.variant if design.has_baseline(pair.factor) else pair.reference for pair in line)
+        by_setting.setdefault((line[0].form, *shared), []).extend(line)
+    return list(by_setting.values())
+
+
+class _Line:
+    """The parts of one line. `a` and `b` of its template are the variants and their reference."""
+
+    def __init__(self, writer: Writer, pairs: Sequence[Pair], is_trade_off: bool) -> None:
+        self.writer, self.design, self.pairs, self.is_trade_off = writer, writer.design, pairs, is_trade_off
+        self.first = pairs[0]
+        self.factor = self.design.factors[self.first.factor]
+        self.a, self.b = ([pair.names[side] for pair in pairs] for side in (0, 1))
+
+    def as_contrast(self) -> Contrast:
+        sizes = [
+            PairedSize(*pair.names, *map(finite, (pair.size.mean, pair.size.low, pair.size.high)))
+            for pair in self.pairs
+        ]
+        return Contrast(
+            metric=self.writer.metric.text,
+            key=self.factor.key,
+            word=self.first.word,
+            by="difference" if self.first.by_difference else "ratio",
+            pairs=sizes,
+            sentence=self._write(),
+        )
+
+    def _write(self) -> str:
+        factor, word = self.factor, self.first.word
+        a, b = self._list_values(self.a), self._list_values(self.b)
+        first, last = drop_shared_words([factor.levels[b[0]].text, factor.levels[a[0]].text])
+        if word is Word.UNTESTED:
+            template = self._choose_templates()[_SEEMS[self.first.direction]]
+            template += " ({interval})" * bool(self.first.direction)
+        else:
+            template = self._choose_templates()[word]
+        clause = template.format(
+            metric=self.writer.subject,
+            key=name_key(factor),
+            a=name_values(factor, a),
+            b=name_values(factor, b),
+            with_a=with_values(factor, a),
+            with_b=with_values(factor, b),
+            span=templates.FROM_TO.format(b=first, a=last),
+            are="are" if a[1:] else "is",
+            show="show" if a[1:] else "shows",
+            value=self._with_keys(self.writer.format_means(self.a) + self.writer.unit.suffix),
+            size=self._describe_size() if self.first.direction else "",
+            margin=self._describe_margin() if word is Word.WITHIN else "",
+            interval=self._describe_interval(),
+        )
+        return as_line(self.design, name_condition(self.design, self.a, without=self.first.factor), clause)
+
+    def _choose_templates(self) -> Mapping[Word, str]:
+        if self.is_trade_off:
+            return templates.LEVELS
+        if self.factor.numeric:
+            return templates.EXTREMES if self.first.are_extremes else templates.TRENDS
+        return templates.SPEEDS if self.writer.metric.is_latency else templates.LEVELS
+
+    def _list_values(self, variants: Iterable[str]) -> list[int]:
+        return list(dict.fromkeys(self.design.variants[name][self.first.factor] for name in variants))
+
+    def _with_keys(self, text: str) -> str:
+        """Say on which keys a range depends, since it would look like an interval."""
+        design = self.design
+        keys = [
+            name_key(factor)
+            for index, factor in enumerate(design.factors)
+            if any(len({design.variants[name][index] for name in side}) > 1 for side in (self.a, self.b))
+        ]
+        is_range = keys and " to " in text
+        return templates.RANGE.format(range=text, keys=join_words(keys)) if is_range else text
+
+    def _describe_size(self) -> str:
+        """Give the range of several pairs, or the values of one. A clear pair also has its size and interval."""
+        sizes = [_turn_up(pair) for pair in self.pairs]
+        size = self._format_range([each.mean for each in sizes]) + self._suffix
+        size = templates.DIFFERENCE.format(size=size) if self.first.by_difference else size
+        if sizes[1:]:
+            return self._with_keys(size)
+        template = templates.FROM_TO if self._choose_templates() is templates.TRENDS else templates.AGAINST
+        values = template.format(a=self.writer.format_means(self.a), b=self.writer.format_means(self.b))
+        values += self.writer.unit.suffix
+        if not self.first.word.is_clear:
+            return values
+        ends = self._format_range([sizes[0].low, sizes[0].high])
+        return (templates.SIZE if " to " in ends else templates.EXACT_SIZE).format(values=values, size=size, ends=ends)
+
+    def _describe_interval(self) -> str:
+        if self.first.word is Word.UNTESTED:
+            return templates.UNTESTED
+        ends = [end for pair in self.pairs for end in (pair.size.low, pair.size.high)]
+        if min(ends) == max(ends):
+            return templates.NO_INTERVAL
+        template = templates.INTERVALS if self.pairs[1:] else templates.INTERVAL
+        return template.format(ends=self._format_range(ends) + self._suffix)
+
+    def _describe_margin(self) -> str:
+        """Give the largest difference that the intervals allow. Beside a rate, a bare percentage would be ambiguous."""
+        unit, estimates = self.writer.unit, self.writer.estimates
+        if self.first.by_difference:
+            return unit.format_difference(max(pair.margin for pair in self.pairs))
+        if unit.name == PERCENT:
+            return unit.format_difference(max(pair.margin * estimates[pair.reference].mean for pair in self.pairs))
+        return f"{max(1, math.ceil(100 * max(pair.margin for pair in self.pairs)))} %"
+
+    def _format_range(self, sizes: Sequence[float]) -> str:
+        ends, unit = (min(sizes), max(sizes)), self.writer.unit
+        texts = (three_digits(end / unit.size) if self.first.by_difference else format_ratio(end) for end in ends)
+        return " to ".join(dict.fromkeys(texts))
+
+    @property
+    def _suffix(self) -> str:
+        """What follows a size."""
+        if not self.first.by_difference:
+            return " times"
+        return " percentage points" if self.writer.unit.name == PERCENT else self.writer.unit.suffix
+
+
+def _turn_up(pair: Pair) -> Estimate:
+    """Return a pair's size as that of the higher variant against the lower one."""
+    size = pair.size
+    if pair.direction > 0:
+        return size
+    if pair.by_difference:
+        return Estimate(-size.mean, -size.high, -size.low, size.count)
+    return Estimate(1 / size.mean, 1 / size.high, 1 / size.low if size.low > 0 else math.inf, size.count)

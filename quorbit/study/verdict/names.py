@@ -1,0 +1,90 @@
+"""Names a study's keys, their values and sets of variants inside a sentence."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from quorbit.scenario.models import label_of
+from quorbit.study.design.factors import PROTOCOL, Design, Factor, Level, as_adverbial, join_words, list_levels
+from quorbit.study.metrics.labels import is_count
+
+MOST_CONDITIONS: Final = 3
+"""A set of variants that takes more conditions to name is only counted."""
+FLIGHT: Final = "at_s"
+
+
+def name_key(factor: Factor) -> str:
+    """Name a key as the subject of a singular verb: "the block size", but "the number of orbital planes"."""
+    label = factor.label
+    if label.noun == label.counts or is_count(label):
+        return f"the {'number' if factor.numeric else 'choice'} of {label.noun}"
+    return f"the {label.noun}"
+
+
+def name_values(factor: Factor, indices: Sequence[int], conjunction: str = "and") -> str:
+    """Name some values of a key so that they need no heading: "PBFT and Raft", "altitude 550 km"."""
+    levels = [factor.levels[index] for index in indices]
+    needs_key = all(factor.spell_out(level) != level.phrase for level in levels)
+    if factor.numeric:
+        text = list_levels(factor, indices, conjunction)
+    else:
+        text = join_words([_quote(factor, level) for level in levels], conjunction)
+    return f"{factor.label.noun} {text}" if needs_key else text
+
+
+def _quote(factor: Factor, level: Level) -> str:
+    """Put a name into quotation marks if it would read as ordinary words, unlike "PBFT" or "s7"."""
+    name = level.phrase
+    if not factor.named and (level.number is not None or factor.spell_out(level) == name):
+        return name
+    is_word = name.isalpha() and name[1:] == name[1:].lower() and name not in label_of(PROTOCOL).values.values()
+    return f'"{name}"' if is_word or name.isdigit() or not name.replace("-", "").isalnum() else name
+
+
+def with_values(factor: Factor, indices: Sequence[int], conjunction: str = "and") -> str:
+    """Name some values of a key as an adverbial: "with PBFT", "on the ground", "after 500 s of flight"."""
+    if factor.key == FLIGHT:
+        return f"after {list_levels(factor, indices, conjunction)} of flight"
+    return as_adverbial(name_values(factor, indices, conjunction))
+
+
+def name_condition(design: Design, variants: Collection[str], without: int | None = None) -> str:
+    """Say what sets `variants` apart, ignoring the key `without`: "with PBFT and 4 replicas", or "" if nothing does."""
+    keys = [index for index in range(len(design.factors)) if index != without]
+    factors = [design.factors[index] for index in keys]
+    chosen, every = (
+        {tuple(design.variants[name][key] for key in keys) for name in some} for some in (variants, design.variants)
+    )
+    if chosen == every:
+        return ""
+    grids = _split_into_grids(chosen)
+    if len(grids) > MOST_CONDITIONS:
+        nouns = join_words([factor.label.noun for factor in factors if factor.levels[1:]])
+        return f"in {len(chosen)} of {len(every)} combinations of {nouns}"
+    return ", and ".join(_name_grid(factors, grid) for grid in grids)
+
+
+def _name_grid(factors: Sequence[Factor], grid: Sequence[Sequence[int]]) -> str:
+    some = [
+        (factor, indices) for factor, indices in zip(factors, grid, strict=True) if len(indices) < len(factor.levels)
+    ]
+    first, *others = (with_values(factor, indices, "or") for factor, indices in some)
+    if first.startswith("with "):
+        others = [each.removeprefix("with ") for each in others]
+    return " and ".join([first, *others])
+
+
+def _split_into_grids(points: Collection[tuple[int, ...]]) -> list[list[list[int]]]:
+    """Split a set of points into full grids, each given by its coordinates along every axis."""
+    if () in points:
+        return [[]]
+    alike: dict[frozenset[tuple[int, ...]], list[int]] = {}
+    for first in sorted({point[0] for point in points}):
+        alike.setdefault(frozenset(point[1:] for point in points if point[0] == first), []).append(first)
+    return [[firsts, *grid] for rest, firsts in alike.items() for grid in _split_into_grids(rest)]
+
+
+def as_line(design: Design, condition: str, clause: str) -> str:
+    """Return a sentence that has its condition, if any, first."""
+    return design.qualify("", f"{condition}, {clause}" if condition else clause)

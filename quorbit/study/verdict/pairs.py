@@ -1,0 +1,160 @@
+"""Chooses the pairs of variants that a verdict compares, and gives each pair its word."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
+
+from quorbit.result.outcome import SPLIT, STOPPED, UNSAFE
+from quorbit.study.findings import Word
+from quorbit.study.metrics.ranking import NEGLIGIBLE, UNSURE_FACTOR, Contender, Estimate
+from quorbit.study.verdict.caveats import is_open
+from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.names import FLIGHT
+
+SIDE_CLAIMS: Final = 5
+"""A further metric is tested as one of so many, so that it adds few false findings to those of the main one."""
+Apart = Collection[frozenset[str]]
+
+
+class Pair(NamedTuple):
+    """Two variants that differ only in the key with the index `factor`."""
+
+    factor: int
+    variant: str
+    reference: str
+    word: Word
+    found: Contender
+    size: Estimate
+    """The ratio of the variant to its reference or, with `by_difference`, their difference."""
+    by_difference: bool
+    are_extremes: bool = False
+    """True for the highest and the lowest value of a curve."""
+
+    @property
+    def names(self) -> tuple[str, str]:
+        return self.variant, self.reference
+
+    @property
+    def margin(self) -> float:
+        """The largest difference that the interval allows: absolute with `by_difference`, and otherwise relative."""
+        level = 0 if self.by_difference else 1
+        return max(self.size.high - level, level - self.size.low)
+
+    @property
+    def direction(self) -> int:
+        """1 if the variant seems higher than its reference, -1 if lower, and otherwise 0."""
+        change = self.size.mean if self.by_difference else self.size.mean - 1
+        is_negligible = not self.by_difference and abs(change) < NEGLIGIBLE and self.word is Word.UNTESTED
+        if is_negligible or self.word in (Word.EQUAL, Word.WITHIN, Word.UNCLEAR):
+            return 0
+        return (change > 0) - (change < 0)
+
+    @property
+    def form(self) -> tuple[object, ...]:
+        """What all pairs of a line must share."""
+        return self.word, self.direction, self.by_difference, self.are_extremes
+
+
+def find_pairs(comparison: Comparison, factors: Iterable[int], *, is_exact: bool) -> list[Pair]:
+    """Judge these keys wherever all other keys agree. With `is_exact`, further repetitions would give the same."""
+    design, pairs = comparison.design, []
+    groups = [(factor, find_comparable(comparison, group)) for factor in factors for group in design.groups(factor)]
+    groups = [(factor, names) for factor, names in groups if len(names) > 1]
+    best_first = _rank_values(comparison, {name for _, names in groups for name in names})
+    for factor, names in groups:
+        apart = comparison.find_differences(names, claims=len(groups))
+        extremes = None
+        if design.factors[factor].numeric:
+            extremes = _find_extremes(comparison, factor, names, apart)
+            chosen = [extremes or (names[-1], names[0])]
+        elif design.has_baseline(factor):
+            chosen = [(names[0], name) for name in names[1:]]
+        else:
+            best = min(names, key=lambda name: best_first[factor].index(design.variants[name][factor]))
+            chosen = [(name, best) for name in names if name != best]
+        for name, reference in chosen:
+            pair = _judge(comparison, factor, name, reference, apart, is_exact=is_exact)
+            pairs.append(pair._replace(are_extremes=extremes is not None))
+    return pairs
+
+
+def find_comparable(comparison: Comparison, group: Sequence[str]) -> list[str]:
+    """Leave out the variants with a doubtful value, and those that fail more often, which could flatter their mean."""
+    doubtful = comparison.caveats.doubtful
+    valued = [name for name in group if comparison.estimates[name].count and name not in doubtful]
+    failures = {name: count_failures(comparison, name) for name in valued}
+    least = min(failures.values(), default=0)
+    return [name for name in valued if failures[name] == least]
+
+
+def count_failures(comparison: Comparison, name: str) -> int:
+    """Count the repetitions without a value. A latency also fails in a run that did not go on, since it misses that."""
+    metric, rows = comparison.metric, comparison.runs[name]
+    valued = [row for row in rows if metric.value(row.numbers, ok=row.counts_for(metric)) is not None]
+    sound = [row for row in valued if not (metric.among and row.outcome in (STOPPED, SPLIT, UNSAFE))]
+    # The interval of a success rate allows for its undecided runs.
+    return comparison.repetitions - len(sound) - sum(is_open(row, metric) for row in rows)
+
+
+def _rank_values(comparison: Comparison, names: Collection[str]) -> list[list[int]]:
+    """Order each key's values by the best of their variants among `names`. All settings then share a reference."""
+    design, sign = comparison.design, -1 if comparison.metric.more_is_better else 1
+    ranked = sorted(names, key=lambda name: (sign * comparison.estimates[name].mean, design.variants[name]))
+    return [list(dict.fromkeys(values)) for values in zip(*(design.variants[name] for name in ranked), strict=True)]
+
+
+def _find_extremes(comparison: Comparison, factor: int, curve: Sequence[str], apart: Apart) -> tuple[str, str] | None:
+    """Return the highest and the lowest variant of a curve whose ends would mislead; otherwise None."""
+    lowest, *_, highest = sorted(curve, key=lambda name: comparison.estimates[name].mean)
+    turns = any(all(frozenset((one, end)) in apart for end in (curve[0], curve[-1])) for one in (lowest, highest))
+    # A curve over the orbit may turn many times, and its ends meet.
+    return (highest, lowest) if turns or comparison.design.factors[factor].key == FLIGHT else None
+
+
+def _judge(comparison: Comparison, factor: int, name: str, reference: str, apart: Apart, *, is_exact: bool) -> Pair:
+    found = comparison.against(name, reference)
+    own, other = comparison.estimates[name], comparison.estimates[reference]
+    by_difference = found.gap is not None or min(own.mean, other.mean) <= 0
+    if by_difference:
+        size = comparison.difference(name, reference)
+    else:
+        ratio = found.ratio if found.ratio > 0 else own.mean / other.mean  # they may share no repetition
+        size = Estimate(ratio, found.low, found.high, own.count)
+    if is_exact:
+        size = Estimate(size.mean, size.mean, size.mean, size.count)
+    pair = Pair(factor, name, reference, Word.UNTESTED, found, size, by_difference)
+    if not (found.compared or is_exact):
+        return pair
+    return pair._replace(word=_choose_word(comparison, pair, is_significant=frozenset(pair.names) in apart))
+
+
+def _choose_word(comparison: Comparison, pair: Pair, *, is_significant: bool) -> Word:
+    is_higher = comparison.estimates[pair.variant].mean > comparison.estimates[pair.reference].mean
+    level = 0 if pair.by_difference else 1
+    leaves_out_level = pair.size.low > level if is_higher else pair.size.high < level
+    if is_significant and leaves_out_level:
+        return Word.HIGHER if is_higher else Word.LOWER
+    if not pair.found.has_few_events:
+        if not pair.margin:
+            return Word.EQUAL
+        # No other difference has a scale on which it could be small.
+        if pair.margin <= UNSURE_FACTOR - 1 and (comparison.metric.is_success or not pair.by_difference):
+            return Word.WITHIN
+    if leaves_out_level:
+        return Word.PERHAPS_HIGHER if is_higher else Word.PERHAPS_LOWER
+    return Word.UNCLEAR
+
+
+def find_trade_offs(pairs: Sequence[Pair], other: Comparison, *, is_exact: bool) -> Iterator[Pair]:
+    """Yield the pairs that the `other` metric judges differently, clearly and by more than a tenth."""
+    for pair in pairs:
+        if len(find_comparable(other, pair.names)) < 2:
+            continue
+        apart = other.find_differences(pair.names, claims=SIDE_CLAIMS * len(pairs))
+        judged = _judge(other, pair.factor, *pair.names, apart, is_exact=is_exact)
+        is_clear = judged.word.is_clear or (judged.word is Word.UNTESTED and bool(apart))
+        is_large = judged.by_difference or abs(math.log(judged.size.mean)) > math.log(UNSURE_FACTOR)
+        if is_clear and is_large and judged.direction != pair.direction:
+            yield judged

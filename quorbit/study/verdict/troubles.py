@@ -1,0 +1,92 @@
+"""Writes a line for each kind of trouble in a study's runs, and for each cause of a stop or a split."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from quorbit.result.outcome import HEALTHY, SPLIT, STOPPED, UNDECIDED, UNEVEN
+from quorbit.study.findings import FAILED, Caveat
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict import templates
+from quorbit.study.verdict.caveats import REVERSED, SILENT, advise_duration, format_times, normalise_warning
+from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.names import as_line, name_condition
+
+_RESTATED: Final = {"partitioned": (SPLIT,)} | dict.fromkeys(("stopped", "incomplete", UNDECIDED), (STOPPED, UNDECIDED))
+"""The outcomes that a kind of caveat only restates."""
+
+
+def describe_troubles(comparison: Comparison) -> list[str]:
+    """Return the lines on outcomes, and then those on any other reason why a variant is in no pair."""
+    lines = describe_outcomes(comparison, [row for rows in comparison.runs.values() for row in rows])
+    for caveat in comparison.caveats.found:
+        if not (variants := _find_untold(comparison, caveat)):
+            continue
+        clause = caveat.summary
+        if caveat.is_doubt and comparison.caveats.doubtful.issuperset(variants):
+            clause = templates.NOT_COMPARED.format(doubt=clause, noun=comparison.metric.label.noun)
+        lines.append(as_line(comparison.design, name_condition(comparison.design, variants), clause))
+    return list(dict.fromkeys(lines))
+
+
+def _find_untold(comparison: Comparison, caveat: Caveat) -> list[str]:
+    """Return the variants for which a caveat is trouble that no line on outcomes tells."""
+    if caveat.kind == FAILED:
+        return [name for name in caveat.variants if _fails_otherwise(comparison, name)]
+    if caveat.is_doubt or caveat.kind in (REVERSED, SILENT):
+        outcomes = _RESTATED.get(caveat.kind, ())
+        return [name for name in caveat.variants if all(row.outcome not in outcomes for row in comparison.runs[name])]
+    return []
+
+
+def _fails_otherwise(comparison: Comparison, name: str) -> bool:
+    """Return True if a variant lacks a value in some repetition, and the outcome of that run does not explain it."""
+    metric, rows = comparison.metric, comparison.runs[name]
+    lacking = (row for row in rows if metric.value(row.numbers, ok=row.counts_for(metric)) is None)
+    return len(rows) < comparison.repetitions or any(row.outcome in ("", HEALTHY, UNEVEN) for row in lacking)
+
+
+def describe_outcomes(comparison: Comparison, rows: Sequence[Row]) -> list[str]:
+    """Return the lines on those of the `rows` that were not healthy, the most serious first."""
+    alike: dict[tuple[str, bool, str], list[Row]] = {}
+    for kind in templates.OUTCOMES:
+        for row in (row for row in rows if row.outcome == kind):
+            cause = normalise_warning(row.outcome_detail) if kind in (STOPPED, SPLIT) else ""
+            alike.setdefault((kind, _is_expected(row), cause), []).append(row)
+    return [_describe_outcome(comparison, some) for some in alike.values()]
+
+
+def _is_expected(row: Row) -> bool:
+    """Return True if a run committed nothing and yet passed its checks, which needs `expect.progress = false`."""
+    return row.ok and row.outcome in (STOPPED, UNDECIDED) and "outcome.at_s" not in row.numbers
+
+
+def _describe_outcome(comparison: Comparison, rows: Sequence[Row]) -> str:
+    metric, kind, variants = comparison.metric, rows[0].outcome, {row.variant for row in rows}
+    times_s = [row.numbers["outcome.at_s"] for row in rows if "outcome.at_s" in row.numbers]
+    made = sum(len(comparison.runs[name]) for name in variants)
+    template, cause = templates.OUTCOMES[kind], _describe_cause(comparison, rows)
+    if kind == UNDECIDED and all(not row.ok and row.counts_for(metric) and metric.key in row.numbers for row in rows):
+        template, cause = templates.TOO_SHORT, ""
+    elif _is_expected(rows[0]):
+        template = templates.AS_EXPECTED
+    elif kind == STOPPED and not times_s:
+        template = templates.NEVER_STARTED
+    clause = template.format(
+        after=f" after {format_times(times_s)}" if len(times_s) == len(rows) else "",
+        runs=f" in {len(rows)} of {made} runs" if made > 1 else "",
+        noun=metric.label.noun,
+    )
+    condition = name_condition(comparison.design, variants)
+    return as_line(comparison.design, condition, f"{clause}: {cause}" if cause else clause)
+
+
+def _describe_cause(comparison: Comparison, rows: Sequence[Row]) -> str:
+    """Return the cause of the runs' outcome or, if that is undecided, the option that decides it."""
+    first, details = rows[0], list(dict.fromkeys(row.outcome_detail for row in rows))
+    if details[0]:
+        return f"for example, {details[0]}" if details[1:] else details[0]
+    if first.outcome == UNDECIDED and (comparison.metric.is_success or not _is_expected(first)):
+        return advise_duration(rows, comparison.metric)
+    return templates.UNKNOWN_CAUSE if first.outcome == STOPPED and "outcome.at_s" in first.numbers else ""
