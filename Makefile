@@ -7,7 +7,7 @@ BIN := .venv/bin
 .PHONY: demo test quick evidence tolerant validate specification mutants lint lowest docs benchmarks pictures studies clean
 .DEFAULT_GOAL := demo
 
-demo: .venv/ready
+demo: .venv/product
 	$(BIN)/quorbit demo
 
 # Tests start hundreds of Python processes, which would each compile everything where bytecode is not kept.
@@ -84,9 +84,12 @@ docs: .venv/docs
 benchmarks: .venv/ready
 	$(BIN)/python -m benchmarks $(JOBS) $(if $(BASELINE),--baseline $(BASELINE))
 
-# What an earlier attempt left unfinished is made anew. pip 25.1 is the first that installs dependency groups.
+# pip would compile on one core, and the libraries' own tests too. What fails here is compiled when it is imported.
+COMPILE := $(BIN)/python -m compileall -qq -j 0 -x '/site-packages/.*/tests/' .venv/lib || true
+
+# Only what users need. What an earlier attempt left unfinished is made anew.
 RECENT := import sys; sys.exit(sys.version_info < (3, 11))
-.venv/ready: pyproject.toml
+.venv/product: pyproject.toml
 	@$(BIN)/python -c 'import pip; $(RECENT)' 2>/dev/null || { \
 	$(PYTHON) -c '$(RECENT)' 2>/dev/null || { \
 		echo "Quorbit needs Python 3.11 or later: install it, then say which it is, as in make PYTHON=python3.11" >&2; \
@@ -95,12 +98,17 @@ RECENT := import sys; sys.exit(sys.version_info < (3, 11))
 		echo "$(PYTHON) lacks its module venv: install it, on Debian and Ubuntu with apt install python3-venv" >&2; \
 		exit 1; }; \
 	$(PYTHON) -m venv --clear .venv; }
-	$(BIN)/python -m pip install --quiet --upgrade "pip>=25.1"
 	@# Otherwise setuptools warns of folders called quorbit in every folder that one works in.
 	PYTHONWARNINGS="ignore:Editable installation" \
-		$(BIN)/python -m pip install --quiet --no-compile --editable . --group dev
-	@# pip would compile on one core, and the libraries' own tests too. What fails here is compiled when it is imported.
-	@$(BIN)/python -m compileall -qq -j 0 -x '/site-packages/.*/tests/' .venv/lib || true
+		$(BIN)/python -m pip install --quiet --no-compile --editable .
+	@$(COMPILE)
+	touch $@
+
+# The developers' tools too. pip 25.1 is the first that installs dependency groups.
+.venv/ready: .venv/product
+	$(BIN)/python -m pip install --quiet --upgrade "pip>=25.1"
+	$(BIN)/python -m pip install --quiet --no-compile --group dev
+	@$(COMPILE)
 	touch $@
 
 # The README's picture; it needs Chromium.

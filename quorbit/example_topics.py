@@ -38,6 +38,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         **dict.fromkeys(("million/1m", "million/starmind"), 60),
     },
     "Studies, for quorbit sweep": {
+        "orbit_or_fibre": 20,
         "tour": 10,
         "demo": 10,
         "committee_size": 60,
@@ -102,7 +103,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
 FIRST: Final = (
     *("bitcoin", "cardano", "cosmos_hub", "ethereum"),
     *("orbit_pbft", "orbit_forks", "orbit_clients", "smoke", "booked_passes", "hijacked_relays"),
-    *("tour", "committee_size", "kuiper_forks", "claims/location"),
+    *("orbit_or_fibre", "committee_size", "kuiper_forks", "claims/location"),
 )
 """What `quorbit scenarios` shows without `--all`. The scenarios among them run without a warning."""
 

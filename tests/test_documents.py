@@ -47,10 +47,10 @@ def demo() -> str:
         *lines, file = (line.rstrip() for line in output.getvalue().splitlines())
         sentences, table, notes, following = "\n".join(lines).split("\n\n")
         page = Path(file).read_text(encoding="utf-8")
-    assert page.index(sentences.partition(";")[0]) < page.index("<iframe") < page.index("<svg", page.index("</iframe>"))
+    assert page.index("is faster than") < page.index("<iframe") < page.index("<svg", page.index("</iframe>"))
     assert "committee.0" not in page.partition("<details>")[0]
     assert following.count("  quorbit ") == 4
-    return f"```\n{fill(sentences, COLUMNS)}\n\n{table}\n\n{fill(notes, COLUMNS)}\n```"
+    return f"```\n{sentences}\n\n{table}\n\n{fill(notes, COLUMNS)}\n```"
 
 
 def answer() -> str:

@@ -213,6 +213,15 @@ def test_make_says_what_to_install_and_works_once_it_is_there(tmp_path: Path, py
     assert "-m venv --clear .venv" in (tmp_path / "calls").read_text()
 
 
+@pytest.mark.parametrize(("target", "has_tools"), [("demo", False), ("test", True)])
+def test_the_demo_installs_none_of_the_developers_tools(tmp_path: Path, target: str, has_tools: bool) -> None:
+    for name in ("Makefile", "pyproject.toml"):
+        shutil.copy(ROOT / name, tmp_path)
+    planned = subprocess.run(["make", "--dry-run", target], cwd=tmp_path, capture_output=True, text=True, check=True)
+    assert "--editable ." in planned.stdout
+    assert ("--group dev" in planned.stdout) == has_tools
+
+
 def test_every_test_in_real_time_is_in_the_folder_where_make_looks_for_it() -> None:
     tests = Path(__file__).parent
     marked = {file.parent for file in tests.rglob("test_*.py") if b"mark." + b"realtime" in file.read_bytes()}

@@ -14,7 +14,7 @@ from quorbit.commands.terminal import DONE, print_page, print_table, report_user
 from quorbit.commands.unix_only import why_no_nodes
 
 NEXT: Final = """Try next:
-  quorbit sweep tour --until 2%           # this study, more precisely: minutes
+  quorbit sweep tour                      # another study, with three protocols
   quorbit run bitcoin                     # a real chain; then quorbit report --open
   quorbit sweep orbit_pbft --sensitivity  # which assumptions decide an answer
   quorbit init mine --from hotstuff       # a protocol of your own"""
@@ -26,10 +26,10 @@ def demo(
     show: Show = False,
     no_nodes: Annotated[bool, typer.Option("--no-nodes", help="Leave out the run on real nodes.")] = False,
 ) -> int:
-    """Compare three protocols in orbit and over fibre.
+    """Compare a blockchain in orbit with one over fibre.
 
     It measures propagation, forks and finality, repeats one run on real nodes, and writes a page with a globe. To
-    change the study, copy it with `quorbit scenarios --copy tour`.
+    change the study, copy it with `quorbit scenarios --copy orbit_or_fibre`.
     """
     from quorbit.report.globe.page import globe_page
     from quorbit.study.demo import compare_on_nodes, plan_demo, shown_case
@@ -37,7 +37,7 @@ def demo(
 
     plan, folder = plan_demo(), out or STUDIES / "demo"
     code = run_planned_study(
-        plan, StudyRunOptions(workers=1, scheduler=None, out=folder, form="table", page_hint=False)
+        plan, StudyRunOptions(workers=None, scheduler=None, out=folder, form="table", page_hint=False)
     )
     if code != DONE or (findings := read_study_in(folder)) is None:
         return code

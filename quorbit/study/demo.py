@@ -1,4 +1,4 @@
-"""The parts of `quorbit demo`: the study `tour`, and one of its cases on real nodes."""
+"""The parts of `quorbit demo`: the study `orbit_or_fibre`, and one of its cases on real nodes."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ NODE_PROCESSES: Final = 2
 
 
 def plan_demo() -> Plan:
-    return plan_study(STUDIES / "tour.toml", {})
+    return plan_study(STUDIES / "orbit_or_fibre.toml", {})
 
 
 def shown_case(plan: Plan) -> Scenario:
     """Return the run that the demo shows on the globe and repeats on real nodes: the first of PBFT in orbit."""
-    scenario = next(job.scenario for job in plan.sweep.jobs(1) if job.variant == "PBFT In orbit")
+    scenario = next(job.scenario for job in plan.sweep.jobs(1) if job.variant == "In orbit PBFT")
     mqtt = scenario.mqtt.model_copy(update={"clock": "wall", "lateness_budget_ms": 50.0})
     return scenario.model_copy(update={"title": "PBFT on ten satellites", "mqtt": mqtt})
 

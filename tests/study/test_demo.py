@@ -20,21 +20,23 @@ def test_the_demo_says_what_its_runs_establish_and_its_reports_agree(tmp_path, c
 
     folder = str(tmp_path)
     said = printed("demo", "--no-nodes", "--out", folder)
-    opening = " ".join(said.out.partition("\n\n")[0].split())
-    assert opening.startswith("PBFT is ahead in median finality")
-    assert "No network leads significantly" in opening
-    assert "cannot tell In orbit from Over fibre" in said.err
-    assert "cannot tell In orbit from Over fibre" in (tmp_path / "report.html").read_text(encoding="utf-8")
-    for options in ((), ("--metric", "consensus.finality_ms.p50")):
-        assert json.loads(printed("report", folder, "--format", "json", *options).out)["verdict"] == opening
+    assert said.out.startswith("Is a blockchain faster in orbit than over fibre?")
+    assert said.err == ""
+    study = json.loads(printed("report", folder, "--format", "json").out)
+    assert all(each in " ".join(said.out.split()) for each in study["sentences"])
+    words = {pair["reference"]: each["word"] for each in study["contrasts"] for pair in each["pairs"]}
+    assert (words["Worldwide fibre PBFT"], words["Regional fibre PBFT"]) == ("lower", "higher")
+    again = json.loads(printed("report", folder, "--format", "json", "--metric", "consensus.finality_ms.p50").out)
+    assert again["verdict"] == study["verdict"]
     for column in json.loads(printed("report", folder, "--format", "json").out)["columns"].values():
         found = json.loads(printed("report", folder, "--format", "json", "--metric", column["metric"]).out)
         assert found["verdict"].startswith(column["verdict"])
 
 
-def test_the_tour_has_a_warm_transport_everywhere():
-    variants = plan_demo().sweep.variants.values()
-    assert len({(each.consensus.protocol, each.committee[0].on) for each in variants}) == 6
+@pytest.mark.parametrize("name", ["orbit_or_fibre", "tour"])
+def test_the_first_studies_have_a_warm_transport_everywhere(name):
+    variants = plan_study(STUDIES / f"{name}.toml", {}).sweep.variants.values()
+    assert len(variants) == 6
     assert {(each.network.transport.kind, each.network.transport.warm) for each in variants} == {("tcp", True)}
 
 
