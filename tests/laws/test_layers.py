@@ -329,6 +329,9 @@ def test_edits_of_a_stored_full_scenario_act_or_are_named(tmp_path):
     file = store(load_scenario("smoke", set=FULL), tmp_path / "stored.toml")
     edited(file, "first_leader = 0", "first_leader = 1")
     assert transport_of(load_scenario(file, set={MODEL: "links"})) == ("none", False)
-    assert transport_of(load_scenario(edited(file, "warm = true\ngive_up_s", "warm = false\ngive_up_s"))) == ("tcp", False)
+    assert transport_of(load_scenario(edited(file, "warm = true\ngive_up_s", "warm = false\ngive_up_s"))) == (
+        "tcp",
+        False,
+    )
     (warning,) = load_warnings(load_scenario(edited(file, '"full"', '"links"')))
     assert warning.startswith("the stored network.transport.kind came with")

@@ -134,10 +134,10 @@ def test_other_varied_keys_get_a_verdict_for_each_value():
     found = analyse(rows_of(values), FINALITY, (), design, notes=NOTES)
     assert {each.key for each in found.contrasts} == {"Blocks"}
     assert found.sentences[0] == (
-        "On random satellites, with small the chain is faster (median finality against that on the ground: -50 % on"
-        " Starlink as filed, -40 % as flown); with large the chain is slower (+100 % on Starlink as filed, +200 % as"
-        " flown)."
+        'With "small", on random satellites, the chain is faster: median finality is 50 ms on Starlink as filed (-50 %)'
+        " and 60 ms as flown (-40 %), against 100 ms on the ground."
     )
+    assert found.sentences[1].startswith('With "large", on random satellites, the chain is slower')
     assert reanalyse(found, rows_of(values)).sentences == found.sentences
 
 
@@ -327,7 +327,7 @@ def test_a_trade_qualifies_the_placement_that_made_it():
     notes = [*NOTES, Caveat(RATES, [RELAYED], "hosts trade", "", marked=False)]
     values = {OVER_FIBRE: [100, 110], RELAYED: [50, 55], IN_ORBIT: [50, 55]}
     answer = analyse(rows_of(values), FINALITY, (), Design.of_names(values, NETWORK), notes=notes).answer
-    assert answer.endswith(", but hosts trade.")
+    assert answer.endswith(f'- With "{RELAYED}", hosts trade.')
     assert answer.count("hosts trade") == 1
 
 

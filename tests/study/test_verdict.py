@@ -6,9 +6,19 @@ import numpy as np
 import pytest
 
 from quorbit.measure.statistics import wilson
-from quorbit.study.metrics.ranking import estimate, pool_rate, rank_variants
+from quorbit.study.design.factors import Design
+from quorbit.study.metrics.metric import Metric
+from quorbit.study.metrics.ranking import estimate, pool_rate
+from quorbit.study.verdict.caveats import Caveats
+from quorbit.study.verdict.comparison import Comparison
 
 STUDIES = 2000
+LESS, MORE = Metric("consensus.finality_ms.p50"), Metric("consensus.transactions_per_s")
+
+
+def rank_variants(values, *, higher_is_better=False):
+    runs, caveats = dict.fromkeys(values, ()), Caveats([], {}, frozenset())
+    return Comparison(MORE if higher_is_better else LESS, (), Design.of_names(values), runs, values, caveats).standings
 
 
 def share_that_differs(seed: int, truth: float, spread: float, repetitions: int, variants: int = 2) -> float:

@@ -94,13 +94,6 @@ class Design(msgspec.Struct, frozen=True):
         """The indices of all factors (varied settings) except the one that forms the x-axis."""
         return [index for index in range(len(self.factors)) if index != self.main]
 
-    @property
-    def categories(self) -> list[int]:
-        """The indices of the factors whose values are ranked. Protocols come first, and then the main factor."""
-        found = [at for at in (self.main, *self.others) if not self.factors[at].numeric]
-        varied = [at for at in found if len(self.factors[at].levels) > 1]
-        return sorted(varied, key=lambda at: self.factors[at].key != PROTOCOL)
-
     def with_main(self, key: str = "") -> Design:
         """Return a copy of this study design that puts the varied setting `key` on the x-axis.
 
@@ -158,10 +151,6 @@ class Design(msgspec.Struct, frozen=True):
         chosen = range(len(self.factors)) if factors is None else factors
         return ", ".join(self.level(variant, factor).phrase for factor in chosen)
 
-    def under(self, variant: str, factors: Iterable[int] | None = None) -> str:
-        """Return a variant's label as an adverbial: "with PBFT", but "on the ground"."""
-        return as_adverbial(self.label(variant, factors))
-
     def name(self, variant: str, factors: Iterable[int]) -> str:
         """Return the part of a variant's name that the settings with the indices `factors` give it: "delay_ms 10".
 
@@ -174,13 +163,8 @@ class Design(msgspec.Struct, frozen=True):
             for factor, key in keys.items()
         )
 
-    def describe(self, variants: Collection[str], plural: str = "variants") -> str:
-        """Describe a set of variants briefly, such as "no ISLs", or return "" if it holds them all."""
-        named = self.name_briefly(variants)
-        return f"{len(self.variants.keys() & variants)} of {len(self.variants)} {plural}" if named is None else named
-
-    def name_briefly(self, variants: Collection[str]) -> str | None:
-        """Name a set of variants as `describe` does, or return None if they are too many."""
+    def describe(self, variants: Collection[str]) -> str:
+        """Label a set of variants briefly, such as "no ISLs", or return "" if it holds them all."""
         names = [name for name in self.variants if name in variants]
         used = [sorted({self.variants[name][index] for name in names}) for index in range(len(self.factors))]
         if all(name in variants for name, levels in self.variants.items() if all(map(list.__contains__, used, levels))):
@@ -188,7 +172,7 @@ class Design(msgspec.Struct, frozen=True):
             return ", ".join(list_levels(*part) for part in parts if len(part[1]) < len(part[0].levels))
         if len(names) * max(2, sum(len(some) > 1 for some in used)) <= 2 * MOST_NAMED:  # more keys make longer names
             return "; ".join(map(self.label, names))
-        return None
+        return f"{len(names)} of {len(self.variants)} variants"
 
     def capitalise(self, text: str) -> str:
         """Capitalise the first letter of `text`, unless the text begins with a variant name that the user chose."""
@@ -214,10 +198,6 @@ class Design(msgspec.Struct, frozen=True):
         levels = {name: [*self.variants[old], texts.index(level)] for name, (old, level) in variants.items()}
         values = {name: self.values.get(old, {}) for name, (old, _) in variants.items()}
         return Design([*self.factors, msgspec.structs.replace(factor, named=False)], levels, values)
-
-
-def as_adverbial(phrase: str) -> str:
-    return phrase if phrase.startswith(("on ", "in ", "over ", "relayed ", "with")) else f"with {phrase}"
 
 
 def name_value(key: str, value: str) -> str:

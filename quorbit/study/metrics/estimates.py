@@ -10,7 +10,7 @@ from typing import Protocol
 import numpy as np
 
 from quorbit.study.metrics.metric import Metric, Numbers
-from quorbit.study.metrics.ranking import Contender, Estimate, estimate, pool_rate
+from quorbit.study.metrics.ranking import Estimate, estimate, pool_rate
 from quorbit.study.metrics.rare_events import bound_count, bound_share, count_nonzero_runs, is_mostly_at_limit
 
 
@@ -38,15 +38,13 @@ def estimate_rate(metric: Metric, runs: Sequence[Run], values: Sequence[float]) 
     return pool_rate(hits, of, by_place=_follows_place(metric, runs))
 
 
-def bound_intervals(contender: Contender, metric: Metric, runs: Sequence[Run], values: Sequence[float]) -> Contender:
+def bound_interval(plain: Estimate, metric: Metric, runs: Sequence[Run], values: Sequence[float]) -> Estimate:
     """Widen a variant's interval for the events that its runs may have missed, and limit it to possible values."""
-    found, least = _allow_for_missed_events(contender.estimate, metric, runs, values), metric.least
+    found, least = _allow_for_missed_events(plain, metric, runs, values), metric.least
     if not math.isfinite(found.half):
-        return replace(contender, estimate=found)
+        return found
     least = -math.inf if least is None or found.mean < least else least
-    low = max(found.low, least)
-    high = min(found.high, _find_fixed_limit(metric, runs, found.mean))
-    return replace(contender, estimate=replace(found, low=low, high=high), low=max(contender.low, least))
+    return replace(found, low=max(found.low, least), high=min(found.high, _find_fixed_limit(metric, runs, found.mean)))
 
 
 def estimate_loss(key: str, runs: Sequence[Run], values: Sequence[float], mined_blocks: float) -> Estimate:

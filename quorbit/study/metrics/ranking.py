@@ -1,4 +1,4 @@
-"""Statistical comparison of variants: means, confidence intervals, ranking and ties.
+"""Statistical comparison of variants: means, confidence intervals and ties.
 
 Repetition k uses the same random inputs in every variant, so comparisons are paired. Two variants differ if a paired t
 test is significant at 5 %, corrected for the number of pairs (Holm, Scandinavian Journal of Statistics 1979), and the
@@ -11,10 +11,10 @@ repetition does not dominate, and means are geometric (Fleming & Wallace, CACM 1
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import combinations
-from typing import Final, Literal, NamedTuple
+from typing import Final
 
 import numpy as np
 from scipy.special import bdtr, stdtr, stdtrit
@@ -90,24 +90,6 @@ class Contender:
         return max(abs(self.low - 1), abs(self.high - 1)) if self.gap is None else self.gap
 
 
-class Verdict(NamedTuple):
-    """What a ranking says about its first place."""
-
-    kind: Literal["alone", "untested", "ahead", "tie", "unsure"]
-    """It is "alone" if there is no rival, and "untested" if there is only one repetition."""
-    leaders: list[Contender]
-    """The best variant, and those that do not differ from it significantly."""
-
-    @classmethod
-    def of(cls, ranking: Sequence[Contender], repetitions: int) -> Verdict:
-        """Judge a ranking that has only variants that can be ranked, best first."""
-        best, *others = ranking
-        if not others or repetitions < 2:
-            return cls("untested" if others else "alone", [best])
-        ties = [each for each in others if each.ties]
-        return cls("unsure" if any(each.unsure for each in ties) else "tie" if ties else "ahead", [best, *ties])
-
-
 def estimate(values: FloatArray, *, geometric: bool = False) -> Estimate:
     """Return the mean of independent values and its 95 % t interval. NaN values are ignored."""
     known = values[~np.isnan(values)]
@@ -146,51 +128,6 @@ def pool_rate(hits: FloatArray, of: FloatArray, *, by_place: bool = False) -> Es
     return Estimate(float(share), low, high, len(of), trials, are_few(float(share) * trials, trials))
 
 
-def rank_variants(
-    values: Mapping[str, Sequence[float | None]],
-    *,
-    higher_is_better: bool | None = False,
-    unranked: Collection[str] = (),
-    binary: bool = False,
-    pooled: Mapping[str, Estimate] | None = None,
-    level: float = SIGNIFICANCE_LEVEL,
-) -> list[Contender]:
-    """Rank a study's variants, best first. If `higher_is_better` is None, none is best, and the lowest comes first.
-
-    `values` maps each variant to its result in each repetition, with None for a failed run. Variants named in
-    `unranked` are placed last, and at least one other variant must remain. `binary` says that each value is 0 or 1.
-    If the values are rates, `pooled` has each variant's rate over all its repetitions. `level` is that of the tests.
-    """
-    # The best variant has the best mean among those with the fewest failures. Unranked variants are not compared.
-    arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
-    geometric = not (binary or pooled) and not any((row <= 0).any() for row in arrays.values())
-    failures = {name: int(np.isnan(row).sum()) for name, row in arrays.items()}
-    means = pooled or {name: estimate(row, geometric=geometric) for name, row in arrays.items()}
-    sign = -1 if higher_is_better else 1
-
-    def rank(name: str) -> tuple[bool, float]:
-        return math.isnan(means[name].mean), sign * means[name].mean
-
-    nothing = math.nan, math.nan, math.nan
-    beyond = [Contender(name, means[name], failures[name], *nothing, False, False) for name in unranked]
-    arrays = {name: np.log(row) if geometric else row for name, row in arrays.items() if name not in unranked}
-    least = min(failures[name] for name in arrays)
-    best = min((name for name in arrays if failures[name] == least or higher_is_better is None), key=rank)
-    apart = _significant_pairs(arrays, geometric, binary, level, pooled)
-    found = []
-    for name in sorted(arrays, key=lambda name: (name != best, *rank(name))):
-        differences = _paired_differences(arrays[name], arrays[best])
-        ratio = (
-            _geometric_mean_interval(differences)
-            if geometric
-            else _ratio_interval(arrays[name], arrays[best], means[name], means[best])
-        )
-        compared = len(differences) > 1
-        ties = compared and frozenset((name, best)) not in apart
-        found.append(Contender(name, means[name], failures[name], *ratio, compared, ties))
-    return found + sorted(beyond, key=lambda each: rank(each.name))
-
-
 def compare_paired(
     name: str,
     values: Sequence[float | None],
@@ -219,11 +156,33 @@ def find_differences(
     pooled: Mapping[str, Estimate] | None = None,
     level: float = SIGNIFICANCE_LEVEL,
 ) -> set[frozenset[str]]:
-    """Return the pairs of variants that differ significantly. The arguments are those of `rank_variants`."""
+    """Return the pairs of variants whose difference is significant at `level`, and larger than `NEGLIGIBLE`.
+
+    `values` has each variant's result in each repetition, with None for a failed run. `binary` says that each is 0 or
+    1. If they are rates, `pooled` has each variant's rate over all its repetitions.
+    """
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
     geometric = not (binary or pooled) and not any((row <= 0).any() for row in arrays.values())
-    logarithms = {name: np.log(row) if geometric else row for name, row in arrays.items()}
-    return _significant_pairs(logarithms, geometric, binary, level, pooled)
+    arrays = {name: np.log(row) if geometric else row for name, row in arrays.items()}
+    p_values = {}
+    for one, other in combinations(arrays, 2):
+        differences = _paired_differences(arrays[one], arrays[other])
+        overlap = pooled is not None and _overlap(pooled[one], pooled[other])
+        if len(differences) > 1:
+            p_values[one, other] = _p_value(differences, binary, overlap)
+        if pooled and len(differences) and not overlap:
+            # A few repetitions may have many events, which the intervals of rates count and a paired test does not.
+            p_values[one, other] = min(p_values.get((one, other), 1.0), _unpaired_p_value(pooled[one], pooled[other]))
+    # Holm's procedure corrects for the number of pairs.
+    apart: set[frozenset[str]] = set()
+    for number, (pair, p_value) in enumerate(sorted(p_values.items(), key=lambda entry: entry[1])):
+        if p_value > level / (len(p_values) - number):
+            break
+        first, second = (arrays[name] for name in pair)
+        whole = 1.0 if geometric else abs(estimate(second).mean)
+        if abs(float(_paired_differences(first, second).mean())) > NEGLIGIBLE * whole:
+            apart.add(frozenset(pair))
+    return apart
 
 
 def subtract(one: Estimate, other: Estimate) -> Estimate:
@@ -249,38 +208,6 @@ def split_clusters(values: Sequence[float | None]) -> tuple[list[float], list[fl
     at = int(np.diff(logs).argmax()) + 1
     least = max(math.log(CLUSTER_GAP), 2 * (logs[at - 1] - logs[0]), 2 * (logs[-1] - logs[at]))
     return (known[:at], known[at:]) if logs[at] - logs[at - 1] >= least else None
-
-
-def _significant_pairs(
-    arrays: Mapping[str, FloatArray],
-    logarithms: bool,
-    binary: bool,
-    level: float,
-    pooled: Mapping[str, Estimate] | None,
-) -> set[frozenset[str]]:
-    """Return the pairs of variants whose difference is statistically significant and larger than `NEGLIGIBLE`.
-
-    `arrays` maps each variant to its values, one per repetition. Set `logarithms` if these values are logarithms.
-    """
-    # Holm's procedure corrects for the number of pairs.
-    p_values = {}
-    for one, other in combinations(arrays, 2):
-        differences = _paired_differences(arrays[one], arrays[other])
-        if len(differences) > 1:
-            close_counts = pooled is not None and _overlap(pooled[one], pooled[other])
-            p_values[one, other] = _p_value(differences, binary, close_counts)
-        if pooled and not binary and len(differences) and not _overlap(pooled[one], pooled[other]):
-            # A few repetitions may have many events, which the intervals of rates count and a paired test does not.
-            p_values[one, other] = min(p_values.get((one, other), 1.0), _unpaired_p_value(pooled[one], pooled[other]))
-    apart: set[frozenset[str]] = set()
-    for number, (pair, p_value) in enumerate(sorted(p_values.items(), key=lambda entry: entry[1])):
-        if p_value > level / (len(p_values) - number):
-            break
-        first, second = (arrays[name] for name in pair)
-        whole = 1.0 if logarithms else abs(estimate(second).mean)
-        if abs(float(_paired_differences(first, second).mean())) > NEGLIGIBLE * whole:
-            apart.add(frozenset(pair))
-    return apart
 
 
 def _paired_differences(one: FloatArray, other: FloatArray) -> FloatArray:

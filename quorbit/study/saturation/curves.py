@@ -167,15 +167,6 @@ def _describe(design: Design, capacities: Sequence[Capacity]) -> Iterator[str]:
     for each in ordered[:1] + ordered[1:][-1:]:
         rate = f"{float(f'{each.transactions_per_s:.3g}'):,.10g} tx/s"
         which = "" if len(ordered) == 1 else f", the {'highest' if each is ordered[0] else 'lowest'} of {len(ordered)}"
-        if close := sum(_overlap(each, other) for other in ordered if other is not each):
-            which += f" (its interval overlaps {close} more)"
         limit = f"the bottleneck is {each.bottleneck}" if each.bottleneck else "no single resource is the bottleneck"
         clause = f"the chain saturates at {rate}{which}; {limit}"
         yield design.qualify(each.label, clause if each.transactions_per_s else "nothing becomes final at any load")
-
-
-def _overlap(one: Capacity, other: Capacity) -> bool:
-    """Return True if both maximum throughputs have confidence intervals, and these overlap."""
-    if one.low is None or one.high is None or other.low is None or other.high is None:
-        return False
-    return one.low <= other.high and other.low <= one.high

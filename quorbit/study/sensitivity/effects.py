@@ -12,9 +12,9 @@ import msgspec
 from quorbit.measure.lead_in import counted_s
 from quorbit.report.number_format import counted
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
-from quorbit.study.design.factors import MOST_NAMED, join_words
+from quorbit.study.design.factors import MOST_NAMED, PROTOCOL, join_words
 from quorbit.study.findings import Caveat, Change, Effect, Findings, Sensitivity, of_one_metric
-from quorbit.study.metrics.ranking import UNSURE_FACTOR, Contender, Verdict
+from quorbit.study.metrics.ranking import UNSURE_FACTOR, Contender
 from quorbit.study.metrics.units import format_ratio
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.answer import (
@@ -78,7 +78,8 @@ class _Analyst:
         self.comparison, self.design, self.writer = comparison, comparison.design, Writer(comparison)
         self.refused = [change for change in changes if change.refused]
         design = self.design
-        self.compared = [*(index for index in design.categories if index != design.main), *design.others][:1]
+        factors = design.factors
+        self.compared = sorted(design.others, key=lambda at: (factors[at].numeric, factors[at].key != PROTOCOL))[:1]
         """The factor whose values are ranked under each change; none if there is only one scenario."""
         self.further = [index for index in design.others if index not in self.compared]
         self.written = {name: group[0] for group in design.groups() for name in group}
@@ -140,7 +141,7 @@ class _Analyst:
     def _judge_variants(self, names: list[str], grid: Sequence[Sequence[str]]) -> Effect:
         written, change = grid[0], self.design.level(names[0]).text
         # Among many changes, one would reverse a close ranking at random. Only this claim allows for their number.
-        before, after = ({self._label(name) for name in self._find_leaders(each)} for each in (written, names))
+        before, after = ({self._label(one.name) for one in self._find_leaders(each)} for each in (written, names))
         verdict, margin = self._find_verdict(names, len(grid) - 1 if before and after.isdisjoint(before) else 1)
         stops = [f"{self._label(name)} {stop}" for name in names if (stop := self._describe_stop(name))]
         if stops:
@@ -151,36 +152,32 @@ class _Analyst:
             change, "unsure" if verdict == _OPEN else "other_verdict", verdict + margin, names, self._ratios(names)
         )
 
-    def _find_rankable(self, names: Sequence[str]) -> list[str]:
+    def _find_leaders(self, names: Sequence[str], claims: int = 1) -> list[Contender]:
+        """Return the best of some variants, and those that tie with it; none unless two can be ranked."""
         unranked = self.comparison.caveats.unranked
-        return [name for name in names if name not in unranked and self.contrasts[name].estimate.count]
-
-    def _find_leaders(self, names: Sequence[str]) -> list[str]:
-        if not (ranked := self._find_rankable(names)):
+        ranked = [name for name in names if name not in unranked and self.contrasts[name].estimate.count]
+        if len(ranked) < 2:
             return []
-        return [each.name for each in Verdict.of(self.comparison.rank(ranked), self.comparison.repetitions).leaders]
+        best, *others = self.comparison.rank(ranked, claims)
+        return [best, *(each for each in others if each.ties)]
 
     def _find_verdict(self, names: Sequence[str], claims: int = 1) -> tuple[str, str]:
         """Say which of some variants is ahead. Returns the clause, and the margin of a tie to append to it."""
-        unranked, repetitions = self.comparison.caveats.unranked, self.comparison.repetitions
-        ranked = self._find_rankable(names)
-        if len(ranked) < 2:
+        unranked, leaders = self.comparison.caveats.unranked, self._find_leaders(names, claims)
+        if not leaders:
             why = next((unranked[name] for name in names if name in unranked), "no value")
             return f"{_NO_RANKING} ({why})", ""
-        kind, leaders = Verdict.of(self.comparison.rank(ranked, claims), repetitions)
         who = [self._label(name) for name in names if any(each.name == name for each in leaders)]
-        if kind in ("ahead", "untested"):
-            ahead = kind == "ahead" and self.comparison.metric.has_direction
+        if len(leaders) == 1:
+            ahead = self.comparison.repetitions > 1 and self.comparison.metric.has_direction
             most = "highest" if self.comparison.metric.more_is_better else "lowest"
             return f"{who[0]} is {'ahead' if ahead else most}", ""
         self.writer.leave_open(leaders[0].name, (each for each in leaders if each.unsure))
         margin = self.writer.format_margin(leaders[1:])
-        if kind == "tie":
+        if not any(each.unsure for each in leaders[1:]):
             return f"{join_words(who)} tie", margin and f" (within {margin})"
-        return (
-            _OPEN,
-            f" ({join_words(who, 'or') if len(who) <= MOST_NAMED else f'{len(who)} variants'}, within {margin})",
-        )
+        names_or_count = join_words(who, "or") if len(who) <= MOST_NAMED else f"{len(who)} variants"
+        return _OPEN, f" ({names_or_count}, within {margin})"
 
     def _describe_stop(self, name: str) -> str:
         """Say that a variant's chain stops, if it does so more often than as written. Otherwise return ""."""
@@ -257,7 +254,7 @@ class _Analyst:
             yield f"{who} it by at most {margin}"
 
     def _describe_size(self, effect: Effect) -> str:
-        (ratio,), value = effect.ratios, self.writer.value(effect.variants[0], interval=False)
+        (ratio,), value = effect.ratios, self.writer.format_means(effect.variants) + self.writer.unit.suffix
         return value if ratio is None else f"{value}, {ratio[0]:,.{2 if ratio[0] < 2 else 1}f} times"
 
     def _describe_verdicts(self, written: Effect, by: Mapping[str, Sequence[Effect]], tried: int) -> Iterator[str]:

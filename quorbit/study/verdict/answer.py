@@ -50,11 +50,7 @@ def write_answer(comparison: Comparison, notes: Sequence[Caveat] = ()) -> tuple[
         *describe_troubles(comparison),
         *moved,
         *(found.lines if moved or found.lines else [_describe_alone(writer)]),
-        *(
-            as_line(design, name_condition(design, each.variants), each.summary)
-            for each in notes
-            if each.kind == RATES and not moved
-        ),
+        *(as_line(design, name_condition(design, note.variants), note.summary) for note in notes if note.kind == RATES),
         *_mention_timers(comparison),
         *(note.text for note in notes if note.kind == PACES),
         *(as_line(design, "", templates.NO_RARE_EVENTS) for each in design.factors if each.key == FLIGHT),
@@ -116,17 +112,14 @@ def _mention_timers(comparison: Comparison) -> Iterator[str]:
     """Yield a line if timers make most of the finality of some variants, and the metric includes that time."""
     if not any(part in comparison.metric.key for part in ("finality", "latency", "confirmation")):
         return
-    design, runs = (
-        comparison.design,
-        {name: [row for row in rows if row.timers] for name, rows in comparison.runs.items()},
-    )
+    runs = {name: [row for row in rows if row.timers] for name, rows in comparison.runs.items()}
     timed = {name: rows[0] for name, rows in runs.items() if 2 * len(rows) > comparison.repetitions}
     if timed:
         slowest = max(timed.values(), key=lambda row: row.numbers.get("timers.wait_ms", 0.0))
-        example = (
-            "" if len({row.timers for row in timed.values()}) == 1 else f"{name_condition(design, [slowest.variant])}, "
-        )
-        yield as_line(design, name_condition(design, timed), templates.TIMERS.format(cause=example + slowest.timers))
+        cause, design = slowest.timers, comparison.design
+        if any(row.timers != cause for row in timed.values()):
+            cause = f"{name_condition(design, [slowest.variant])}, {cause}"
+        yield as_line(design, name_condition(design, timed), templates.TIMERS.format(cause=cause))
 
 
 # What the numbers hold for

@@ -15,7 +15,7 @@ import numpy as np
 from quorbit.study.design.factors import Design
 from quorbit.study.findings import Point
 from quorbit.study.metrics.defaults import COUNTED_STALE, PREDICTED_STALE
-from quorbit.study.metrics.estimates import bound_intervals, estimate_rate
+from quorbit.study.metrics.estimates import bound_interval, estimate_rate
 from quorbit.study.metrics.metric import PREDICTED, Metric
 from quorbit.study.metrics.ranking import (
     NEGLIGIBLE,
@@ -26,7 +26,6 @@ from quorbit.study.metrics.ranking import (
     compare_paired,
     estimate,
     find_differences,
-    rank_variants,
     subtract,
 )
 from quorbit.study.metrics.rare_events import bound_difference
@@ -51,8 +50,6 @@ class Comparison:
     values: Mapping[str, Sequence[float | None]]
     """Each variant's value in each repetition; None if the run has none."""
     caveats: Caveats
-    standings: Sequence[Contender]
-    """All variants, best first."""
 
     @classmethod
     def of(cls, rows: Sequence[Row], metric: str, over: Sequence[str], design: Design | None = None) -> Comparison:
@@ -69,8 +66,7 @@ class Comparison:
         chosen = Metric(metric)
         found = {(row.variant, row.repetition): chosen.value(row.numbers, ok=row.counts_for(chosen)) for row in rows}
         values = {name: [found.get((name, repetition)) for repetition in repetitions] for name in runs}
-        unranked = cls(chosen, over, design, runs, values, find_caveats(chosen, runs, design, over), ())
-        return replace(unranked, standings=unranked.rank(list(runs)))
+        return cls(chosen, over, design, runs, values, find_caveats(chosen, runs, design, over))
 
     @property
     def repetitions(self) -> int:
@@ -79,29 +75,41 @@ class Comparison:
     @cached_property
     def estimates(self) -> dict[str, Estimate]:
         """The mean of each variant, with its interval."""
-        return {each.name: each.estimate for each in self.standings}
+        known = {name: [value for value in row if value is not None] for name, row in self.values.items()}
+        geometric = all(value > 0 for row in known.values() for value in row)
+        return {name: self._estimate(name, row, geometric=geometric) for name, row in known.items()}
+
+    def _estimate(self, name: str, values: Sequence[float], *, geometric: bool) -> Estimate:
+        metric, runs = self.metric, self.runs[name]
+        if metric.is_success and values:
+            return estimate_success(sum(values), len(values), sum(is_open(row, metric) for row in runs))
+        if metric.is_share:
+            return bound_interval(estimate_rate(metric, runs, values), metric, runs, values)
+        return bound_interval(estimate(np.array(values, dtype=np.float64), geometric=geometric), metric, runs, values)
+
+    @cached_property
+    def standings(self) -> list[Contender]:
+        return self.rank(list(self.runs))
 
     def rank(self, names: Sequence[str], claims: int = 1) -> list[Contender]:
-        """Rank some variants among themselves, best first. Variants that cannot be ranked come last.
+        """Compare some variants with their best one, which comes first. Those that cannot be ranked come last.
 
-        If this is one of several `claims`, the tests allow for their number (Bonferroni's correction).
+        The best has the best mean among those that fail least. If this is one of several `claims`, the tests allow for
+        their number (Bonferroni's correction).
         """
-        metric, unranked = self.metric, [name for name in names if name in self.caveats.unranked]
-        ranked = rank_variants(
-            {name: self.values[name] for name in names},
-            higher_is_better=metric.more_is_better if metric.has_direction else None,
-            unranked=unranked if len(unranked) < len(names) else (),
-            binary=metric.is_success,
-            pooled={name: self._pool(name) for name in names} if metric.is_success or metric.is_share else None,
-            level=SIGNIFICANCE_LEVEL / claims,
-        )
-        if metric.is_success:
-            return [ranked[0], *(widen_ratio(each, ranked[0].estimate) for each in ranked[1:])]
-        best, *others = (
-            bound_intervals(each, metric, self.runs[each.name], self._list_known(each.name)) for each in ranked
-        )
-        values = self.values
-        return [best, *(bound_difference(each, best.estimate, values[each.name], values[best.name]) for each in others)]
+        means, sign = self.estimates, -1 if self.metric.more_is_better else 1
+        ordered = sorted(names, key=lambda name: (not means[name].count, sign * means[name].mean))
+        ranked = [name for name in ordered if name not in self.caveats.unranked] or ordered
+        failures = {name: self.repetitions - means[name].count for name in names}
+        best = min(ranked, key=failures.__getitem__) if self.metric.has_direction else ranked[0]
+        apart = self.find_differences(ranked, claims)
+        found = (self.against(name, best) for name in dict.fromkeys([best, *ranked]))
+        found = (replace(each, ties=each.compared and frozenset((each.name, best)) not in apart) for each in found)
+        nothing = math.nan, math.nan, math.nan, False, False
+        return [
+            *found,
+            *(Contender(name, means[name], failures[name], *nothing) for name in ordered if name not in ranked),
+        ]
 
     def against(self, name: str, reference: str) -> Contender:
         """Compare one variant with another, repetition by repetition."""
@@ -128,8 +136,8 @@ class Comparison:
         are.
         """
         found, metric = self.estimates, self.metric
-        pooled = found if metric.is_share or metric.is_success else None
-        if self.repetitions < 2 and pooled is None:
+        pooled = found if metric.is_share else None
+        if self.repetitions < 2 and not (metric.is_share or metric.is_success):
             pairs = map(frozenset, combinations(names, 2))
             return {pair for pair in pairs if not math.isclose(*(found[one].mean for one in pair), rel_tol=NEGLIGIBLE)}
         values = {name: self.values[name] for name in names}
@@ -243,17 +251,6 @@ class Comparison:
         bound, measured = estimate(bounds, geometric=bool(bounds.all())).mean, self.estimates[name].mean
         holds = bound <= measured or math.isclose(bound, measured) or "bound.se_ms" in runs[0]
         return finite(bound) if holds else None
-
-    def _list_known(self, name: str) -> list[float]:
-        return [value for value in self.values[name] if value is not None]
-
-    def _pool(self, name: str) -> Estimate:
-        """Estimate a variant's rate, such as the fork rate, from all its runs together."""
-        values = self._list_known(name)
-        if self.metric.is_success and values:
-            undecided = sum(is_open(row, self.metric) for row in self.runs[name])
-            return estimate_success(sum(values), len(values), undecided)
-        return estimate_rate(self.metric, self.runs[name], values)
 
 
 def _average_costs(rows: Sequence[Row]) -> dict[str, Any]:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from quorbit.scenario.models import label_of
-from quorbit.study.design.factors import PROTOCOL, Design, Factor, Level, as_adverbial, join_words, list_levels
+from quorbit.study.design.factors import PROTOCOL, Design, Factor, Level, join_words, list_levels
 from quorbit.study.metrics.labels import is_count
 
 MOST_CONDITIONS: Final = 3
@@ -46,7 +46,8 @@ def with_values(factor: Factor, indices: Sequence[int], conjunction: str = "and"
     """Name some values of a key as an adverbial: "with PBFT", "on the ground", "after 500 s of flight"."""
     if factor.key == FLIGHT:
         return f"after {list_levels(factor, indices, conjunction)} of flight"
-    return as_adverbial(name_values(factor, indices, conjunction))
+    phrase = name_values(factor, indices, conjunction)
+    return phrase if phrase.startswith(("on ", "in ", "over ", "relayed ", "with")) else f"with {phrase}"
 
 
 def name_condition(design: Design, variants: Collection[str], without: int | None = None) -> str:

@@ -11,10 +11,10 @@ from quorbit.study.findings import Caveat
 from quorbit.study.metrics.ranking import NEGLIGIBLE, Contender
 from quorbit.study.metrics.units import count_decimals, format_interval
 from quorbit.study.verdict.moved_losses import describe_moved_losses, table_stakes
+from quorbit.study.verdict.names import as_line, name_condition
 from quorbit.study.verdict.wording import Writer
 from quorbit.study.worlds.notes import MOVE, STILL, STILL_BIAS
 from quorbit.study.worlds.placements import FILED, NETWORK, PLACEMENTS, Placement
-from quorbit.study.worlds.traded_rates import with_traded_rates
 from quorbit.time_units import three_digits
 
 _SMALLEST_PERCENT: Final = 0.1
@@ -40,18 +40,13 @@ def describe_move(writer: Writer, notes: Sequence[Caveat]) -> list[str]:
     points = [{design.level(name, factor).text: name for name in group} for group in design.groups(factor)]
     placements = [each for each in PLACEMENTS if points[0].keys() >= {each.reference, *each.worlds}]
     bias = STILL_BIAS if any(note.kind == STILL for note in notes) else 0.0
-    sentences = []
-    for placement in placements:
-        clause = _judge_points(writer, placement, points, bias)
-        sentence = design.qualify("", f"{_name_placement(writer, placement, points)}, {clause}")
-        judged = [point[world] for point in points for world in placement.worlds]
-        sentences.append(with_traded_rates(sentence, notes, judged))
+    sentences = [_describe_point(writer, factor, each, point, bias) for each in placements for point in points]
     losses = describe_moved_losses(writer.comparison) if len(points) == 1 and FILED in points[0] else ""
     return list(filter(None, [*sentences, losses]))
 
 
-def _name_placement(writer: Writer, placement: Placement, points: Sequence[_Point]) -> str:
-    rows = [row for point in points for row in writer.comparison.runs[point[placement.reference]]]
+def _name_placement(writer: Writer, placement: Placement, point: _Point) -> str:
+    rows = writer.comparison.runs[point[placement.reference]]
     shares = [share for row in rows if (share := sum(table_stakes(row, moved=True).values()))]
     if FILED not in placement.worlds or not shares:
         return placement.phrase
@@ -108,44 +103,28 @@ def _list_values(writer: Writer, placement: Placement, point: _Point) -> str:
 
     parts = []
     for world, words in placement.worlds.items():
-        change = _describe_change(writer, placement, world, [point])
-        parts.append(" ".join(filter(None, (value(world), words, change and f"({change})"))))
+        change = _describe_change(writer, point[world], point[placement.reference])
+        parts.append(" ".join(filter(None, (value(world), words, change))))
     return f"{writer.subject} is {' and '.join(parts)}, against {value(placement.reference)} {placement.reference}"
 
 
-def _judge_points(writer: Writer, placement: Placement, points: Sequence[_Point], bias: float) -> str:
-    """Give a verdict with its figures. If other keys vary too, give each verdict with the points where it holds."""
-    if len(points) == 1:
-        verdict = ", since ".join(filter(None, _judge_move(writer, placement, points[0], bias)))
-        has_figures = any(writer.estimates[points[0][world]].high for world in (placement.reference, *placement.worlds))
-        return f"{verdict}: {_list_values(writer, placement, points[0])}" if has_figures else verdict
-    alike: dict[str, list[_Point]] = {}
-    for point in points:
-        alike.setdefault(_judge_move(writer, placement, point, bias)[0], []).append(point)
-    clauses: list[str] = []
-    for verdict, some in alike.items():
-        named = writer.design.name_briefly([name for point in some for name in point.values()])
-        where = f"at {len(some)} of {len(points)} points" if named is None else named and f"with {named}"
-        changes = {words: _describe_change(writer, placement, world, some) for world, words in placement.worlds.items()}
-        listed = ", ".join(f"{change} {words}".rstrip() for words, change in changes.items() if change)
-        against = f"{writer.noun} against that {placement.reference}: " * (not clauses)
-        clauses.append(f"{where or 'at every point'} {verdict}" + (f" ({against}{listed})" if listed else ""))
-    return "; ".join(clauses)
+def _describe_point(writer: Writer, factor: int, placement: Placement, point: _Point, bias: float) -> str:
+    """Give the verdict on one placement, under one setting of all other keys, with its figures."""
+    verdict = ", since ".join(filter(None, _judge_move(writer, placement, point, bias)))
+    if any(writer.estimates[point[world]].high for world in (placement.reference, *placement.worlds)):
+        verdict += f": {_list_values(writer, placement, point)}"
+    condition = name_condition(writer.design, point.values(), without=factor)
+    return as_line(writer.design, condition, f"{_name_placement(writer, placement, point)}, {verdict}")
 
 
-def _describe_change(writer: Writer, placement: Placement, world: str, points: Sequence[_Point]) -> str:
-    """Format a world's paired difference from the reference: with its interval, or as a range over several points."""
-    paired = (writer.comparison.against(point[world], point[placement.reference]) for point in points)
+def _describe_change(writer: Writer, name: str, reference: str) -> str:
+    """Format a variant's paired difference from its reference, in brackets; "" if it is not known."""
+    paired = writer.comparison.against(name, reference)
     has_one_run = writer.comparison.repetitions == 1  # otherwise, a change without an interval would look exact
-    known = [each for each in paired if math.isfinite(each.ratio) and (each.compared or has_one_run)]
-    known.sort(key=lambda each: each.ratio)
-    if not known:
+    if not (math.isfinite(paired.ratio) and (paired.compared or has_one_run)):
         return ""
     # Beside a rate, a bare percentage would read as percentage points.
-    unit = "% of that rate" if writer.unit.name == "%" else "%"
-    if known[1:]:
-        return f"{' to '.join(dict.fromkeys(f'{100 * (known[at].ratio - 1):+z,.0f}' for at in (0, -1)))} {unit}"
-    return f"{format_change(known[0])} {unit}"
+    return f"({format_change(paired)} {'% of that rate' if writer.unit.name == '%' else '%'})"
 
 
 def format_change(paired: Contender) -> str:

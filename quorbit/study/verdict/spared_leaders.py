@@ -13,6 +13,7 @@ from typing import Final
 from quorbit.study.design.factors import Design
 from quorbit.study.findings import Caveat
 from quorbit.study.runs.row import Row
+from quorbit.study.verdict.names import name_condition
 
 SPARED_LEADER: Final = "spared_leader"
 DECISIVE_HITS: Final = 3
@@ -40,7 +41,9 @@ def _compare_hits(target: str, hits: Mapping[str, Sequence[bool | None]], design
     if shares[least] < shares[most] and (shares[most] == 1 or 2 * shares[least] <= shares[most]):
         # If the first leader is drawn, any variant loses it now and then, and the intervals allow for that.
         is_random = shares[most] < 1 and sum(known[most]) - sum(known[least]) < DECISIVE_HITS
-        counts = (f"{sum(known[name])} of {len(known[name])} runs {design.under(name)}" for name in (most, least))
+        counts = (
+            f"{sum(known[name])} of {len(known[name])} runs {name_condition(design, [name])}" for name in (most, least)
+        )
         text = f"When the first fault began, the target {target} had the lead in {', but in '.join(counts)}. {_REMEDY}"
         clause = f"the fault's target {target} had the lead more often in some variants than in others"
         yield Caveat(SPARED_LEADER, list(hits), clause, text, comparable=is_random)

@@ -12,7 +12,7 @@ from quorbit.report.number_format import counted, number
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.labels import as_subject
 from quorbit.study.metrics.ranking import NEGLIGIBLE, Contender, split_clusters
-from quorbit.study.metrics.units import DisplayUnit, count_decimals, format_estimate, format_estimates
+from quorbit.study.metrics.units import DisplayUnit, format_estimates
 from quorbit.study.verdict.comparison import Comparison, finite
 from quorbit.time_units import three_digits
 
@@ -30,34 +30,24 @@ class Writer:
         self.unsettled: dict[frozenset[str], Contender] = {}
         """The open comparisons, by the names of their two variants."""
 
-    # Numbers
-
     @cached_property
     def unit(self) -> DisplayUnit:
         return DisplayUnit.of(self.metric.label.unit, [each.mean for each in self.estimates.values() if each.count])
 
-    def value(self, name: str, *, interval: bool = True) -> str:
-        """Format the mean of the variant `name` with its unit. With few events, it always has its `interval`."""
-        found, unit = self.estimates[name], self.unit
-        interval = interval or found.has_few_events
-        mean, low, high = (value / unit.size for value in (found.mean, found.low, found.high))
-        half = (high - low) / 2
-        decimals = count_decimals([mean], [half if interval else 10 * half])
-        if not interval and abs(mean) < 1:  # at least two digits
-            return f"{mean:.2g}{unit.suffix}"
-        text, spread = format_estimate(mean, low, high, decimals, unit.most)
-        return f"{text} {spread if interval else ''}".rstrip() + unit.suffix
+    def value(self, name: str) -> str:
+        """Format the mean of the variant `name` with its interval and its unit."""
+        return " ".join(filter(None, self._cells[name])) + self.unit.suffix
 
     @cached_property
-    def _means(self) -> dict[str, str]:
+    def _cells(self) -> dict[str, tuple[str, str]]:
         known = {name: each for name, each in self.estimates.items() if each.count}
         found = {name: (finite(each.mean) or 0.0, finite(each.low), finite(each.high)) for name, each in known.items()}
-        return {name: mean for name, (mean, _) in format_estimates(found, self.unit).items()}
+        return format_estimates(found, self.unit)
 
     def format_means(self, names: Sequence[str]) -> str:
         """Format the range of some variants' means with the digits of the table, and without a unit."""
         ends = (end(names, key=lambda name: self.estimates[name].mean) for end in (min, max))
-        return " to ".join(dict.fromkeys(self._means[name] for name in ends))
+        return " to ".join(dict.fromkeys(self._cells[name][0] for name in ends))
 
     def format_margin(self, contenders: Sequence[Contender]) -> str:
         """Format the largest difference that some comparisons allow: at least "1 %", or "" for exact zeros."""
@@ -71,8 +61,6 @@ class Writer:
         if math.isinf(most):  # as for variants that share only one repetition with a value
             return self.unit.format_difference(most)
         return f"{number(100 * most, 1.0)} %" if most < 1 else f"a factor of {three_digits(1 + most)}"
-
-    # Doubts
 
     def leave_open(self, reference: str, contenders: Iterable[Contender]) -> None:
         self.unsettled |= {frozenset((reference, each.name)): each for each in contenders}
@@ -88,12 +76,11 @@ class Writer:
             f"{len(each)} near {three_digits(median(each) / self.unit.size)}{self.unit.suffix}" for each in found[first]
         )
         clause = f"the repetitions fall into two clusters of {self.noun}, {sizes}, so their mean describes them poorly"
-        sentences = [self.design.qualify(self.design.describe([first]), clause)]
+        note = self.design.qualify(self.design.describe([first]), clause)
         if others:
-            sentences.append(
-                self.design.qualify(self.design.describe(others), "the repetitions also fall into two clusters")
+            note += " " + self.design.qualify(
+                self.design.describe(others), "the repetitions also fall into two clusters"
             )
-        note = " ".join(sentences)
         advice = f"A mean depends on how often each cluster was drawn; --until {100 * CLUSTERS_MATTER:g}% settles it."
         yield Caveat("clusters", list(found), note.removesuffix("."), f"{note} {advice}", marked=False)
 
@@ -103,7 +90,6 @@ class Writer:
             return
         count, comparisons = self.comparison.repetitions, counted(len(self.unsettled), "comparison")
         clause = f"{count} repetitions leave {comparisons} of {self.noun} open"
-        names = list(dict.fromkeys(each.name for each in self.unsettled.values()))
-        yield Caveat(
-            "wide", names, clause, f"{clause}; {self.comparison.advise([*self.unsettled.values()])}.", marked=False
-        )
+        unsettled = list(self.unsettled.values())
+        names = list(dict.fromkeys(each.name for each in unsettled))
+        yield Caveat("wide", names, clause, f"{clause}; {self.comparison.advise(unsettled)}.", marked=False)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 from typing import Final, NamedTuple
 
@@ -44,12 +44,6 @@ def note_traded_rates(
     clause = f"hosts also trade the fibre's {slow} for {fast}"
     variants = list(dict.fromkeys(each.variant for each in trades))
     return [Caveat(RATES, variants, clause, f"The rates differ as well as the places; {remedy}.", marked=False)]
-
-
-def with_traded_rates(sentence: str, notes: Sequence[Caveat], variants: Collection[str]) -> str:
-    """Add to a sentence on `variants` that some of them have traded their rates, if they have."""
-    clauses = (note.summary for note in notes if note.kind == RATES and not set(note.variants).isdisjoint(variants))
-    return f"{', but '.join([sentence.removesuffix('.'), *clauses])}."
 
 
 def _format_rate(gbps: float) -> str:
