@@ -100,7 +100,7 @@ class TransportChannel(Channel):
         shared_ns_per_byte = own_ns_per_byte * len(targets)
         turn_ns, until_ns = 0.0 if large else copy_ns, self._shortcuts_until_ns(source, large, now_ns)
         round_trips_ns = paths.round_trips_ns(source, targets, now_ns) if until_ns > now_ns else [0.0] * len(targets)
-        opened, found = connections.of(source), list[int]()
+        opened, found, is_behind = connections.of(source), list[int](), source in connections.behind_until_ns
         for index, target in enumerate(targets):
             one_way_ns, ns_per_byte, waits_ns = ideal_ns[index] - now_ns, rates.item(target), wait_ns + index * turn_ns
             round_trip_ns, left_ns = round_trips_ns[index], None
@@ -121,7 +121,8 @@ class TransportChannel(Channel):
             arrival_ns = left_ns + one_way_ns if large else left_ns + (one_way_ns + waits_ns) + takes_ns
             if arrival_ns > connection.delivered_ns or connection.rules.quic:
                 connection.delivered_ns = arrival_ns
-            found.append(self._due_ns(large, now_ns, connection.delivered_ns, one_way_ns + takes_ns))
+            held = is_behind and connections.joins_backlog(source, target, ideal_ns[index], connection.delivered_ns)
+            found.append(self._due_ns(large, now_ns, connection.delivered_ns, one_way_ns + takes_ns, held))
         return found
 
     def _shortcuts_until_ns(self, source: int, large: bool, now_ns: int) -> float:
@@ -184,6 +185,7 @@ class TransportChannel(Channel):
         if row is not None:
             row.load(target, connection)
         idle_ns, large = path.delay_ns + size_bytes * path.ns_per_byte, size_bytes > self._segment_bytes
+        ideal_ns = now_ns + path.delay_ns
         if not large:
             path.delay_ns += wait_ns
         # The copies of a broadcast share the sender's link, so each byte takes at least `shared_ns_per_byte`.
@@ -202,19 +204,19 @@ class TransportChannel(Channel):
             return int(connections.why_lost(source, target, now_ns))
         if crashes and self._is_reset(source, target, now_ns, arrival_ns, path):
             return int(Drop.RESET)
-        stalled_ns = connections.stalled_ns(source, target, now_ns, arrival_ns)
-        return self._due_ns(large, now_ns, arrival_ns, idle_ns, stalled_ns)
+        held = connections.joins_backlog(source, target, ideal_ns, arrival_ns)
+        return self._due_ns(large, now_ns, arrival_ns, idle_ns, held)
 
-    def _due_ns(self, large: bool, now_ns: int, arrival_ns: float, idle_ns: float, stalled_ns: float = 0.0) -> int:
-        """Count a message that takes `idle_ns` on an idle route, and round its arrival time."""
+    def _due_ns(self, large: bool, now_ns: int, arrival_ns: float, idle_ns: float, held: bool) -> int:
+        """Count a message that takes `idle_ns` on an idle route, unless a cut `held` it up, and round its arrival."""
         # A later route may be shorter, but the lower bounds know only the route at the time of sending.
         delay_ns = arrival_ns - now_ns
         if idle_ns > delay_ns:
             delay_ns = idle_ns
         if arrival_ns > self._paths.end_ns:
             return now_ns + math.ceil(min(delay_ns, AFTER_ANY_RUN_NS))
-        counted_ns = max(delay_ns - stalled_ns, idle_ns) if stalled_ns else delay_ns
-        self._connections.counters.count(large, 1, counted_ns, idle_ns)
+        if not held:
+            self._connections.counters.count(large, 1, delay_ns, idle_ns)
         return now_ns + round(delay_ns)
 
     def _is_reset(self, source: int, target: int, now_ns: int, arrival_ns: float, path: Path) -> bool:
@@ -251,6 +253,10 @@ class TransportChannel(Channel):
         delay_ns = np.minimum(np.maximum(arrival_ns - now_ns, idle_ns), AFTER_ANY_RUN_NS)
         due_ns: IntArray = np.rint(delay_ns).astype(np.int64) + now_ns
         counted = sparse & (arrival_ns <= paths.end_ns)
+        if (until_ns := self._connections.behind_until_ns.get(source)) is not None:
+            for index in (sparse & (ideal_ns < until_ns.take(targets))).nonzero()[0].tolist():
+                self._connections.joins_backlog(source, targets.item(index), ideal_ns.item(index), due_ns.item(index))
+                counted[index] = False
         sums_ns = float(delay_ns[counted].sum()), float(idle_ns[counted].sum())
         self._connections.counters.count(False, int(np.count_nonzero(counted)), *sums_ns)
         for index in (~sparse).nonzero()[0].tolist():

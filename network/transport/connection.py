@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 
 from quorbit.network.transport.congestion import CONTROLS, LONG_AGO_NS, Flight, peak_window
 from quorbit.network.transport.rules import TICK_NS, TransportRules
+from quorbit.network.transport.silences import CUTTING_LOSS
 
 SPARSE_PER_ROUND_TRIP: Final = 4
 """How many one-segment messages per round trip may bypass the congestion window; see `Connection.send_sparse`."""
@@ -591,10 +592,10 @@ class Connection:
         """
         # RFC 6298, section 5.5.
         give_up_ns = min(at_ns + GIVE_UP_NS, self.path.end_ns)
-        redial_ns, is_cut = lost_ns + self.rules.give_up_ns, self.path.loss >= 1
+        redial_ns, is_cut = lost_ns + self.rules.give_up_ns, self.path.loss >= CUTTING_LOSS
         while redial_ns > min(at_ns, give_up_ns):
             path = self.path = self.path.at(min(at_ns, give_up_ns))
-            is_cut |= path.loss >= 1
+            is_cut |= path.loss >= CUTTING_LOSS
             is_lost = path.loss >= 1 or (random_loss and self._random() < path.loss)
             # If only the run is over, the connection lives, and QUIC's other streams go on.
             if not is_lost or (path.loss < 1 and at_ns >= give_up_ns == path.end_ns):

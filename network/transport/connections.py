@@ -45,8 +45,8 @@ class TransportCounters:
     messages: list[int] = field(default_factory=lambda: [0, 0])
     """The number of messages delivered within the run, counted once per receiver, as [one-segment, larger]."""
     delay_ns: list[float] = field(default_factory=lambda: [0.0, 0.0])
-    """The total time from sending to delivery of the delivered messages, as [one-segment, larger]. Stalls that a cut
-    path has caused are left out."""
+    """The total time from sending to delivery of the delivered messages, as [one-segment, larger]. Messages that a
+    cut path or its backlog has held up are left out, in `messages` too."""
     added_ns: list[float] = field(default_factory=lambda: [0.0, 0.0])
     """The part of `delay_ns` beyond propagation and transmission on an idle route, as [one-segment, larger]."""
     silences: SilenceLog = field(default_factory=SilenceLog)
@@ -101,8 +101,8 @@ class Connections:
         self.rng = rng
         self._open: dict[tuple[int, int], dict[int, Connection]] = {}
         self._reset_ns: dict[Connection, float] = {}
-        self._stalls: dict[tuple[int, int], list[Stall]] = {}
-        """By sender and receiver, the stalls that a cut path has caused."""
+        self.behind_until_ns: dict[int, FloatArray] = {}
+        """By sender and receiver, until when a cut path, or the backlog that it has caused, holds up messages."""
 
     def of(self, source: int) -> dict[int, Connection]:
         """Return the open connections from `source` by target, for the class of messages `self.lane`."""
@@ -128,6 +128,8 @@ class Connections:
         """Replace the connections from `source` to `targets` by cold ones, which wait for no retransmission timer."""
         if targets:
             self.counters.silences.give_up(source, targets, now_ns)
+        if source in self.behind_until_ns:
+            self.behind_until_ns[source][list(targets)] = 0
         lanes = [by_target for (sender, _), by_target in self._open.items() if sender == source]
         for by_target in lanes:
             for target in by_target.keys() & targets:
@@ -152,18 +154,24 @@ class Connections:
             return
         for (cut_ns, returned_ns), (until_ns, _) in pairwise([*cuts, (end_ns, end_ns)]):
             if returned_ns < until_ns:
-                log.note(Silence(source, target, round(cut_ns), round(returned_ns), math.ceil(until_ns)))
-        self._stalls.setdefault((source, target), []).append(Stall(stall.begin_ns, end_ns))
+                whole_ns = math.ceil(until_ns)
+                log.note(Silence(source, target, round(cut_ns), round(returned_ns), whole_ns, whole_ns))
+        if source not in self.behind_until_ns:
+            self.behind_until_ns[source] = np.zeros(len(self.paths.delays.endpoints))
+        self.behind_until_ns[source][target] = max(self.behind_until_ns[source][target], end_ns)
 
-    def stalled_ns(self, source: int, target: int, sent_ns: float, arrival_ns: float) -> float:
-        """Return for how long a message waited for the end of a cut, and for the retransmission after it."""
-        total_ns = 0.0
-        for begin_ns, end_ns, _ in reversed(self._stalls.get((source, target), ())):
-            if end_ns <= sent_ns:
-                break
-            total_ns += max(0.0, min(end_ns, arrival_ns) - max(begin_ns, sent_ns))
-            arrival_ns = min(arrival_ns, begin_ns)  # the stalls of several bursts or lanes overlap
-        return total_ns
+    def joins_backlog(self, source: int, target: int, ideal_ns: float, arrival_ns: float) -> bool:
+        """Return True if a cut or its backlog has held up a message, which then holds up later ones until it arrives.
+
+        `ideal_ns` is the time at which the message would arrive if only latency delayed it.
+        """
+        until_ns = self.behind_until_ns.get(source)
+        if until_ns is None or ideal_ns >= until_ns.item(target):
+            return False
+        arrival_ns = min(arrival_ns, self.paths.end_ns)
+        until_ns[target] = max(until_ns.item(target), arrival_ns)
+        self.counters.silences.note_backlog(source, target, ideal_ns, math.ceil(arrival_ns))
+        return True
 
     def why_lost(self, source: int, target: int, sent_ns: int) -> Drop:
         """Return why a connection lost a message. A program may give up on a connection whose path is just back."""

@@ -20,6 +20,7 @@ from quorbit.network.delay_map import DelayMap, Snapshot
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.faults import Impairment, NetworkFault
 from quorbit.network.transport.connection import Path
+from quorbit.network.transport.silences import CUTTING_LOSS
 
 LEAST_ROUND_TRIP_NS: Final = 1_000.0
 """The minimum round-trip time. It ensures that waiting for an acknowledgement takes time even on a route
@@ -170,7 +171,7 @@ class Paths:
             each.fault.affected += each.counts * int(np.count_nonzero(hit))
 
     def cuts(self, source: int, target: int, begin_ns: float, end_ns: float) -> list[tuple[float, float]]:
-        """List the parts (begin, end) of a period in which the path is down."""
+        """List the parts (begin, end) of a period in which the path is down, or a fault loses too much on it."""
         found: list[tuple[float, float]] = []
         while begin_ns < end_ns:
             phase = self.phase(begin_ns)
@@ -181,8 +182,12 @@ class Paths:
         return found
 
     def _is_down(self, source: int, target: int, phase: Phase) -> bool:
-        cutting = (each.touched for each in phase.impairments if each.loss >= 1)
-        if self._loss >= 1 or any(each[source][target] or each[target][source] for each in cutting):
+        losses = (
+            (each.loss >= CUTTING_LOSS and each.touched[source][target])
+            or (each.loss >= 1 and each.touched[target][source])
+            for each in phase.impairments
+        )
+        if self._loss >= 1 or any(losses):
             return True
         routed = self._routed.get(phase.begin_ns)
         if routed is None:

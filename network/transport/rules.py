@@ -31,7 +31,7 @@ class TransportRules:
     warm: bool = False
     """True if the connection was in use long before the run began."""
     give_up_ns: float = math.inf
-    """The time without an acknowledgement after which the program closes a connection, if the kernel has not."""
+    """The time from a loss until the program closes a connection that has not repaired it, if the kernel has not."""
 
     @cached_property
     def cold(self) -> TransportRules:

@@ -171,7 +171,7 @@ class _Judge:
         if (calm_ns := _calm_since_ns(setup, backlog)) >= until_ns:
             return until_ns, "a fault may have lost or delayed its messages"
         if (calm_ns := max(calm_ns, self._heard_since_ns(backlog))) >= until_ns:
-            return until_ns, "a connection waited for its next retransmission"
+            return until_ns, "a connection waited for its next retransmission, or had a backlog from that"
         sources = set[int]()
         for epoch in set(map(epoch_of, backlog.blocks)):  # only an epoch's own voters are sure to have its blocks
             if not _has_quorum(setup, backlog, epoch):
@@ -193,10 +193,10 @@ class _Judge:
         return since_ns, "its links and peers may need longer than the run lasts"
 
     def _heard_since_ns(self, backlog: _Backlog) -> int:
-        """Return the time from which no silent connection affects the host, or the peers that it does not avoid."""
+        """Return the time from which no silence or its backlog affects the host, or peers that it does not avoid."""
         turn_ns = Timing.of(self.setup.config.delta_ns).turn_ns  # as after a fault
         ends_ns = (
-            each.until_ns + turn_ns
+            each.behind_until_ns + turn_ns
             for each in self.silences
             if each.returned_ns < backlog.until_ns and backlog.avoided.isdisjoint((each.source, each.target))
         )

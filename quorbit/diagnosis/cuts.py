@@ -196,13 +196,14 @@ def _sides(setup: Setup, passes: BoolArray) -> Sides:
 def _fault_cuts(setup: Setup, episodes: Sequence[Episodes], at_ns: int) -> Iterator[tuple[Cut, BoolArray]]:
     """Yield each fault with `episodes` that drops all messages between some hosts, and the pairs that it spares."""
     config, hosts = setup.config, setup.hosts
+    loss = "message loss" if config.conditions.transport is None else "packet loss"
     if config.conditions.loss == 1:
-        yield Cut("message loss", "lower network.loss"), np.eye(hosts, dtype=np.bool_)
+        yield Cut(loss, "lower network.loss"), np.eye(hosts, dtype=np.bool_)
     for spec in config.conditions.faults:
         kind = FAULTS[spec.kind]
         if not episodes[spec.number] or kind.harms != "messages":
             continue
-        cut = Cut("a partition", "end the partition with fault.window_s") if kind.divides else Cut("message loss")
+        cut = Cut("a partition", "end the partition with fault.window_s") if kind.divides else Cut(loss)
         for each in spec.fault(len(setup.world.all_delays.endpoints), config.rng).impairments(at_ns):
             if each.loss >= 1:
                 yield cut, ~np.array([each.touched[host][:hosts] for host in range(hosts)])

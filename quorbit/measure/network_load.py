@@ -30,8 +30,8 @@ class TransportCost(ReportPart, frozen=True, kw_only=True):
 
     added_ms: Annotated[float | None, Unit("ms")]
     """Mean time that a message took beyond propagation and transmission on an idle route: for handshakes, the
-    congestion window, pacing, retransmissions, earlier messages, and links that it shared with other messages. The
-    wait for a cut path, and for the first retransmission after its return, does not count."""
+    congestion window, pacing, retransmissions, earlier messages, and links that it shared with other messages. Messages
+    that waited for a cut path, or behind the backlog that it caused, do not count."""
     share: Annotated[float | None, AtMost(1.0)]
     """Share of `added_ms` in the mean time from sending a message to its delivery."""
     large_added_ms: Annotated[float | None, Unit("ms")]

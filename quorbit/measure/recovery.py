@@ -40,7 +40,8 @@ class FaultRecovery(ReportPart, frozen=True, kw_only=True):
     are none, and null if the run ended first."""
     silent_ms: Annotated[float | None, Unit("ms")] = None
     """Longest time for which a connection between hosts stayed silent after its path had returned from the fault,
-    because it waited for its next retransmission; only with a transport."""
+    because it waited for its next retransmission; only with a transport. Loss of at least half of the packets counts as
+    a cut too. Of overlapping cuts, only the last to end has the silence."""
 
 
 def recovery(
@@ -49,7 +50,7 @@ def recovery(
     """Measure the blocks committed and lost during a fault, and how quickly commits resumed after it.
 
     The fault lasted from `begin_ns` to `end_ns`, and must have ended before the run did. `honest` is a boolean mask of
-    the honest replicas. `silences` is None without a transport.
+    the honest replicas. `silences` are those that this fault has caused; None without a transport.
     """
     block_log = metrics.block_log
     proposed_ns = block_log.proposed_ns
@@ -65,8 +66,7 @@ def recovery(
     # After a partition, the losing side may still commit blocks of its own branch.
     since_ns = committed_ns[(proposed_ns >= end_ns) & ~stale][:, up].min(axis=0, initial=NEVER_NS)
     missed_ns = _missed_arrivals_ns(metrics, up, end_ns)
-    # After an outage, a path returns only once its links are up again.
-    waits_ns = [each.until_ns - each.returned_ns for each in silences or () if each.cut_ns < end_ns <= each.returned_ns]
+    waits_ns = [each.until_ns - each.returned_ns for each in silences or ()]
     return FaultRecovery(
         committed_blocks=int(((first_ns >= begin_ns) & (first_ns < end_ns)).sum()),
         lost_blocks=int((struck & stale).sum()),

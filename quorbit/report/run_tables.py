@@ -224,9 +224,10 @@ def lead_in_rows(result: Result) -> Iterator[tuple[str, str]]:
 def leader_rows(result: Result) -> Iterator[tuple[str, str]]:
     if (leader := sole_leader(result)) is not None:
         yield "Leader", f"replica {leader} ({result.replicas['endpoint'][leader]}) throughout"
-    elif len(leaders := lasting_leaders(result)) > 1:
-        last = f"replica {leaders[-1]} ({result.replicas['endpoint'][leaders[-1]]})"
-        yield "Leader", f"{counted(len(leaders) - 1, 'change')} since the first block; the last was {last}"
+    elif (leaders := lasting_leaders(result)) and len(result.replicas) > 1:
+        made = "all final blocks" if len(set(leaders)) == 1 else "the last final block"
+        again = f"; a leader was elected {counted(len(leaders) - 1, 'more time')}" if leaders[1:] else ""
+        yield "Leader", f"replica {leaders[-1]} ({result.replicas['endpoint'][leaders[-1]]}) made {made}{again}"
 
 
 def _finality_rows(result: Result) -> Iterator[tuple[str, str]]:

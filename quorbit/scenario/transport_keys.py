@@ -71,9 +71,10 @@ class TransportTable(Table):
     same size would have left. With `restart_after_idle`, that is the initial window unless the connection is never
     idle. Under loss, earlier losses also limit how fast it grows. A connection that is opened after a crash is new.
     When left out, it is true with `network.model = "full"`."""
-    give_up_s: Annotated[_Silence, Label("Redial after"), Varied("Transport"), _CONNECTIONS] = math.inf
-    """Time in seconds without an acknowledgement after which a program drops a connection, with the messages in it, and
-    dials again. etcd does so after 5 s. With inf, only the kernel gives up, after about 15 minutes, and a connection
+    give_up_s: Annotated[_Silence, Label("Redial timeout"), Varied("Transport"), _CONNECTIONS] = math.inf
+    """Time in seconds after the loss of a packet at which a program drops a connection that has not repaired it, with
+    the messages in it, and dials again. The timer runs only after a loss, so without one even a value below the round
+    trip does nothing. etcd gives up after 5 s. With inf, only the kernel does, after about 15 minutes, and a connection
     can stay silent for up to 120 s after its path has returned."""
     lanes: Annotated[
         Literal["one", "by_type"],

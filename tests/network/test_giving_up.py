@@ -45,7 +45,7 @@ def test_a_cut_that_is_shorter_than_the_limit_loses_nothing():
 def test_a_connection_whose_timer_expires_too_late_gives_up_although_its_path_is_back():
     channel, _, connections = stack(faults=CUT, give_up_ns=32 * S)
     assert [channel.carry_one(0, 1, 100, at_s * S) for at_s in (1, 32)] == [Drop.PARTITION, Drop.RESET]
-    assert silences(connections) == [Silence(0, 1, S, 31 * S, 33 * S)]
+    assert silences(connections) == [Silence(0, 1, S, 31 * S, 33 * S, 33 * S)]
 
 
 def test_votes_to_many_need_the_same_handshake_after_giving_up():
@@ -62,15 +62,28 @@ def test_the_silence_lasts_from_the_return_of_the_path_to_the_retransmission(cut
     channel, _, connections = stack(**cut)
     due_ns = channel.carry_one(0, 1, 100, 2 * S)
     assert due_ns > 35 * S
-    assert silences(connections) == [(0, 1, 2 * S, 31 * S, pytest.approx(due_ns - 50 * MS, abs=1))]
-    assert connections.counters.added_ns[False] < MS, "neither the cut nor the silence counts as a cost per message"
+    times_ns = (pytest.approx(at_ns, abs=1) for at_ns in (due_ns - 50 * MS, due_ns))
+    assert silences(connections) == [(0, 1, 2 * S, 31 * S, *times_ns)]
+
+
+@pytest.mark.parametrize("members", [2, 20], ids=["loop", "arrays"])
+def test_neither_a_cut_nor_its_backlog_counts_as_a_cost_per_message(members):
+    channel, _, connections = stack(members, faults=CUT)
+    targets = np.arange(1, members)
+    first_ns = channel.carry_one(0, 1, 1_000_000, 2 * S)
+    last_ns = channel.carry(0, targets, 100, first_ns - 100 * MS)[0]
+    assert connections.counters.messages == [members - 2, 0]
+    channel.carry(0, targets, 100, last_ns + S)
+    assert connections.counters.messages == [2 * members - 3, 0]
+    (silence,) = silences(connections)
+    assert silence.until_ns + S < silence.behind_until_ns == pytest.approx(last_ns, abs=1)
 
 
 def test_a_path_that_returns_between_two_retransmissions_is_recorded():
     twice = FaultSpec(1, "partition", (Strike(33 * S, None, (1,)),), {})
     channel, _, connections = stack(faults=(*CUT, twice))
     assert channel.carry_one(0, 1, 100, 2 * S) == Drop.PARTITION
-    assert silences(connections) == [Silence(0, 1, 2 * S, 31 * S, 33 * S)]
+    assert silences(connections) == [Silence(0, 1, 2 * S, 31 * S, 33 * S, 33 * S)]
 
 
 def test_a_crash_or_a_new_connection_ends_a_silence():
@@ -123,7 +136,8 @@ def test_nodes_report_their_silences():
         ("'partition'", "inf", ["5"]),
         ("'outage'", "5", ["inf"]),
         ("'loss',rate=1.0", "45", ["5", "inf"]),
-        ("'loss',rate=0.5", "inf", []),
+        ("'loss',rate=0.5", "inf", ["5"]),
+        ("'loss',rate=0.4", "inf", []),
         ("'crash'", "inf", []),
     ],
 )

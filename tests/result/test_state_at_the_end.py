@@ -150,6 +150,11 @@ def test_a_quorum_that_is_lost_for_good_is_a_stop_however_late(late, detail):
     assert run("pbft", 1, late | {"window_s": [0.99, 1]}).outcome.kind == "healthy"
 
 
+def test_with_a_transport_the_cause_is_packet_loss():
+    result = run("pbft", 1, fault("loss", 0.99, 0, 1, 2, 3, rate=1), network__transport__kind="tcp")
+    assert told(result)[1].startswith("packet loss leaves at most 1 of 4 votes")
+
+
 @pytest.mark.parametrize("kind", ["crash", "partition"])
 def test_a_rotation_that_loses_a_needed_leader_late_is_a_stop(kind):
     detail = "the protocol needs 4 live leaders in a row, and the rotation has at most 3"

@@ -188,12 +188,16 @@ def test_the_summary_names_a_leader_that_led_throughout():
     assert rows(simulate(lab(duration_s=0.4)))["Leader"] == "replica 2 (lab/2) throughout"
     assert "Leader" in rows(simulate(lab(fault("replica/3", "partition", 0.1), duration_s=0.6)))
     assert "Leader" not in rows(simulate(lab(duration_s=0.4, protocol="hotstuff")))
-    assert "Leader" not in rows(simulate(lab(fault(begin_s=0))))
-    assert "Leader" not in rows(simulate(lab(fault(), duration_s=0.4)))
 
 
-def test_the_summary_counts_the_changes_of_a_lasting_leader():
-    assert rows(simulate(lab(fault())))["Leader"] == "1 change since the first block; the last was replica 3 (lab/3)"
+def test_the_summary_names_a_leader_that_made_all_final_blocks_despite_a_crash():
+    assert rows(simulate(lab(fault(begin_s=0))))["Leader"] == "replica 3 (lab/3) made all final blocks"
+    assert rows(simulate(lab(fault(), duration_s=0.4)))["Leader"] == "replica 2 (lab/2) made all final blocks"
+
+
+def test_the_summary_counts_the_elections_of_a_lasting_leader():
+    row = rows(simulate(lab(fault())))["Leader"]
+    assert row == "replica 3 (lab/3) made the last final block; a leader was elected 1 more time"
 
 
 @pytest.mark.validate
@@ -201,7 +205,7 @@ def test_the_terms_of_a_replica_that_is_cut_off_are_no_changes_of_leader():
     flapping = fault("replica/0", "partition", window_s=[0.5, 2], every_s=4)
     result = simulate(lab(flapping, protocol="raft", duration_s=8, consensus={"parameters": {"prevote": False}}))
     assert result.consensus.view_changes > 4
-    assert rows(result)["Leader"].startswith("2 changes since")
+    assert rows(result)["Leader"].endswith("a leader was elected 2 more times")
 
 
 @pytest.mark.validate

@@ -103,6 +103,7 @@ _PATTERNS: Final = {
     r"faults\.(.+)\.recovery\.level_ms": r"time to a new final block after fault \1",
     r"faults\.(.+)\.recovery\.missed_blocks": r"blocks missed during fault \1",
     r"faults\.(.+)\.recovery\.received_ms": r"time to receive missed blocks after fault \1",
+    r"faults\.(.+)\.recovery\.silent_ms": r"silence of connections after fault \1",
     r"network\.by_kind\.(.+)\.messages": r"messages of type \1",
     r"network\.by_kind\.(.+)\.bytes": r"traffic of type \1",
     r"network\.delays_ms\.(propagation|transmission|queueing|processing)": r"\1 delay",
