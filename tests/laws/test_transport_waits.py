@@ -136,9 +136,9 @@ def test_a_wait_is_compared_with_the_recovery_in_the_row_of_its_fault():
 
 def test_a_silence_that_the_recovery_did_not_need_gets_no_note():
     """Only two followers are cut off from each other, and a quorum does without their link."""
-    result = run("pbft", [[2, 17]], 30, fault={"kind": "loss", "rate": 1.0, "target": "link/lab/2~lab/3"})
+    result = run("pbft", [[2, 16]], 30, fault={"kind": "loss", "rate": 1.0, "target": "link/lab/2~lab/3"})
     recovery = result.faults[0].recovery
-    assert recovery.silent_ms > 4000 > 4 * recovery.level_ms
+    assert recovery.silent_ms > 5000 > 5 * recovery.level_ms
     assert not notes(result)
 
 
