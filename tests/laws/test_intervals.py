@@ -33,7 +33,7 @@ STUDIES = sized(150, 600)
 LEAST_COVERAGE = sized(0.85, 0.88)
 """90 %, less twice the sampling error of that many studies."""
 MOST_RANKED = sized(0.10, 0.08)
-EQUALITY = re.compile(r"\bstays\b|\btie\b|\bwithin\b|the same")
+EQUALITY = re.compile(r"\bstays\b|\btie\b|\bwithin\b|the same|by at most|\bleaves\b")
 
 MINERS = {
     "duration_blocks": 40,

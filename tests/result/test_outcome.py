@@ -82,7 +82,7 @@ def test_a_run_that_ends_during_timeouts_is_undecided_and_leaves_the_success_rat
     assert short.outcome.remedy in study.answer
     assert "Undecided in 2 of 4 runs, so 25 to 75 % of them succeed" in as_markdown(study)
     rows = [row_of(each, "", name, number) for name in "ab" for number, each in enumerate(results)]
-    assert "fewer than two of its values can be compared" in analyse(rows, "success_rate", ()).verdict
+    assert "no clear difference" in analyse(rows, "success_rate", ()).verdict
     mostly_open = [results[1]] * 4 + [short] * 36
     study = analyse([row_of(each, "", "a", number) for number, each in enumerate(mostly_open)], "success_rate", ())
     assert (study.variants[0].start, study.variants[0].end) == pytest.approx((0.0396, 1), abs=1e-4)  # Wilson, 4 of 40
@@ -210,8 +210,8 @@ def test_a_study_that_expects_no_progress_says_so_and_gives_its_result():
     rows = [row_of(run("pbft", 0.05, expect__progress=False), "", "a", 1)]
     study = analyse(rows, "propagation.t100_ms.p50", ())
     assert study.sentences[-1].startswith("Median propagation to 100 % is 20")
-    assert study.sentences[0] == "No block became final, as the scenario expects."
-    assert analyse(rows, "consensus.finality_ms.p50", ()).verdict.startswith("No block became final, as the scenario")
+    assert study.sentences[0] == "No block became final in the run, as the scenario expects."
+    assert analyse(rows, "consensus.finality_ms.p50", ()).verdict.startswith("No block became final in the run")
 
 
 def test_equal_miners_do_not_seem_uneven_and_a_table_of_small_ones_can():

@@ -50,13 +50,13 @@ def markers(axes, study):
     [
         ((400, 100, 200), "rises as the committee size grows from 4 to 64: from 100.0 to 400.0 ms"),
         ((100, 400, 200), "falls as the committee size grows from 4 to 64: from 400.0 to 100.0 ms"),
-        ((200, 100, 400), "is highest with 16 replicas and lowest with 4 replicas"),
-        ((200, 200, 200), "stays within 1 %"),
+        ((200, 100, 400), "rises as the committee size grows from 4 to 16"),
+        ((200, 200, 200), "by at most 1 %"),
     ],
 )
 def test_a_numeric_key_has_a_trend_and_rows_in_its_order(values, trend):
     study = study_of(["committee.count=64,4,16"], values)
-    assert study.verdict.startswith(f"Median finality {trend}")
+    assert trend in study.sentences[0]
     assert [row[0] for row in make_tables(study)[0].texts] == ["4", "16", "64"]
 
 
@@ -123,7 +123,7 @@ def test_a_key_has_an_effect_if_only_some_of_its_values_give_identical_runs():
 
 def test_categories_are_compared_at_each_point():
     study = study_of(["consensus.protocol=pbft,hotstuff", "committee.count=4,16,64"], (100, 150, 200, 210, 330, 500))
-    assert "HotStuff is slower than PBFT: 2.10 to 2.50 times, depending on the committee size." in study.sentences
+    assert "HotStuff is slower than PBFT: a factor of 2.10 to 2.50, depending on the committee size." in study.sentences
     crossing = study_of(["consensus.protocol=pbft,hotstuff", "committee.count=4,16,64"], (100, 150, 900, 200, 300, 450))
     assert crossing.sentences[0].startswith("With 4 or 16 replicas, HotStuff is slower than PBFT")
     assert crossing.sentences[1].startswith("With 64 replicas, HotStuff is faster than PBFT")

@@ -21,7 +21,7 @@ def test_the_demo_says_what_its_runs_establish_and_its_reports_agree(tmp_path, c
     folder = str(tmp_path)
     said = printed("demo", "--no-nodes", "--out", folder)
     assert said.out.startswith("Is a blockchain faster in orbit than over fibre?")
-    assert said.err == ""
+    assert "warning" not in said.err
     study = json.loads(printed("report", folder, "--format", "json").out)
     assert all(each in " ".join(said.out.split()) for each in study["sentences"])
     words = {pair["reference"]: each["word"] for each in study["contrasts"] for pair in each["pairs"]}

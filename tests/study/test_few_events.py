@@ -57,9 +57,9 @@ def study_of(metric, vary, *counts, **how):
     ("metric", "counts", "value", "interval"),
     [
         (STALE, NONE, "0 (0 to 0.85)", "-0.846 to 0.846 percentage points"),
-        (STALE, ONE, "0.2 (0.0 to 2.1)", "0.25 to 4.00 times"),
+        (STALE, ONE, "0.2 (0.0 to 2.1)", "0.25 to 4.00"),
         (STALE_BLOCKS, NONE, "0 (0 to 0.77)", "-0.768 to 0.768"),
-        (STALE_BLOCKS, ONE, "0.20 (0.00 to 1.13)", "0.25 to 4.00 times"),
+        (STALE_BLOCKS, ONE, "0.20 (0.00 to 1.13)", "0.25 to 4.00"),
         (WRONG_VOTES, NONE, "0 (0 to 0.85)", "-0.846 to 0.846 percentage points"),
         (MISSED, NONE, "0 (0 to 43)", "-43.4 to 43.4 percentage points"),
         (MISSED, ALL, "100 (57 to 100)", "-43.4 to 43.4 percentage points"),
@@ -77,7 +77,7 @@ def test_the_same_few_events_give_a_bound_and_no_equality(metric, counts, value,
     table = as_markdown(study)
     assert not re.search(r"\bstays\b|\btie\b", study.verdict + table)
     assert [*words_of(study).values()] == ["unclear"]
-    assert f"(95 % interval {interval})" in study.verdict
+    assert f": {interval})" in study.verdict
     assert table.count(value) == 2
     assert "--repeat" in study.describe_warnings()[0]
 
@@ -91,7 +91,7 @@ def test_an_amount_that_no_run_saw_claims_neither_equality_nor_a_bound(metric, v
 
 
 @pytest.mark.parametrize(
-    ("more", "words"), [({}, "stays at 100 %"), ({"faults.0.effect.count": 1}, "-43.4 to 43.4 percentage")]
+    ("more", "words"), [({}, "quality at 100 %"), ({"faults.0.effect.count": 1}, "-43.4 to 43.4 percentage")]
 )
 def test_chain_quality_is_exact_only_without_faults(more, words):
     assert words in study_of("consensus.chain_quality.mean", TREND, [1] * 5, [1] * 5, more=more).verdict
@@ -112,7 +112,7 @@ def test_a_share_that_is_rarely_at_its_limit_keeps_its_narrow_interval():
 def test_variants_that_agree_in_every_repetition_may_differ_in_others():
     times = [180, 220, 200, 190, 210]
     assert "within 4 %" in study_of(FINALITY, RANKING, times, times).verdict
-    assert "within 4 %" in study_of(FINALITY, TREND, times, times).verdict
+    assert "at most 4 %" in study_of(FINALITY, TREND, times, times).verdict
 
 
 def test_a_steady_small_difference_keeps_its_narrow_interval():
@@ -139,7 +139,10 @@ def test_many_shared_events_make_a_tie_with_a_margin():
 
 def test_a_bound_keeps_its_digits_beside_a_large_rate():
     study = study_of(STALE, TREND, NONE, [20, 40, 30, 50, 10])
-    assert "from 0 to 33.3 %, or a difference of 33.3 percentage points (95 % interval 16.2 to 56.3)" in study.verdict
+    assert (
+        "from 0 to 33.3 %, a difference of 33.3 percentage points (95 % interval 16.2 to 56.3 percentage points)"
+        in study.verdict
+    )
     assert "| 0 (0 to 0.85) |" in as_markdown(study)
     assert format_estimate(0, 0, 0.0042, 0) == ("0", "(0 to 0.0042)")
 
@@ -177,7 +180,7 @@ def test_a_repetition_that_a_place_may_have_decided_is_one_sample(metric, mined,
 )
 def test_exact_values_are_stated_plainly(metric, counts, value):
     trend, ranking = (study_of(metric, vary, counts, counts, more=LED) for vary in (TREND, RANKING))
-    assert f"stays at {value} when the committee size goes from 4 to 7." in trend.verdict
+    assert re.fullmatch(f"Changing the committee size from 4 to 7 leaves .* at {value}.", trend.verdict)
     assert ranking.verdict.endswith(f"is the same with Bb as with Aa: {value}.")
     assert "(tie)" in as_markdown(ranking)
     assert trend.describe_warnings() == ranking.describe_warnings() == []
@@ -192,7 +195,7 @@ def test_variants_that_cannot_fork_get_no_margin_beside_others_that_fork():
 
 def test_an_exact_0_does_not_tie_with_a_bounded_one():
     rows = rows_of(STALE, {"mined": NONE}, mined=True) + rows_of(STALE, {"led": NONE}, more=LED)
-    assert "(95 % interval -0.846 to 0 percentage points)" in analyse(rows, STALE, ()).verdict
+    assert "(95 % interval of the difference: -0.846 to 0 percentage points)" in analyse(rows, STALE, ()).verdict
 
 
 @pytest.mark.parametrize(

@@ -96,13 +96,12 @@ def test_the_lead_in_forks_changes_only_if_that_in_propagation_does(fast_ms, cha
         block = ScaledTime(metric=PROPAGATION_TO_90, ratio=after_ms / before_ms, estimate_ms=after_ms)
         checks[name] = CrossCheck(full=Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block))
     verdict = analyse(rows, "consensus.fork_rate.value", (), checks=checks).verdict
-    assert ("But with queues" in verdict) == changes
-    assert ("slow may be ahead: in a few blocks, fast then takes 2 times" in verdict) == changes
+    assert ('"slow" may be faster than "fast" if the network has queues: a factor of 2 ' in verdict) == changes
 
 
 @pytest.mark.parametrize(
     ("first_ms", "clause"),
-    [(112, ""), (150, "b may be ahead: in a few blocks, a then takes 1.4 ")],
+    [(112, ""), (150, '"b" may be faster than "a" if the network has queues: a factor of 1.4 ')],
 )
 def test_a_new_leader_must_lead_in_the_reruns_themselves(first_ms, clause):
     """The model doubles a's first repetition. If that was a fast one, twice a's mean overstates what was seen."""
@@ -116,8 +115,8 @@ def test_a_new_leader_must_lead_in_the_reruns_themselves(first_ms, clause):
     for name, ratio in (("a", 2), ("b", 1)):
         block = ScaledTime(metric=FINALITY, ratio=ratio, estimate_ms=ratio * times_ms[name][0])
         checks[name] = CrossCheck(full=Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block))
-    found = analyse(rows, key, (), checks=checks).verdict.partition("But with queues, ")[2]
-    assert found.startswith(clause) if clause else not found
+    found = analyse(rows, key, (), checks=checks).verdict
+    assert clause in found if clause else "may be faster" not in found
 
 
 def success_rows(outcomes, caveats=()):
@@ -137,17 +136,17 @@ def success_rows(outcomes, caveats=()):
 def test_an_open_success_rate_leaves_the_others_comparable():
     outcomes = {"open": "hhhuuu", "good": "hhhhhh", "bad": "ssssss"}
     study = analyse(success_rows(outcomes), "success_rate", ())
-    assert words_of(study) == {("bad", "good"): "lower"}
+    assert words_of(study) == {("bad", "good"): "lower", ("open", "good"): "unclear"}
     assert [each.name for each in study.variants if each.unranked] == ["open"]
     del outcomes["good"]
-    assert words_of(analyse(success_rows(outcomes), "success_rate", ())) == {}
+    assert not any(each.is_clear for each in words_of(analyse(success_rows(outcomes), "success_rate", ())).values())
 
 
 def test_a_trend_in_success_rates_leaves_out_an_open_one():
     variants = variants_of(["fault.0.count=1,2,3"])
     outcomes = dict(zip((each.name for each in variants), ("hhhhhh", "hhhhhu", "ssssss"), strict=True))
     verdict = analyse(success_rows(outcomes), "success_rate", (), design_of(variants)).verdict
-    assert "falls as the number of faulty replicas grows from 1 to 3: from 100 to 0 %" in verdict
+    assert "rate falls as the number of faulty replicas grows from 1 to 3: from 100 to 0 %" in verdict
 
 
 def test_a_slower_network_is_no_doubt_about_a_stop():
@@ -254,9 +253,8 @@ def test_a_large_measured_factor_follows_the_result_and_precedes_advice_on_repet
     check = CrossCheck(full=Rerun(name="queues", settings=["network.model=full"], blocks=6, block=block))
     study = analyse(rows, "consensus.fork_rate.value", (), checks={"a": check, "b": check})
     (footnote,) = (each for each in study.footnotes() if "with queues" in each)
-    assert (study.marked_sentences[1:], study.footnotes(unmarked=False)) == (
-        ([footnote], []) if leads else ([], [footnote])
-    )
+    assert study.footnotes(unmarked=False) == [footnote]
+    assert ["may be far off" in each for each in study.sentences[1:]] == [True] * leads
     with redirect_stdout(both := StringIO()), redirect_stderr(both):
         print_comparison(study, "table")
     printed = " ".join(both.getvalue().split())
@@ -319,7 +317,7 @@ def test_variants_that_differ_in_an_advised_key_keep_their_factor_and_get_no_opt
     rerun = Rerun(name="TCP", settings=["network.model=full", "consensus.delta_ms=800"], blocks=6, block=block)
     check = _for_all(CrossCheck(full=rerun), varied)
     study = analyse(mining_rows({"a": (3, 4), "b": (3, 4)}), "consensus.fork_rate.value", (), checks={"a": check})
-    assert f"5 times as high (a); no option suits all variants, because the study varies {key}." in study.verdict
+    assert f"5 times as high (a); no option suits all variants, because the study varies {key}." in study.footnotes()[0]
 
 
 def test_a_gain_from_a_longer_delta_is_not_put_down_to_the_network():

@@ -89,7 +89,7 @@ def test_the_margin_between_two_rates_is_not_read_as_points():
         msgspec.structs.replace(row, numbers=each | {"consensus.fork_rate.of": 1000.0})
         for row, each in zip(rows, numbers, strict=True)
     ]
-    assert "0.74 to 1.34 times" in analyse(rows, FORKS, ("start",)).verdict
+    assert "of the ratio: 0.74 to 1.34" in analyse(rows, FORKS, ("start",)).verdict
 
 
 def test_a_ranking_by_finality_also_gives_that_by_confirmation():

@@ -75,10 +75,10 @@ def test_nobody_is_ahead_by_a_number_that_cannot_be_better() -> None:
 @pytest.mark.parametrize(
     ("metric", "behind", "words"),
     [
-        ("consensus.committed_blocks", 12.0, "12.00 against 20.00, or 1.67 times."),
-        ("consensus.transactions_per_s", 12.0, "12.00 against 20.00 tx/s, or 1.67 times."),
-        ("consensus.view_changes", 30.0, "30.00 against 20.00, or 1.50 times (95 % interval 1.29 to 1.74)."),
-        ("consensus.finality_ms.p50", 30.0, "30.00 against 20.00 ms, or 1.50 times."),
+        ("consensus.committed_blocks", 12.0, "12.00 against 20.00, a factor of 1.67."),
+        ("consensus.transactions_per_s", 12.0, "12.00 against 20.00 tx/s, a factor of 1.67."),
+        ("consensus.view_changes", 30.0, "30.00 against 20.00, a factor of 1.50 (95 % interval 1.29 to 1.74)."),
+        ("consensus.finality_ms.p50", 30.0, "30.00 against 20.00 ms, a factor of 1.50."),
     ],
 )
 def test_a_ratio_is_at_least_1_and_follows_the_values(metric: str, behind: float, words: str) -> None:
@@ -170,7 +170,7 @@ def test_the_verdict_on_blocks_says_where_transactions_are_final_sooner() -> Non
     }
     text = verdict("consensus.finality_ms.p50", runs)
     assert '"steady" is slower than "rare"' in text
-    assert 'Mean transaction latency is lower with "steady" than with "rare": 241.5 against 2,001.5 ms' in text
+    assert 'However, mean transaction latency is lower with "steady" than with "rare": 241.5 against 2,001.5 ms' in text
     runs["rare"] = [run(100 + i, 250 + i) for i in range(4)]
     assert "transaction latency" not in verdict("consensus.finality_ms.p50", runs)
 
@@ -180,7 +180,7 @@ def test_repetitions_that_differ_too_much_are_no_tie() -> None:
     key = "consensus.transaction_latency_ms.p50"
     runs = {"calm": [{key: 200.0 + i} for i in range(4)], "wild": [{key: value} for value in (210, 200, 8000, 9000)]}
     text = verdict(key, runs)
-    assert text.endswith('"wild" shows no clear difference from "calm" (95 % interval 0.22 to 199 times).')
+    assert text.endswith('"wild" shows no clear difference from "calm" (95 % interval of the ratio: 0.22 to 199).')
 
 
 @pytest.mark.parametrize(("text", "counts"), [("Orbital planes", True), ("Run length in blocks", False)])

@@ -104,7 +104,7 @@ def test_a_verdict_without_one_leader_names_the_protocol_that_is_never_ahead(ten
         )
     ]
     verdict = " ".join(analyse(rows, FINALITY, (), design_of(variants)).sentences)
-    assert re.search(r"HotStuff is slower than \w+: .*2\.00 times", verdict)
+    assert re.search(r"HotStuff is slower than \w+: .*factor of 2\.00", verdict)
 
 
 @pytest.mark.parametrize("on", ["orbit", "terrestrial"])

@@ -67,7 +67,7 @@ def _files(tmp_path, monkeypatch):
 def test_the_knee_is_the_known_capacity(settings, capacity, bottleneck, tmp_path):
     study = f"[study]\nscenario = 'lab.toml'\nsaturate = true\nrepeat = 1\nset = {json.dumps(settings)}\n"
     (tmp_path / "study.toml").write_text(study)
-    assert "knee is the model's" in quorbit.run_study("study.toml", workers=1).markdown()
+    assert "A real program may saturate" in quorbit.run_study("study.toml", workers=1).markdown()
     (knee,) = json.loads((tmp_path / "studies/study/study.json").read_text())["capacities"]
     assert knee["transactions_per_s"] == pytest.approx(capacity, rel=0.1)
     assert knee["bottleneck"] == bottleneck

@@ -109,7 +109,7 @@ def test_a_stop_comes_first_then_large_effects_and_the_rest_has_its_margin():
     study = single()
     changes = len(study.changes)
     assert study.sentences[0].startswith(
-        "Median finality is 100.0 ± 2.5 ms as written; with another phasing, the chain stops; 3 of "
+        "Median finality is 100.0 ± 2.5 ms as written; with another phasing, the chain never starts; 3 of "
         f"{changes - 1} other changes move it clearly by more than 10 %: radiation-hardened"
         " processors (500.0 ms, 5.0 times), "
     )
@@ -143,8 +143,8 @@ def test_no_change_is_ruled_out_or_named_beyond_what_the_repetitions_show():
     assert f"{none} clearly by" in made_up(planned("smoke"), finality_ms((0.94, 1, 1.06))).answer
     assert "This is one repetition" in made_up(planned("smoke"), finality_ms((1,)), repeat=1).scope
     both = planned("smoke", vary=("consensus.protocol=pbft,hotstuff",))
-    assert "move most with random placement" in made_up(both, finality_ms((1.4, 1.5, 1.6))).verdict
-    assert "move most" not in made_up(both, finality_ms((0.7, 1.5, 3))).verdict
+    assert "changes most with random placement" in made_up(both, finality_ms((1.4, 1.5, 1.6))).verdict
+    assert "changes most" not in made_up(both, finality_ms((0.7, 1.5, 3))).verdict
 
 
 def compared():
@@ -158,10 +158,10 @@ def compared():
 def test_with_variants_it_says_whether_the_verdict_holds():
     study, changes = compared(), len(planned("smoke").changes)
     assert [each.key for each in study.contrasts] == ["consensus.protocol"]
-    assert study.sentences[0] == (
-        f"In median finality, PBFT is ahead as written and under {changes - 1} of {changes} changes; with"
-        " radiation-hardened processors, HotStuff is ahead."
-    )
+    assert study.sentences[1:3] == [
+        f"As written and under {changes - 1} of {changes} changes, PBFT is ahead.",
+        "With radiation-hardened processors, HotStuff is ahead.",
+    ]
 
 
 def test_a_stale_rate_comes_with_the_block_interval_as_written():
@@ -179,16 +179,18 @@ def test_a_stale_rate_comes_with_the_block_interval_as_written():
     assert " as written (at a block interval of 1 s); " in plan.analyse(rows).answer
 
 
-def test_a_verdict_gives_two_different_outcomes_and_leaves_the_rest_to_the_table():
+def test_a_verdict_gives_each_different_outcome_a_line():
     hotstuff_ms = {"default TCP": (50,) * 3, "full blocks": (99, 100, 101), "random placement": (60, 100, 170)}
 
     def finality_ms(name, number):
         return hotstuff_ms.get(name.removeprefix("hotstuff "), (200,) * 3)[number] if "hotstuff" in name else 100.0
 
-    answer = made_up(planned("smoke", vary=("consensus.protocol=pbft,hotstuff",)), finality_ms).sentences[0]
-    assert answer.count("; with ") == 2
-    assert "with default TCP, HotStuff is ahead; " in answer
-    assert answer.endswith("; the table has 1 more.")
+    lines = made_up(planned("smoke", vary=("consensus.protocol=pbft,hotstuff",)), finality_ms).sentences
+    assert [each for each in lines if each.startswith("With ")] == [
+        "With default TCP, HotStuff is ahead.",
+        "With full blocks, PBFT and HotStuff tie.",
+        "With random placement, there is no clear lead.",
+    ]
 
 
 @pytest.mark.validate
@@ -197,8 +199,8 @@ def test_a_varied_key_is_not_changed_and_further_keys_get_a_table_each():
     assert [each.refused for each in plan.changes if each.refused] == ["the study itself varies shell.phasing"]
     study = made_up(plan, lambda name, number: (100.0 + number) * (1 + ("hotstuff" in name)))
     assert [table.header[1:3] for table in make_tables(study)] == [["PBFT", "HotStuff"]] * 2
-    holds = f"PBFT is ahead as written and under all {len(plan.changes) - 1} changes"
-    assert [holds in each for each in study.sentences[:2]] == [True, True]
+    holds = f"as written and under all {len(plan.changes) - 1} changes, PBFT is ahead"
+    assert [holds in each for each in study.sentences[2:]] == [True, True]
     assert len(chart(study).axes) == 2
 
 
@@ -211,7 +213,8 @@ def test_the_texts_of_a_tornado_chart_fit_and_do_not_overlap(make, width_in):
     figure.draw_without_rendering()
     texts = [each for each in figure.axes[0].texts if each.get_text()]
     boxes = [each.get_window_extent().padded(-1.5) for each in texts]
-    assert "compute.preset=radiation_hardened" in [each.get_text() for each in texts]
+    assert "Radiation-hardened processors" in [each.get_text() for each in texts]
+    assert not [each for each in texts if "=" in each.get_text()]
     assert all(box.x0 >= 0 and box.x1 <= figure.bbox.x1 and box.count_overlaps(boxes) == 1 for box in boxes)
 
 

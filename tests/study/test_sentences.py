@@ -31,8 +31,8 @@ def rows_of(vary, values, numbers=()):
 def test_no_difference_comes_with_its_margin_and_the_option_that_settles_it(vary):
     values = [(9.1, 9.4, 9.7), (14, 21, 31)]
     study = analyse(*rows_of(vary, values + [(50, 51, 52), (100, 102, 104)] * (len(vary) - 1)))
-    assert re.search(r"no clear .* \(95 % interval 0.90 to 5.51 times\)", study.verdict)
-    assert "within" not in study.verdict
+    assert re.search(r"no clear .* \(95 % interval of the ratio: 0.90 to 5.51\)", study.verdict)
+    assert not any(each.word.is_close for each in study.contrasts)
     assert any(
         re.search(r"of median finality open; --until [\d.]+% should settle", each) for each in study.describe_warnings()
     )
@@ -120,8 +120,12 @@ def test_an_overloaded_chain_has_not_stopped(more, kind):
     [
         ([], (200, 100, 100.5), "PBFT is slower than Raft: 200.0 against 100.0 ms"),
         ([], (200, 100, 150), "Simplex is slower than Raft: 150.0 against 100.0 ms"),
-        (["committee.count=4,8"], (200, 100, 100.5) * 2, "PBFT is slower than Raft: 2.00 times."),
-        (["committee.count=4,8"], (200, 100, 100.5, 200, 100.5, 100), "PBFT is slower than Raft: 1.99 to 2.00 times"),
+        (["committee.count=4,8"], (200, 100, 100.5) * 2, "PBFT is slower than Raft: a factor of 2.00, whatever"),
+        (
+            ["committee.count=4,8"],
+            (200, 100, 100.5, 200, 100.5, 100),
+            "PBFT is slower than Raft: a factor of 1.99 to 2.00",
+        ),
     ],
 )
 def test_a_ratio_names_its_reference_if_several_variants_lead(vary, means, says):

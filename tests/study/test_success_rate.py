@@ -75,7 +75,10 @@ def test_failed_runs_are_data_and_the_interval_is_wilsons():
         assert (point.mean, point.start, point.end) == pytest.approx((wins[name] / 10, *interval), abs=1e-6)
         assert (point.failures, point.unranked) == (0, "")
     assert found.caveats == []
-    assert "from 100 to 0 %, or a difference of 100 percentage points (95 % interval 60.8 to 100)" in found.answer
+    assert (
+        "from 100 to 0 %, a difference of 100 percentage points (95 % interval 60.8 to 100 percentage points)"
+        in found.answer
+    )
     assert chart(found).axes[0].get_ylim() == (-3, 103)
 
 

@@ -161,9 +161,10 @@ def compared(slower: float = 1.0) -> Findings:
 def test_the_verdict_in_words() -> None:
     assert compared().sentences == [
         'With "even", no value in 1 of 3 repetitions (nothing was committed).',
-        '"slow" is slower than "fast": 210 against 105 ms, or 2.00 times (95 % interval 1.95 to 2.05).',
+        "Such trouble can make a result look too good, so those results are left out of the comparisons.",
+        '"slow" is slower than "fast": 210 against 105 ms, a factor of 2.00 (95 % interval 1.95 to 2.05).',
     ]
-    assert "or 2,000 times (95 % interval 1,955 to 2,047)." in compared(1000).verdict
+    assert "a factor of 2,000 (95 % interval 1,955 to 2,047)." in compared(1000).verdict
     assert compared().remarks() == [
         "Intervals are 95 %, over 3 repetitions that vary the start time and the placement."
     ]
@@ -194,7 +195,7 @@ def test_a_run_with_one_block_has_no_time_between_blocks() -> None:
         ["calm", "0 (0 to 1.3)", "1.00", "30", "2"],
         ["stormy", "7.00", "–", "30", "2"],
     ]
-    assert "7.00 against 0, or a difference of 7 (95 % interval 5.72 to 7)." in comparison.verdict
+    assert "7.00 against 0, a difference of 7 (95 % interval 5.72 to 7)." in comparison.verdict
 
 
 def test_differences_of_scenarios_are_short() -> None:

@@ -13,6 +13,7 @@ from quorbit.study.output.study_page import study_page
 from quorbit.study.output.tables import as_markdown
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.names import name_condition
+from quorbit.study.verdict.templates import NOT_COMPARED
 from tests.study.verdicts import words_of
 
 FINALITY, STALL = "consensus.finality_ms.p50", "consensus.longest_pause_ms"
@@ -34,7 +35,7 @@ def study_of(vary, *values, metric=FINALITY, named=None):
     return analyse(rows_of(design, values, metric), metric, ("start",), design)
 
 
-TWICE = "205 against 102 ms, or 2.01 times (95 % interval 1.95 to 2.06)."
+TWICE = "205 against 102 ms, a factor of 2.01 (95 % interval 1.95 to 2.06)."
 
 
 @pytest.mark.parametrize(
@@ -44,26 +45,25 @@ TWICE = "205 against 102 ms, or 2.01 times (95 % interval 1.95 to 2.06)."
         (PROTOCOLS, STALL, (BASE, DOUBLE), f"Longest stall is higher with Raft than with PBFT: {TWICE}"),
         (PROTOCOLS, FINALITY, (BASE, CLOSE), "Raft is within 4 % of PBFT."),
         (PROTOCOLS, FINALITY, (EXACT, EXACT), "Median finality is the same with Raft as with PBFT: 100 ms."),
-        (PROTOCOLS, FINALITY, (BASE, WILD), "Raft shows no clear difference from PBFT (95 % interval 0.39 to 2.80 times)."),
+        (PROTOCOLS, FINALITY, (BASE, WILD), "Raft shows no clear difference from PBFT (95 % interval of the ratio: 0.39 to 2.80)."),
         (
             PROTOCOLS,
             FINALITY,
             ([100], [250]),
             "Raft is perhaps slower than PBFT: 250 against 100 ms (untested, for lack of repetitions).",
         ),
-        (f"{PROTOCOLS},simplex", FINALITY, (BASE, PERHAPS, WILD), "Raft is perhaps slower than PBFT: 148 against 102 ms."),
-        (SIZES, FINALITY, (BASE, BASE, DOUBLE), "Median finality rises as the committee size grows from 4 to 10: from 102 to 205 ms, or 2.01 times (95 % interval 1.95 to 2.06)."),
-        (SIZES, FINALITY, (DOUBLE, BASE, BASE), "Median finality falls as the committee size grows from 4 to 10: from 205 to 102 ms, or 2.01 times (95 % interval 1.95 to 2.06)."),
+        (f"{PROTOCOLS},simplex", FINALITY, (BASE, PERHAPS, (90, 200, 400)), "Raft is perhaps slower than PBFT: 148 against 102 ms."),
+        (SIZES, FINALITY, (BASE, BASE, DOUBLE), "Median finality rises as the committee size grows from 4 to 10: from 102 to 205 ms, a factor of 2.01 (95 % interval 1.95 to 2.06)."),
+        (SIZES, FINALITY, (DOUBLE, BASE, BASE), "Median finality falls as the committee size grows from 4 to 10: from 205 to 102 ms, a factor of 2.01 (95 % interval 1.95 to 2.06)."),
         (SIZES, FINALITY, (BASE, WILD, PERHAPS), "Median finality perhaps rises as the committee size grows from 4 to 10: from 102 to 148 ms."),
-        (SIZES, FINALITY, (BASE, BASE, CLOSE), "Median finality stays within 4 % when the committee size goes from 4 to 10."),
-        (SIZES, FINALITY, (EXACT,) * 3, "Median finality stays at 100 ms when the committee size goes from 4 to 10."),
-        (SIZES, FINALITY, (BASE, BASE, WILD), "Median finality shows no clear change when the committee size goes from 4 to 10 (95 % interval 0.39 to 2.80 times)."),
-        (SIZES, FINALITY, (BASE, DOUBLE, CLOSE), f"Median finality is highest with 7 replicas and lowest with 4 replicas: {TWICE}"),
+        (SIZES, FINALITY, (BASE, BASE, CLOSE), "Changing the committee size from 4 to 10 moves median finality by at most 4 %."),
+        (SIZES, FINALITY, (EXACT,) * 3, "Changing the committee size from 4 to 10 leaves median finality at 100 ms."),
+        (SIZES, FINALITY, (BASE, BASE, WILD), "Changing the committee size from 4 to 10 has no clear effect on median finality (95 % interval of the ratio: 0.39 to 2.80)."),
         (FLIGHT, FINALITY, (BASE, CLOSE, DOUBLE), f"Median finality is highest after 1,400 s of flight and lowest after 0 s of flight: {TWICE}"),
         (FLIGHT, FINALITY, (WILD, BASE, PERHAPS), "Median finality is perhaps highest after 1,400 s of flight and lowest after 700 s of flight: 148 against 102 ms."),
-        (FLIGHT, FINALITY, (BASE, BASE, CLOSE), "Median finality stays within 4 % over the time of flight."),
-        (FLIGHT, FINALITY, (EXACT,) * 3, "Median finality stays at 100 ms over the time of flight."),
-        (FLIGHT, FINALITY, (BASE, WILD, CLOSE), "Median finality shows no clear change between its high after 700 s of flight and its low after 0 s of flight (95 % interval 0.39 to 2.80 times)."),
+        (FLIGHT, FINALITY, (BASE, BASE, CLOSE), "Median finality stays within 4 % over the flight."),
+        (FLIGHT, FINALITY, (EXACT,) * 3, "Median finality stays at 100 ms over the flight."),
+        (FLIGHT, FINALITY, (BASE, WILD, CLOSE), "Median finality shows no clear change between its high after 700 s of flight and its low after 0 s of flight (95 % interval of the ratio: 0.39 to 2.80)."),
         ("network.model=latency,full", FINALITY, (BASE, CLOSE), 'Network model "full" is within 4 % of network model "latency".'),
     ],
 )  # fmt: skip
@@ -74,28 +74,40 @@ def test_each_word_has_its_line(key, metric, values, line):
     assert without_decimals_of_ms(study_of([key], *values, metric=metric).sentences[0]) == line
 
 
+@pytest.mark.parametrize(
+    ("values", "words"),
+    [
+        ((BASE, DOUBLE, CLOSE), ["higher", "lower"]),
+        ((BASE[:2], (150, 210), BASE[:2]), ["unclear", "unclear"]),  # the ends agree, and would hide the middle
+    ],
+)
+def test_a_curve_that_turns_has_a_line_for_each_part(values, words):
+    parts = [("count 7", "count 4"), ("count 10", "count 7")]
+    assert words_of(study_of([SIZES], *values)) == dict(zip(parts, words, strict=True))
+
+
 def test_a_study_file_compares_its_first_value_with_each_other_and_tells_its_first_key_first():
     networks = {"In orbit": ["seed=1"], "Worldwide fibre": ["seed=2"], "Regional": ["seed=3"]}
     named = {"Network": networks, "Protocol": {"PBFT": ["title=a"], "Raft": ["title=b"]}}
     levels = ([factor * each for each in some] for some in (DOUBLE, WILD, BASE) for factor in (1, 9))
     assert study_of([], *levels, named=named).sentences == [
-        '"In orbit" is slower than "Regional": 2.01 times.',
-        '"In orbit" shows no clear difference from "Worldwide fibre" (95 % intervals from 0.71 to 5.10 times).',
-        "PBFT is faster than Raft: 9.00 times.",
+        '"In orbit" is slower than "Regional": a factor of 2.01, whatever the protocol.',
+        '"In orbit" shows no clear difference from "Worldwide fibre" (95 % interval of the ratio: 0.71 to 5.10).',
+        "PBFT is faster than Raft: a factor of 9.00, whatever the network.",
     ]
 
 
 def test_a_range_says_on_what_it_depends_and_a_condition_comes_first():
     study = study_of([PROTOCOLS, SIZES], BASE, BASE, BASE, CLOSE, DOUBLE, [3 * each for each in BASE])
     assert study.sentences[0] == (
-        "With 7 or 10 replicas, Raft is slower than PBFT: 2.01 to 3.00 times, depending on the committee size."
+        "With 7 or 10 replicas, Raft is slower than PBFT: a factor of 2.01 to 3.00, depending on the committee size."
     )
 
 
 def test_many_values_with_the_same_word_share_a_line():
     protocols = "consensus.protocol=pbft,raft,simplex,jolteon,hotstuff,minimmit"
     assert study_of([protocols], *([factor * each for each in BASE] for factor in range(1, 7))).sentences == [
-        "Raft, Simplex, Jolteon, HotStuff and Minimmit are slower than PBFT: 2.00 to 6.00 times, depending on the protocol."
+        "Raft, Simplex, Jolteon, HotStuff and Minimmit are slower than PBFT: a factor of 2.00 to 6.00, depending on the protocol."
     ]
 
 
@@ -152,21 +164,48 @@ def stop(cause, **more):
         ([stop("a cut", outcome="split"), {}, {}], ["With Raft, the chain split after 2 s in 1 of 3 runs: a cut."]),
         (
             [{"outcome": "undecided", "ok": False, "numbers": {"outcome.needed_s": 45}}, {}, {}],
-            ["With Raft, it is too early in 1 of 3 runs to tell whether the chain goes on: try --set duration_s=45."],
+            ["With Raft, 1 of 3 runs ended too early to tell whether the chain goes on: try --set duration_s=45."],
         ),
         ([{"ok": False, "error": "it crashed"}] * 3, ["With Raft, no value in 3 of 3 repetitions (it crashed)."]),
         (
             [{"numbers": {"workload.submitted": 100, "workload.final": 20}}] * 3,
-            ["With Raft, only 20 % of the transactions finish, so median finality there is not compared."],
+            ["With Raft, only 20 % of the transactions finish."],
         ),
     ],
 )  # fmt: skip
 def test_each_trouble_and_each_cause_has_a_line_and_the_variant_is_in_no_pair(changes, lines):
     study = troubled(*changes)
-    unknown = "The effect of the protocol is unknown, because fewer than two of its values can be compared."
-    assert study.sentences == [*lines, unknown]
-    assert study.answer == "\n- ".join(["Median finality by protocol:", *lines, unknown])
+    unknown = "The effect of the protocol is unknown, because too few results can be compared."
+    left_out = [NOT_COMPARED] * (study.points["raft"].mean is not None)
+    assert study.answer == "\n- ".join(["Median finality by protocol:", *lines, *left_out, unknown])
     assert words_of(study) == {}
+
+
+def test_a_chain_that_never_started_and_one_that_stopped_have_a_line_each():
+    assert (
+        len([each for each in troubled(stop(""), stop("", ok=False, numbers={}), {}).sentences if "Raft" in each]) == 2
+    )
+
+
+@pytest.mark.parametrize(("pauses", "is_compared"), [(1, True), (2, False)])
+def test_a_variant_whose_runs_mostly_end_in_a_pause_is_not_compared(pauses, is_compared):
+    paused = {"outcome": "undecided", "last_final_s": 1, "numbers": {"outcome.needed_s": 45, "engine.virtual_s": 9}}
+    assert bool(words_of(troubled(*[paused] * pauses, *[{}] * (3 - pauses)))) == is_compared
+
+
+@pytest.mark.parametrize(
+    ("metric", "is_compared"),
+    [("consensus.block_interval_ms.mean", False), ("network.bytes", False), (STALL, True), ("consensus.transactions_per_s", True)],
+)  # fmt: skip
+def test_a_chain_that_stopped_is_compared_only_by_what_its_stop_makes_worse(metric, is_compared):
+    design = design_of(variants_of([PROTOCOLS]))
+    rows = rows_of(design, (DOUBLE, BASE), metric)
+    rows[3:] = (
+        replace(row, outcome="stopped", last_final_s=2, numbers=row.numbers | {"engine.virtual_s": 9})
+        for row in rows[3:]
+    )
+    study = analyse(rows, metric, ("start",), design)
+    assert (bool(words_of(study)), not study.points["raft"].unranked) == (is_compared, is_compared)
 
 
 def test_a_variant_without_trouble_is_compared():

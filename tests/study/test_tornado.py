@@ -13,7 +13,7 @@ def test_an_open_lead_is_written_in_full_and_overlaps_nothing(width_in):
     plan = planned("smoke", vary=("consensus.protocol=streamlet,tendermint,alpenglow",))
     study = made_up(plan, lambda name, number: (60, 100, 170)[number if name.startswith("str") else -1 - number])
     verdict = study.sensitivity[0].as_written.summary
-    assert verdict.startswith("the lead is open")
+    assert verdict.startswith("there is no clear lead")
     assert len(verdict) > 3 * 24  # more than three lines beside the bars
     figure = chart(study, width_in)
     figure.draw_without_rendering()

@@ -75,7 +75,7 @@ def check_form(study, rows):
         count = sum(row.outcome == kind for row in rows)
         assert bool(count) == (clause.removesuffix(" in") in verdict)
         if found := re.search(rf"{clause}[^.]*? (\d+) of \d+ runs", verdict):
-            assert int(found[1]) == count
+            assert int(found[1]) == max(Counter(row.variant for row in rows if row.outcome == kind).values())
 
 
 def check_keys(study):
@@ -109,11 +109,11 @@ def check_line(contrast):
     """The figures of a line cover those of its pairs."""
     line, pairs = contrast.sentence, contrast.pairs
     if contrast.by == "ratio" and contrast.word.is_clear:
-        shown = numbers_in(re.search(rf"{NUMBER}( to {NUMBER})? times", line)[0])
+        shown = numbers_in(re.search(rf"factor of {NUMBER}( to {NUMBER})?", line)[0])
         ratios = [max(pair.size, 1 / pair.size) for pair in pairs]
         assert (shown[0], shown[-1]) == pytest.approx((min(ratios), max(ratios)), rel=0.006)
         assert ("depending on" in line) == (len(shown) == 2)
-    if found := re.search(r"within (\d+) %", line):
+    if found := re.search(r"(?:within|at most) (\d+) %", line):
         assert all(100 * max(pair.high - 1, 1 - pair.low) <= int(found[1]) + 1e-6 for pair in pairs)
     if contrast.by == "ratio" and contrast.word == "unclear" and all(pair.high for pair in pairs):
         ends = min(pair.low for pair in pairs), max(pair.high for pair in pairs)

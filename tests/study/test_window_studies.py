@@ -110,7 +110,7 @@ def test_the_verdict_names_the_lowest_and_highest_window(tmp_path):
     study = run_study(make_scenario(SEAM), vary={"at_s": [0, 720, 1440, 2160, 2880]}, out=tmp_path, workers=1)
     assert "is highest after 36 min of flight and lowest after 12 min of flight: 157 against 112 ms" in study.answer
     stored = (tmp_path / "study.json").read_text(encoding="utf-8")
-    assert "misses rare events" in stored
+    assert "rare events may be missed" in stored
     assert "may be random" not in stored
     assert len(study.runs) == 5
 

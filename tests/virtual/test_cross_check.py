@@ -411,7 +411,7 @@ def test_a_study_checks_a_cleared_variant_again_and_names_a_new_leader(command):
     code, out, warnings = command("sweep", tables, *words)
     verdict = json.loads(Path("study/study.json").read_text())["verdict"]
     assert (code, warnings) == (0, [])
-    assert "PBFT may be ahead: in a few blocks, Minimmit then takes" in verdict
+    assert "PBFT may be faster than Minimmit if the network has" in verdict
     assert "may be several times slower" not in out
     assert Path("study/runs.jsonl").read_text().count('"adds_transport"') == 3
     assert len(load_study("study").runs) == 4

@@ -156,6 +156,13 @@ class Metric:
         return tuple((each.got or own, each) for each in self._definition.among)
 
     @property
+    def misses_stops(self) -> bool:
+        """True if a stop could flatter the value. It cannot if more is better, or if the metric measures the stop."""
+        of_the_stop = ("consensus.longest_pause", "consensus.downtime.", "outcome.", "faults.", "epochs.exposure.")
+        is_spared = self.more_is_better or self.key.startswith(of_the_stop) or self.is_prediction
+        return bool(self.among) or (self.needs_finality and not is_spared)
+
+    @property
     def is_latency(self) -> bool:
         """True for a time that blocks or transactions take, of which less makes a variant "faster"."""
         is_time = self.label.unit == "ms" and self.better == LESS.which and not self.is_own

@@ -170,9 +170,10 @@ def find_differences(
         overlap = pooled is not None and _overlap(pooled[one], pooled[other])
         if len(differences) > 1:
             p_values[one, other] = _p_value(differences, binary, overlap)
-        if pooled and len(differences) and not overlap:
-            # A few repetitions may have many events, which the intervals of rates count and a paired test does not.
-            p_values[one, other] = min(p_values.get((one, other), 1.0), _unpaired_p_value(pooled[one], pooled[other]))
+        # A paired test of a few repetitions cannot reach a small p-value, however far apart the rates' intervals are.
+        paired = p_values.get((one, other), 1.0)
+        if pooled and len(differences) and not overlap and (paired <= SIGNIFICANCE_LEVEL or not binary):
+            p_values[one, other] = min(paired, _unpaired_p_value(pooled[one], pooled[other]))
     # Holm's procedure corrects for the number of pairs.
     apart: set[frozenset[str]] = set()
     for number, (pair, p_value) in enumerate(sorted(p_values.items(), key=lambda entry: entry[1])):

@@ -208,10 +208,8 @@ def _is_unsure(point: Point, measure: Measure) -> bool:
 def as_markdown(findings: Findings) -> str:
     """Format the verdict and the tables in Markdown, with their footnotes."""
     tables = make_tables(findings)
-    notes = [note for note in table_footnotes(findings, tables) if note not in findings.marked_sentences]
-    return (
-        f"{markdown_list(findings.headings, findings.marked_sentences)}\n{_join_tables(tables, markdown_table, notes)}"
-    )
+    notes = [note for note in table_footnotes(findings, tables) if note not in findings.sentences]
+    return f"{markdown_list(findings.headings, findings.sentences)}\n{_join_tables(tables, markdown_table, notes)}"
 
 
 def as_latex(findings: Findings) -> str:

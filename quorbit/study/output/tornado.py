@@ -37,8 +37,8 @@ if TYPE_CHECKING:
 NARROW_IN: Final = 6.0
 """In a narrower figure, the texts of a row are above its bars instead of beside them."""
 EDGE_IN, LEFT_IN, RIGHT_IN, FOOT_IN = 0.08, 2.65, 1.55, 0.46
-TEXTS_IN, BAR_IN = 0.3, 0.13
-"""Height in inches of a change's name with its key, and of one bar."""
+TEXTS_IN, BAR_IN = 0.18, 0.13
+"""Height in inches of a change's name, and of one bar."""
 LINE_IN: Final = 0.125
 """Height in inches of one line of a verdict."""
 
@@ -161,15 +161,10 @@ class _Tornado:
         caveats = [each for each in findings.caveats if each.marked and set(each.variants) & set(effect.variants)]
         caveats += [each for each in findings.caveats if change and change.refused == each.summary and each.marked]
         marks = " ".join(dict.fromkeys(findings.marks[each.text] for each in caveats))
-        key = "" if change is None else change.settings[0]
-        if change is not None and len(change.settings) > 1:
-            key += " …"
         place = blended_transform_factory(figure.dpi_scale_trans, axes.transData)
-        name_in = top_in + (0.12 if self.narrow else self.row_in / 2 - 0.06 * bool(key))
+        name_in = top_in + (0.12 if self.narrow else self.row_in / 2)
         name = f"{effect.label} {marks}".strip()
         axes.text(EDGE_IN, name_in, name, transform=place, va="center")
-        key = key if len(key) <= 46 else f"{key[:45]}…"
-        axes.text(EDGE_IN, name_in + 0.13, key, transform=place, va="center", size=6.5, color=DIM, family="monospace")
         summary = effect.summary
         if not self.compared and summary[0].isdigit():
             summary = f"× {summary.partition(' ')[0] if self.narrow else summary}"
@@ -183,7 +178,7 @@ class _Tornado:
             axes.text(*at, "\n".join(self.wrap(summary)), size=7.5, **look)
         elif self.compared or len(summary) > 10:
             lines = self.wrap(summary)
-            middle_in = name_in + 0.13 * (1 + bool(key)) + LINE_IN * (len(lines) - 1) / 2
+            middle_in = name_in + 0.13 + LINE_IN * (len(lines) - 1) / 2
             axes.text(EDGE_IN, middle_in, "\n".join(lines), size=7.5, **look)
         else:
             axes.text(self.width_in - EDGE_IN, name_in, summary, ha="right", **look)

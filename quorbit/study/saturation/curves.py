@@ -23,15 +23,18 @@ from quorbit.study.runs.sweep import Sweep
 from quorbit.study.saturation.knee import THROUGHPUT, Knee, search_knee, with_load
 from quorbit.study.verdict.answer import Answer, compare_keys
 from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.cross_checks import describe_large_factor
+from quorbit.study.verdict.names import as_line, name_condition
 from quorbit.study.verdict.troubles import describe_outcomes
 from quorbit.study.verdict.wording import Writer
+from quorbit.time_units import three_digits
 
 LOADS: Final = (0.1, 0.4, 0.7, 0.9, 1.0, 1.2)
 """The offered loads at which each curve is measured, as multiples of that curve's maximum throughput."""
 RATE: Final = "workload.transactions_per_s"
 _OF_THE_MODEL: Final = (
-    "The knee is the model's, given the scenario's link rates and CPU costs: no model here has predicted where a real"
-    " program saturates."
+    "These limits follow from the scenario's link rates and CPU costs. A real program may saturate at a very"
+    " different load."
 )
 _BEYOND: Final = "At or beyond the knee: a backlog builds up, so latency depends on the run length."
 _DRAINING: Final = "No steady state: the backlog from the start is still draining, so both values are too high."
@@ -137,8 +140,8 @@ def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]
     # A run beyond the knee may stall, which the footnotes say. Only a violation outweighs the capacities.
     unsafe = describe_outcomes(throughput, [row for row in rows if row.outcome == UNSAFE])
     others = compare_keys(Writer(throughput.without_main(tops))) if design.others else Answer([], [])
-    measured = [each for each in findings.sentences if each in findings.marks]
-    sentences = [*unsafe, *_describe(design, capacities), *others.lines, *measured, _OF_THE_MODEL]
+    described = _describe(design, dict(zip(tops, capacities, strict=True)))
+    sentences = [*unsafe, *described, *others.lines, *describe_large_factor(findings.cross_checks), _OF_THE_MODEL]
     return msgspec.structs.replace(
         findings,
         contrasts=others.contrasts,
@@ -161,12 +164,13 @@ def is_draining(row: Row) -> bool:
     return row.numbers.get(THROUGHPUT, 0.0) > offered * (1 + _EXCESS + 3 * noise)
 
 
-def _describe(design: Design, capacities: Sequence[Capacity]) -> Iterator[str]:
-    """Yield a sentence about the maximum throughput of the only variant, or of the best and the worst variant."""
-    ordered = sorted(capacities, key=lambda each: -each.transactions_per_s)
-    for each in ordered[:1] + ordered[1:][-1:]:
-        rate = f"{float(f'{each.transactions_per_s:.3g}'):,.10g} tx/s"
-        which = "" if len(ordered) == 1 else f", the {'highest' if each is ordered[0] else 'lowest'} of {len(ordered)}"
+def _describe(design: Design, capacities: Mapping[str, Capacity]) -> Iterator[str]:
+    """Yield a line on the best and the worst curve. `capacities` are keyed by a variant of their curves."""
+    ordered = sorted(capacities, key=lambda name: -capacities[name].transactions_per_s)
+    for name in dict.fromkeys([ordered[0], ordered[-1]]):
+        each = capacities[name]
+        which = f" (the {'highest' if name == ordered[0] else 'lowest'} of {len(ordered)})" if ordered[2:] else ""
         limit = f"the bottleneck is {each.bottleneck}" if each.bottleneck else "no single resource is the bottleneck"
-        clause = f"the chain saturates at {rate}{which}; {limit}"
-        yield design.qualify(each.label, clause if each.transactions_per_s else "nothing becomes final at any load")
+        clause = f"the chain saturates at {three_digits(each.transactions_per_s)} tx/s{which}; {limit}"
+        condition = name_condition(design, [name], without=design.main)
+        yield as_line(design, condition, clause if each.transactions_per_s else "nothing becomes final at any load")

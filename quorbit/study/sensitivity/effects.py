@@ -34,10 +34,8 @@ WIDE: Final = 0.25
 """Any other effect is unsure if its interval reaches further than this share."""
 MOST_LISTED: Final = 3
 """The largest number of changes that a clause names. The table has them all."""
-MOST_CLAUSES: Final = 2
-"""The largest number of different stops or verdicts that a sentence gives."""
 _ORDER: Final = ("stops", "other_verdict", "large", "unsure", "small", "same_verdict", "no_value", "refused")
-_OPEN: Final = "the lead is open"
+_OPEN: Final = "there is no clear lead"
 _NO_RANKING: Final = "there is no ranking"
 _TIMEOUTS: Final = "Views time out, unlike as written; a larger consensus.delta_ms may help."
 _LENGTHS: Final = "The runs differ in length, which this metric depends on; give it to quorbit sweep as --metric."
@@ -56,9 +54,13 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
     written = [group[0] for group in findings.design.groups()]
     # A stop under a change is that change's effect, and no trouble.
     troubles = describe_outcomes(comparison, [row for row in rows if row.variant in written or row.outcome == UNSAFE])
-    others = compare_keys(Writer(comparison.without_main(written))) if findings.design.others else Answer([], [])
+    others = (
+        compare_keys(Writer(comparison.without_main(written), "as written"))
+        if findings.design.others
+        else Answer([], [])
+    )
     effects = described[0] if len(found) == 1 else [some[0] for some in described]
-    sentences = [*mention_programs(caveats), *troubles, *effects, *others.lines]
+    sentences = [*mention_programs(caveats), *troubles, *others.lines, *effects]
     scope = findings.scope or ONE_REPETITION
     answer = {"scope": scope, "sentences": sentences, "verdict": " ".join(sentences), "caveats": caveats}
     answer["contrasts"] = others.contrasts
@@ -187,7 +189,10 @@ class _Analyst:
             for each in (name, written)
         )
         if idle > idle_before:
-            return "stops" if idle == len(runs[name]) else f"stops in {idle} of {len(runs[name])} runs"
+            verb = (
+                "stops" if any(row.numbers.get("consensus.committed_blocks") for row in runs[name]) else "never starts"
+            )
+            return verb if idle == len(runs[name]) else f"{verb} in {idle} of {len(runs[name])} runs"
         for kind, verb in ((SPLIT, "splits"), (UNDECIDED, "may have stopped")):
             count, before = (sum(row.outcome == kind for row in runs[each]) for each in (name, written))
             if count > before:
@@ -258,30 +263,23 @@ class _Analyst:
         return value if ratio is None else f"{value}, {ratio[0]:,.{2 if ratio[0] < 2 else 1}f} times"
 
     def _describe_verdicts(self, written: Effect, by: Mapping[str, Sequence[Effect]], tried: int) -> Iterator[str]:
-        (verdict, margin), same = self._find_verdict(written.variants), len(by["same_verdict"])
+        same = len(by["same_verdict"])
         under = f"all {tried}" if same == tried > 1 else f"{same or 'none'} of {tried}"
-        first = f"in {self.writer.noun}, {verdict} {self.as_written}{margin} and under {under} changes"
-        yield "; ".join([first, *_group_by_summary([*by["stops"], *by["other_verdict"], *by["unsure"]])])
+        yield f"as written and under {under} changes, {self._find_verdict(written.variants)[0]}"
+        yield from _group_by_summary([*by["stops"], *by["other_verdict"], *by["unsure"]])
         effects = (each for outcome in ("other_verdict", "unsure", "same_verdict") for each in by[outcome])
         clear = (each for each in effects if any(self._judge(name).outcome == "large" for name in each.variants))
-        large = sorted(clear, key=self._size, reverse=True)
-        spans = [(each, sorted(ratio[0] for ratio in each.ratios if ratio)) for each in large[:MOST_LISTED]]
-        named = [
-            f"{each.change} ({' to '.join(dict.fromkeys(map(format_ratio, (span[0], span[-1]))))} times)"
-            for each, span in spans
-            if span
-        ]
-        if named:
-            yield f"the values move most with {join_words(named)}"
+        large = sorted((each for each in clear if any(each.ratios)), key=self._size, reverse=True)[:MOST_LISTED]
+        if named := [f"{each.change} (a factor of up to {format_ratio(self._size(each))})" for each in large]:
+            yield f"{self.writer.subject} changes most with {join_words(named)}"
 
 
 def _group_by_summary(effects: Sequence[Effect]) -> Iterator[str]:
-    """Yield a clause for each of the first few summaries, and count the rest. A missing ranking comes last."""
-    summaries = sorted(dict.fromkeys(each.summary for each in effects), key=lambda text: text.startswith(_NO_RANKING))
-    for summary in summaries[:MOST_CLAUSES]:
-        yield f"with {_join_changes([each for each in effects if each.summary == summary])}, {summary}"
-    if rest := sum(each.summary in summaries[MOST_CLAUSES:] for each in effects):
-        yield f"the table has {rest} more"
+    """Yield a clause for each summary, without the margin that the table has."""
+    alike: dict[str, list[Effect]] = {}
+    for each in effects:
+        alike.setdefault(each.summary.partition(" (")[0], []).append(each)
+    return (f"with {_join_changes(some)}, {summary}" for summary, some in alike.items())
 
 
 def _join_changes(effects: Sequence[Effect]) -> str:

@@ -53,7 +53,7 @@ def write_answer(comparison: Comparison, notes: Sequence[Caveat] = ()) -> tuple[
         *(as_line(design, name_condition(design, note.variants), note.summary) for note in notes if note.kind == RATES),
         *_mention_timers(comparison),
         *(note.text for note in notes if note.kind == PACES),
-        *(as_line(design, "", templates.NO_RARE_EVENTS) for each in design.factors if each.key == FLIGHT),
+        *(templates.NO_RARE_EVENTS for each in design.factors if each.key == FLIGHT),
     ]
     return Answer(lines, found.contrasts), [*writer.find_clusters(), *writer.find_wide_intervals()]
 

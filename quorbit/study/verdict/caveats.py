@@ -10,7 +10,7 @@ import math
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import chain
+from itertools import chain, groupby
 from statistics import mean, median
 from typing import Final
 
@@ -79,13 +79,13 @@ def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[st
     """Find the reasons why a study's values of `metric` may mislead, such as stalled runs or a partitioned network."""
     # If several reasons explain why a variant's latency covers only part of a run, only the most specific is reported.
     valid = {name: [row for row in rows if row.counts_for(metric)] for name, rows in runs.items()}
-    stopped = dict(_find_stopped(valid)) if metric.among else {}
+    stopped = dict(_find_stopped(valid)) if metric.misses_stops else {}
     unranked = {name: f"stopped after {format_duration(after_s, digits=2)}" for name, after_s in stopped.items()}
     if metric.is_success:
-        unranked = dict.fromkeys(find_open_rates(runs), "undecided in too many runs")
+        unranked = dict.fromkeys(_find_open_rates(runs), "undecided in too many runs")
     if len(unranked) == len(runs):  # none has an advantage then
         unranked = {}
-    found = [*_describe_stopped(stopped), *(() if metric.is_success else _find_partitions(runs))]
+    found = [*_describe_stopped(stopped, metric), *(() if metric.is_success else _find_partitions(runs))]
     if metric.is_success:
         found += _describe_open_rates(metric, runs)
     for key, among in metric.among:
@@ -115,7 +115,9 @@ def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[st
         unranked = dict.fromkeys(clustered, "clustered placement") | unranked
     found += [*_find_silent_replicas(runs, design), *_find_idle_keys(valid, design)]
     doubts = (each for each in found if each.is_doubt and not _is_fair(each, valid))
-    return Caveats(found, unranked, frozenset(unranked).union(*(each.variants for each in doubts)))
+    # The interval of a success rate lets all its undecided runs fail, or none, so a pair with it is safe.
+    doubtful = frozenset(() if metric.is_success else unranked).union(*(each.variants for each in doubts))
+    return Caveats(found, unranked, doubtful)
 
 
 def _is_fair(doubt: Caveat, runs: Runs) -> bool:
@@ -210,7 +212,7 @@ def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
         furthest[row.repetition] = max(furthest.get(row.repetition, 0.0), _last_final_share(row))
     for name, rows in made.items():
         if rows and all(_has_stopped(row, furthest[row.repetition]) for row in rows):
-            yield name, median(row.last_final_s for row in rows)
+            yield name, median(row.numbers.get("outcome.at_s", row.last_final_s) for row in rows)
 
 
 def _has_stopped(row: Row, furthest: float) -> bool:
@@ -250,10 +252,10 @@ def _last_final_share(row: Row) -> float:
     return row.last_final_s / row.numbers["engine.virtual_s"]
 
 
-def _describe_stopped(stopped: Mapping[str, float]) -> Iterator[Caveat]:
+def _describe_stopped(stopped: Mapping[str, float], metric: Metric) -> Iterator[Caveat]:
     if stopped:
         after = format_times(stopped.values())
-        text = f"Stopped after {after}: times cover only the blocks before that."
+        text = f"Stopped after {after}: {'times' if metric.among else 'values'} cover only the blocks before that."
         yield Caveat("stopped", list(stopped), f"the chain stopped after {after}", text)
 
 
@@ -264,7 +266,9 @@ def _describe_undecided(runs: Runs, metric: Metric) -> Iterator[Caveat]:
     if names := [name for name, rows in paused.items() if rows]:
         advice = advise_duration(chain.from_iterable(paused.values()), metric)
         text = f"Undecided: runs end in a long pause, and times cover only the blocks before it; {advice}."
-        yield Caveat(UNDECIDED, names, "runs end in a long pause", text, comparable=True)
+        # Any run may end while the next leaders are down. A variant whose runs mostly do so has stalled.
+        for has_stalled, some in groupby(names, key=lambda name: 2 * len(paused[name]) > len(runs[name])):
+            yield Caveat(UNDECIDED, list(some), "runs end in a long pause", text, comparable=not has_stalled)
 
 
 def _describe_open_rates(metric: Metric, runs: Runs) -> Iterator[Caveat]:
@@ -277,13 +281,11 @@ def _describe_open_rates(metric: Metric, runs: Runs) -> Iterator[Caveat]:
             low, high = (100 * (sum(values) + more) / total for more in (0, undecided))
             clause = f"undecided in {undecided} of {total} runs, so {low:.3g} to {high:.3g} % of them succeed"
             found.setdefault(clause, []).append(name)
-    too_open = find_open_rates(runs)
     for clause, names in found.items():
-        text = f"U{clause[1:]}. The rate counts only decided runs."
-        yield Caveat(UNDECIDED, names, clause, text, comparable=names[0] not in too_open)
+        yield Caveat(UNDECIDED, names, clause, f"U{clause[1:]}. The rate counts only decided runs.", comparable=True)
 
 
-def find_open_rates(runs: Runs) -> list[str]:
+def _find_open_rates(runs: Runs) -> list[str]:
     """Return the variants with too many undecided runs for a success rate."""
     undecided = {name: sum(row.outcome == UNDECIDED for row in rows) for name, rows in runs.items()}
     return [name for name, count in undecided.items() if count > MOST_UNDECIDED * len(runs[name])]

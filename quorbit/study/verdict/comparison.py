@@ -136,8 +136,8 @@ class Comparison:
         are.
         """
         found, metric = self.estimates, self.metric
-        pooled = found if metric.is_share else None
-        if self.repetitions < 2 and not (metric.is_share or metric.is_success):
+        pooled = found if metric.is_share or metric.is_success else None
+        if self.repetitions < 2 and pooled is None:
             pairs = map(frozenset, combinations(names, 2))
             return {pair for pair in pairs if not math.isclose(*(found[one].mean for one in pair), rel_tol=NEGLIGIBLE)}
         values = {name: self.values[name] for name in names}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final
+from typing import Final, Literal
 
 from quorbit.scenario.labels import PERCENT
 from quorbit.study.design.factors import Design, drop_shared_words, join_words
@@ -13,7 +13,7 @@ from quorbit.study.metrics.ranking import Estimate
 from quorbit.study.metrics.units import format_ratio
 from quorbit.study.verdict import templates
 from quorbit.study.verdict.comparison import finite
-from quorbit.study.verdict.names import as_line, name_condition, name_key, name_values, with_values
+from quorbit.study.verdict.names import FLIGHT, as_line, name_condition, name_key, name_values, with_values
 from quorbit.study.verdict.pairs import Pair
 from quorbit.study.verdict.wording import Writer
 from quorbit.time_units import three_digits
@@ -59,6 +59,7 @@ class _Line:
     def __init__(self, writer: Writer, pairs: Sequence[Pair], is_trade_off: bool) -> None:
         self.writer, self.design, self.pairs, self.is_trade_off = writer, writer.design, pairs, is_trade_off
         self.first = pairs[0]
+        self.by: Literal["ratio", "difference"] = "difference" if self.first.by_difference else "ratio"
         self.factor = self.design.factors[self.first.factor]
         self.a, self.b = ([pair.names[side] for pair in pairs] for side in (0, 1))
 
@@ -71,7 +72,7 @@ class _Line:
             metric=self.writer.metric.text,
             key=self.factor.key,
             word=self.first.word,
-            by="difference" if self.first.by_difference else "ratio",
+            by=self.by,
             pairs=sizes,
             sentence=self._write(),
         )
@@ -95,18 +96,20 @@ class _Line:
             span=templates.FROM_TO.format(b=first, a=last),
             are="are" if a[1:] else "is",
             show="show" if a[1:] else "shows",
-            value=self._with_keys(self.writer.format_means(self.a) + self.writer.unit.suffix),
+            value=self._describe_value(),
             size=self._describe_size() if self.first.direction else "",
             margin=self._describe_margin() if word is Word.WITHIN else "",
             interval=self._describe_interval(),
         )
-        return as_line(self.design, name_condition(self.design, self.a, without=self.first.factor), clause)
+        clause = templates.TRADE_OFF.format(finding=clause) if self.is_trade_off else clause
+        condition = name_condition(self.design, self.a, without=self.first.factor)
+        return as_line(self.design, " and ".join(filter(None, (self.writer.setting, condition))), clause)
 
     def _choose_templates(self) -> Mapping[Word, str]:
         if self.is_trade_off:
             return templates.LEVELS
         if self.factor.numeric:
-            return templates.EXTREMES if self.first.are_extremes else templates.TRENDS
+            return templates.OVER_THE_ORBIT if self.factor.key == FLIGHT else templates.TRENDS
         return templates.SPEEDS if self.writer.metric.is_latency else templates.LEVELS
 
     def _list_values(self, variants: Iterable[str]) -> list[int]:
@@ -120,32 +123,33 @@ class _Line:
             for index, factor in enumerate(design.factors)
             if any(len({design.variants[name][index] for name in side}) > 1 for side in (self.a, self.b))
         ]
-        is_range = keys and " to " in text
-        return templates.RANGE.format(range=text, keys=join_words(keys)) if is_range else text
+        template = templates.RANGE if " to " in text else templates.CONSTANT
+        return template.format(range=text, keys=join_words(keys)) if keys else text
+
+    def _describe_value(self) -> str:
+        text = self.writer.format_means(self.a) + self.writer.unit.suffix
+        return self._with_keys(text) if " to " in text else text
 
     def _describe_size(self) -> str:
         """Give the range of several pairs, or the values of one. A clear pair also has its size and interval."""
         sizes = [_turn_up(pair) for pair in self.pairs]
-        size = self._format_range([each.mean for each in sizes]) + self._suffix
-        size = templates.DIFFERENCE.format(size=size) if self.first.by_difference else size
+        size = templates.SIZES[self.by].format(size=self._format_range([each.mean for each in sizes]))
         if sizes[1:]:
             return self._with_keys(size)
         template = templates.FROM_TO if self._choose_templates() is templates.TRENDS else templates.AGAINST
         values = template.format(a=self.writer.format_means(self.a), b=self.writer.format_means(self.b))
         values += self.writer.unit.suffix
-        if not self.first.word.is_clear:
-            return values
-        ends = self._format_range([sizes[0].low, sizes[0].high])
-        return (templates.SIZE if " to " in ends else templates.EXACT_SIZE).format(values=values, size=size, ends=ends)
+        if " to " in (ends := self._format_range([sizes[0].low, sizes[0].high])):
+            size = templates.WITH_INTERVAL.format(size=size, ends=ends)
+        return f"{values}, {size}" if self.first.word.is_clear else values
 
     def _describe_interval(self) -> str:
+        ends = [end for pair in self.pairs for end in (pair.size.low, pair.size.high)]
         if self.first.word is Word.UNTESTED:
             return templates.UNTESTED
-        ends = [end for pair in self.pairs for end in (pair.size.low, pair.size.high)]
         if min(ends) == max(ends):
             return templates.NO_INTERVAL
-        template = templates.INTERVALS if self.pairs[1:] else templates.INTERVAL
-        return template.format(ends=self._format_range(ends) + self._suffix)
+        return templates.INTERVAL.format(by=self.by, ends=self._format_range(ends))
 
     def _describe_margin(self) -> str:
         """Give the largest difference that the intervals allow. Beside a rate, a bare percentage would be ambiguous."""
@@ -158,15 +162,10 @@ class _Line:
 
     def _format_range(self, sizes: Sequence[float]) -> str:
         ends, unit = (min(sizes), max(sizes)), self.writer.unit
-        texts = (three_digits(end / unit.size) if self.first.by_difference else format_ratio(end) for end in ends)
-        return " to ".join(dict.fromkeys(texts))
-
-    @property
-    def _suffix(self) -> str:
-        """What follows a size."""
         if not self.first.by_difference:
-            return " times"
-        return " percentage points" if self.writer.unit.name == PERCENT else self.writer.unit.suffix
+            return " to ".join(dict.fromkeys(map(format_ratio, ends)))
+        suffix = " percentage points" if unit.name == PERCENT else unit.suffix
+        return " to ".join(dict.fromkeys(three_digits(end / unit.size) for end in ends)) + suffix
 
 
 def _turn_up(pair: Pair) -> Estimate:

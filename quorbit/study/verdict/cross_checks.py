@@ -25,12 +25,14 @@ from quorbit.report.number_format import counted
 from quorbit.study.design.factors import Design, join_words
 from quorbit.study.runs.checked_runs import CrossChecks, is_sound
 from quorbit.study.runs.row import Row
+from quorbit.study.verdict import templates
 from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.names import as_line, name_condition, name_values
 
 Doubts = Mapping[str, Sequence[RunCaveat]]
 """By variant, the caveats on a missing transport or missing queues that no check has settled."""
 LEADING_FACTOR: Final = 2.0
-"""A note with a larger measured factor is a part of the verdict."""
+"""A larger measured factor gets a line in the verdict."""
 
 
 def with_network_notes(
@@ -170,17 +172,11 @@ def _advise_whole_runs(reruns: Sequence[Rerun], design: Design, may_count: bool)
     return f"for whole runs, add {command_line('--set', *settings)}"
 
 
-def find_leading_note(comparison: Comparison, checks: CrossChecks) -> str:
-    """Return the footnote with the largest measured factor, if that exceeds `LEADING_FACTOR`; otherwise ""."""
-    notes = [
-        (rerun.factor, note.text)
-        for variant, check in checks.items()
-        for rerun, caveat in zip(check.notable, check.caveats(), strict=True)
-        for note in comparison.caveats.found
-        if note.kind == caveat.kind and variant in note.variants
-    ]
-    factor, text = max(notes, default=(1.0, ""))
-    return text if factor > LEADING_FACTOR else ""
+def describe_large_factor(checks: CrossChecks) -> list[str]:
+    """Return a line if a fuller model has moved a figure by more than `LEADING_FACTOR`. A footnote has the details."""
+    moved = [(rerun.factor, rerun.name) for check in checks.values() for rerun in check.notable]
+    factor, model = max(moved, default=(1.0, ""))
+    return [templates.FAR_OFF.format(model=model, factor=format_factor(factor))] if factor > LEADING_FACTOR else []
 
 
 def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterator[str]:
@@ -190,19 +186,20 @@ def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterato
         {name: check.one_antenna for name, check in checks.items() if check.one_antenna},
     ):
         if changes := list(_find_new_leaders(comparison, reruns)):
-            factor, new, old = max(changes)
-            label = comparison.design.label
-            yield (
-                f"But with {reruns[new].name}, {label(new)} may be ahead: in a few blocks,"
-                f" {label(old)} then takes {format_factor(factor)} times as long."
-            )
+            ratio, key, new, old = max(changes)
+            design = comparison.design
+            a, b = (name_values(design.factors[key], [design.variants[name][key]]) for name in (new, old))
+            clause = templates.NEW_LEADER.format(a=a, b=b, model=reruns[new].name, factor=format_factor(ratio))
+            yield as_line(design, name_condition(design, [new], without=key), clause)
 
 
-def _find_new_leaders(comparison: Comparison, reruns: Mapping[str, Rerun]) -> Iterator[tuple[float, str, str]]:
-    """Yield (factor, new leader, old leader) for each group of variants whose leader falls behind."""
+def _find_new_leaders(comparison: Comparison, reruns: Mapping[str, Rerun]) -> Iterator[tuple[float, int, str, str]]:
+    """Yield (ratio, key, new leader, old leader) for each group of named values whose leader falls behind."""
     design, estimates = comparison.design, comparison.estimates
     times = {name: each for name, rerun in reruns.items() for each in rerun.times if _scales_with(comparison, each)}
-    for group in (group for factor in range(len(design.factors)) for group in design.groups(factor)):
+    keys = (key for key, factor in enumerate(design.factors) if not factor.numeric)
+    groups = [(key, group) for key in keys for group in design.groups(key)]
+    for key, group in groups:
         means = {name: estimates[name].mean for name in group if estimates[name].count}
         means = {name: mean for name, mean in means.items() if name not in comparison.caveats.unranked}
         old = min(means, key=means.__getitem__, default="")
@@ -219,7 +216,7 @@ def _find_new_leaders(comparison: Comparison, reruns: Mapping[str, Rerun]) -> It
         # One repetition's ratio need not hold for the others, so the reruns themselves must show the lead too.
         seen = times[old].estimate_ms / times[new].estimate_ms
         if scaled[old] > NOTABLE_RATIO * scaled[new] > 0 and seen > NOTABLE_RATIO:
-            yield seen, new, old
+            yield seen, key, new, old
 
 
 def _scales_with(comparison: Comparison, time: ScaledTime) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Sequence
 from typing import Final
 
@@ -12,6 +13,7 @@ from quorbit.study.metrics.labels import is_count
 MOST_CONDITIONS: Final = 3
 """A set of variants that takes more conditions to name is only counted."""
 FLIGHT: Final = "at_s"
+_PREPOSITIONS: Final = ("on ", "in ", "over ", "relayed ", "with")
 
 
 def name_key(factor: Factor) -> str:
@@ -23,36 +25,37 @@ def name_key(factor: Factor) -> str:
 
 
 def name_values(factor: Factor, indices: Sequence[int], conjunction: str = "and") -> str:
-    """Name some values of a key so that they need no heading: "PBFT and Raft", "altitude 550 km"."""
-    levels = [factor.levels[index] for index in indices]
+    """Name some values of a key so that they need no heading: "PBFT and Raft", "an altitude of 550 km"."""
+    levels, noun = [factor.levels[index] for index in indices], factor.label.noun
     needs_key = all(factor.spell_out(level) != level.phrase for level in levels)
-    if factor.numeric:
-        text = list_levels(factor, indices, conjunction)
-    else:
+    if not factor.numeric:
         text = join_words([_quote(factor, level) for level in levels], conjunction)
-    return f"{factor.label.noun} {text}" if needs_key else text
+        return f"{noun} {text}" if needs_key else text
+    text = list_levels(factor, indices, conjunction)
+    return f"{'an' if re.match('[aeiouAEIOU](?!ne-)', noun) else 'a'} {noun} of {text}" if needs_key else text
 
 
 def _quote(factor: Factor, level: Level) -> str:
-    """Put a name into quotation marks if it would read as ordinary words, unlike "PBFT" or "s7"."""
-    name = level.phrase
-    if not factor.named and (level.number is not None or factor.spell_out(level) == name):
-        return name
-    is_word = name.isalpha() and name[1:] == name[1:].lower() and name not in label_of(PROTOCOL).values.values()
-    return f'"{name}"' if is_word or name.isdigit() or not name.replace("-", "").isalnum() else name
+    """Put a name into quotation marks if a user chose it, or if it is a bare word. Those of protocols need none."""
+    is_word = level.number is None and factor.spell_out(level) != level.phrase
+    is_own = factor.named and (level.phrase not in label_of(PROTOCOL).values.values() or " " in level.phrase)
+    return f'"{level.phrase}"' if is_word or is_own else level.phrase
 
 
 def with_values(factor: Factor, indices: Sequence[int], conjunction: str = "and") -> str:
     """Name some values of a key as an adverbial: "with PBFT", "on the ground", "after 500 s of flight"."""
     if factor.key == FLIGHT:
         return f"after {list_levels(factor, indices, conjunction)} of flight"
-    phrase = name_values(factor, indices, conjunction)
-    return phrase if phrase.startswith(("on ", "in ", "over ", "relayed ", "with")) else f"with {phrase}"
+    phrases = [name_values(factor, [index]) for index in indices]
+    if not any(each.startswith(_PREPOSITIONS) for each in phrases):
+        return f"with {name_values(factor, indices, conjunction)}"
+    return join_words([each if each.startswith(_PREPOSITIONS) else f"with {each}" for each in phrases], conjunction)
 
 
 def name_condition(design: Design, variants: Collection[str], without: int | None = None) -> str:
     """Say what sets `variants` apart, ignoring the key `without`: "with PBFT and 4 replicas", or "" if nothing does."""
     keys = [index for index in range(len(design.factors)) if index != without]
+    keys.sort(key=lambda key: design.factors[key].numeric)
     factors = [design.factors[index] for index in keys]
     chosen, every = (
         {tuple(design.variants[name][key] for key in keys) for name in some} for some in (variants, design.variants)

@@ -84,7 +84,7 @@ def _judge_move(writer: Writer, placement: Placement, point: _Point, bias: float
         return f"{subject} is {lower}", ""
     if set(signs) == {-1, 1}:
         return unknown, "the models of Starlink disagree"
-    return unknown, "only one model shows a clear change" if any(signs) else ""
+    return unknown, "only one model of Starlink shows a clear change" if any(signs) else ""
 
 
 def _sign_of(writer: Writer, paired: Contender, reference: str) -> int:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from quorbit.result.outcome import SPLIT, STOPPED, UNSAFE
@@ -29,8 +31,6 @@ class Pair(NamedTuple):
     size: Estimate
     """The ratio of the variant to its reference or, with `by_difference`, their difference."""
     by_difference: bool
-    are_extremes: bool = False
-    """True for the highest and the lowest value of a curve."""
 
     @property
     def names(self) -> tuple[str, str]:
@@ -47,14 +47,14 @@ class Pair(NamedTuple):
         """1 if the variant seems higher than its reference, -1 if lower, and otherwise 0."""
         change = self.size.mean if self.by_difference else self.size.mean - 1
         is_negligible = not self.by_difference and abs(change) < NEGLIGIBLE and self.word is Word.UNTESTED
-        if is_negligible or self.word in (Word.EQUAL, Word.WITHIN, Word.UNCLEAR):
+        if is_negligible or self.word.is_close or self.word is Word.UNCLEAR:
             return 0
         return (change > 0) - (change < 0)
 
     @property
     def form(self) -> tuple[object, ...]:
         """What all pairs of a line must share."""
-        return self.word, self.direction, self.by_difference, self.are_extremes
+        return self.word, self.direction, self.by_difference
 
 
 def find_pairs(comparison: Comparison, factors: Iterable[int], *, is_exact: bool) -> list[Pair]:
@@ -65,18 +65,14 @@ def find_pairs(comparison: Comparison, factors: Iterable[int], *, is_exact: bool
     best_first = _rank_values(comparison, {name for _, names in groups for name in names})
     for factor, names in groups:
         apart = comparison.find_differences(names, claims=len(groups))
-        extremes = None
+        judge = partial(_judge, comparison, factor, apart=apart, is_exact=is_exact)
         if design.factors[factor].numeric:
-            extremes = _find_extremes(comparison, factor, names, apart)
-            chosen = [extremes or (names[-1], names[0])]
+            pairs += _judge_curve(comparison, names, judge, apart)
         elif design.has_baseline(factor):
-            chosen = [(names[0], name) for name in names[1:]]
+            pairs += [judge(names[0], name) for name in names[1:]]
         else:
-            best = min(names, key=lambda name: best_first[factor].index(design.variants[name][factor]))
-            chosen = [(name, best) for name in names if name != best]
-        for name, reference in chosen:
-            pair = _judge(comparison, factor, name, reference, apart, is_exact=is_exact)
-            pairs.append(pair._replace(are_extremes=extremes is not None))
+            best, *others = sorted(names, key=lambda name: best_first[factor].index(design.variants[name][factor]))
+            pairs += [judge(name, best) for name in others]
     return pairs
 
 
@@ -84,33 +80,39 @@ def find_comparable(comparison: Comparison, group: Sequence[str]) -> list[str]:
     """Leave out the variants with a doubtful value, and those that fail more often, which could flatter their mean."""
     doubtful = comparison.caveats.doubtful
     valued = [name for name in group if comparison.estimates[name].count and name not in doubtful]
-    failures = {name: count_failures(comparison, name) for name in valued}
+    failures = {name: _count_failures(comparison, name) for name in valued}
     least = min(failures.values(), default=0)
     return [name for name in valued if failures[name] == least]
 
 
-def count_failures(comparison: Comparison, name: str) -> int:
-    """Count the repetitions without a value. A latency also fails in a run that did not go on, since it misses that."""
+def _count_failures(comparison: Comparison, name: str) -> int:
+    """Count the repetitions without a value, and those whose value misses that the chain did not go on."""
     metric, rows = comparison.metric, comparison.runs[name]
     valued = [row for row in rows if metric.value(row.numbers, ok=row.counts_for(metric)) is not None]
-    sound = [row for row in valued if not (metric.among and row.outcome in (STOPPED, SPLIT, UNSAFE))]
+    sound = [row for row in valued if not (metric.misses_stops and row.outcome in (STOPPED, SPLIT, UNSAFE))]
     # The interval of a success rate allows for its undecided runs.
     return comparison.repetitions - len(sound) - sum(is_open(row, metric) for row in rows)
 
 
 def _rank_values(comparison: Comparison, names: Collection[str]) -> list[list[int]]:
     """Order each key's values by the best of their variants among `names`. All settings then share a reference."""
-    design, sign = comparison.design, -1 if comparison.metric.more_is_better else 1
-    ranked = sorted(names, key=lambda name: (sign * comparison.estimates[name].mean, design.variants[name]))
-    return [list(dict.fromkeys(values)) for values in zip(*(design.variants[name] for name in ranked), strict=True)]
+    ranked = (comparison.design.variants[each.name] for each in comparison.standings if each.name in names)
+    return [list(dict.fromkeys(values)) for values in zip(*ranked, strict=True)]
 
 
-def _find_extremes(comparison: Comparison, factor: int, curve: Sequence[str], apart: Apart) -> tuple[str, str] | None:
-    """Return the highest and the lowest variant of a curve whose ends would mislead; otherwise None."""
+def _judge_curve(
+    comparison: Comparison, curve: Sequence[str], judge: Callable[[str, str], Pair], apart: Apart
+) -> list[Pair]:
+    """Compare a curve's last value with its first. Where that would hide a turn, compare the parts around it."""
     lowest, *_, highest = sorted(curve, key=lambda name: comparison.estimates[name].mean)
-    turns = any(all(frozenset((one, end)) in apart for end in (curve[0], curve[-1])) for one in (lowest, highest))
-    # A curve over the orbit may turn many times, and its ends meet.
-    return (highest, lowest) if turns or comparison.design.factors[factor].key == FLIGHT else None
+    ends, extremes = judge(curve[-1], curve[0]), judge(highest, lowest)
+    if comparison.design.factors[ends.factor].key == FLIGHT:  # it may turn many times, and its ends meet
+        return [extremes]
+    turns = [one for one in extremes.names if all(frozenset((one, end)) in apart for end in ends.names)]
+    if ends.word.is_close and not extremes.word.is_close:
+        turns = turns or list(extremes.names)
+    corners = [name for name in curve if name in (*ends.names, *turns)]
+    return [judge(after, before) for before, after in pairwise(corners)]
 
 
 def _judge(comparison: Comparison, factor: int, name: str, reference: str, apart: Apart, *, is_exact: bool) -> Pair:

@@ -7,7 +7,7 @@ from typing import Final
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNEVEN, UNSAFE
 from quorbit.study.findings import Word
 
-# Findings. `a` and `b` are two values of the varied `key`, and `span` leads from `b` to `a`.
+# Findings. `a` and `b` are values of the varied `key`, and `span` leads from `b` to `a`.
 
 LEVELS: Final = {
     Word.HIGHER: "{metric} is higher {with_a} than {with_b}: {size}",
@@ -29,48 +29,52 @@ TRENDS: Final = {
     Word.LOWER: "{metric} falls as {key} grows {span}: {size}",
     Word.PERHAPS_HIGHER: "{metric} perhaps rises as {key} grows {span}: {size}",
     Word.PERHAPS_LOWER: "{metric} perhaps falls as {key} grows {span}: {size}",
-    Word.EQUAL: "{metric} stays at {value} when {key} goes {span}",
-    Word.WITHIN: "{metric} stays within {margin} when {key} goes {span}",
-    Word.UNCLEAR: "{metric} shows no clear change when {key} goes {span} ({interval})",
+    Word.EQUAL: "changing {key} {span} leaves {metric} at {value}",
+    Word.WITHIN: "changing {key} {span} moves {metric} by at most {margin}",
+    Word.UNCLEAR: "changing {key} {span} has no clear effect on {metric} ({interval})",
 }
-EXTREMES: Final = LEVELS | {
+OVER_THE_ORBIT: Final = LEVELS | {
     Word.HIGHER: "{metric} is highest {with_a} and lowest {with_b}: {size}",
     Word.PERHAPS_HIGHER: "{metric} is perhaps highest {with_a} and lowest {with_b}: {size}",
-    Word.EQUAL: "{metric} stays at {value} over {key}",
-    Word.WITHIN: "{metric} stays within {margin} over {key}",
+    Word.EQUAL: "{metric} stays at {value} over the flight",
+    Word.WITHIN: "{metric} stays within {margin} over the flight",
     Word.UNCLEAR: "{metric} shows no clear change between its high {with_a} and its low {with_b} ({interval})",
 }
-UNTESTED: Final = "untested, for lack of repetitions"
+TRADE_OFF: Final = "however, {finding}"
 AGAINST: Final = "{a} against {b}"
 FROM_TO: Final = "from {b} to {a}"
-SIZE: Final = "{values}, or {size} (95 % interval {ends})"
-EXACT_SIZE: Final = "{values}, or {size}"
-DIFFERENCE: Final = "a difference of {size}"
-RANGE: Final = "{range}, depending on {keys}"
-INTERVAL: Final = "95 % interval {ends}"
-INTERVALS: Final = "95 % intervals from {ends}"
+SIZES: Final = {"ratio": "a factor of {size}", "difference": "a difference of {size}"}
+WITH_INTERVAL: Final = "{size} (95 % interval {ends})"
+INTERVAL: Final = "95 % interval of the {by}: {ends}"
 NO_INTERVAL: Final = "the runs saw too few events for an interval"
+UNTESTED: Final = "untested, for lack of repetitions"
+RANGE: Final = "{range}, depending on {keys}"
+CONSTANT: Final = "{range}, whatever {keys}"
 
 ALONE: Final = "{metric} is {value}"
 NO_VALUES: Final = "no run has a value of {noun}"
-NO_PAIRS: Final = "the effect of {key} is unknown, because fewer than two of its values can be compared"
+NO_PAIRS: Final = "the effect of {key} is unknown, because too few results can be compared"
 
 # Trouble
 
 OUTCOMES: Final = {
-    UNSAFE: "safety failed{after}{runs}",
-    SPLIT: "the chain split{after}{runs}",
-    STOPPED: "the chain stopped{after}{runs}",
-    UNDECIDED: "it is too early{runs} to tell whether the chain goes on",
-    UNEVEN: "some replicas lost far more blocks than others{runs}",
+    UNSAFE: "safety failed{after} in {runs}",
+    SPLIT: "the chain split{after} in {runs}",
+    STOPPED: "the chain stopped{after} in {runs}",
+    UNDECIDED: "{runs} ended too early to tell whether the chain goes on",
+    UNEVEN: "some replicas lost far more blocks than others in {runs}",
 }
-NEVER_STARTED: Final = "the chain never started{runs}"
-AS_EXPECTED: Final = "no block became final{runs}, as the scenario expects"
+NEVER_STARTED: Final = "the chain never started in {runs}"
+AS_EXPECTED: Final = "no block became final in {runs}, as the scenario expects"
 TOO_SHORT: Final = "the runs are too short for finality, which {noun} does not need"
 UNKNOWN_CAUSE: Final = "the cause is not known, and it may be a long pause"
-NOT_COMPARED: Final = "{doubt}, so {noun} there is not compared"
+NOT_COMPARED: Final = "Such trouble can make a result look too good, so those results are left out of the comparisons."
 
 # What qualifies the findings
 
 TIMERS: Final = "timers, not the network, make most of a block's time: {cause}"
-NO_RARE_EVENTS: Final = "each value covers a short stretch of the flight, and misses rare events and the time between"
+FAR_OFF: Final = (
+    "These results may be far off: a short test that added {model} changed times by a factor of up to {factor}."
+)
+NEW_LEADER: Final = "{a} may be faster than {b} if the network has {model}: a factor of {factor} in a short test"
+NO_RARE_EVENTS: Final = "Each value covers only a short stretch of the flight, so rare events may be missed."

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
@@ -12,21 +13,23 @@ from quorbit.study.verdict import templates
 from quorbit.study.verdict.caveats import REVERSED, SILENT, advise_duration, format_times, normalise_warning
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.names import as_line, name_condition
+from quorbit.study.verdict.pairs import find_comparable
 
 _RESTATED: Final = {"partitioned": (SPLIT,)} | dict.fromkeys(("stopped", "incomplete", UNDECIDED), (STOPPED, UNDECIDED))
 """The outcomes that a kind of caveat only restates."""
 
 
 def describe_troubles(comparison: Comparison) -> list[str]:
-    """Return the lines on outcomes, and then those on any other reason why a variant is in no pair."""
+    """Return the lines on outcomes and on other doubts, and one that says if they keep variants out of pairs."""
+    design = comparison.design
     lines = describe_outcomes(comparison, [row for rows in comparison.runs.values() for row in rows])
     for caveat in comparison.caveats.found:
-        if not (variants := _find_untold(comparison, caveat)):
-            continue
-        clause = caveat.summary
-        if caveat.is_doubt and comparison.caveats.doubtful.issuperset(variants):
-            clause = templates.NOT_COMPARED.format(doubt=clause, noun=comparison.metric.label.noun)
-        lines.append(as_line(comparison.design, name_condition(comparison.design, variants), clause))
+        if variants := _find_untold(comparison, caveat):
+            lines.append(as_line(design, name_condition(design, variants), caveat.summary))
+    groups = (group for key in range(len(design.factors)) for group in design.groups(key) if group[1:])
+    left_out = (name for group in groups for name in {*group}.difference(find_comparable(comparison, group)))
+    if any(comparison.estimates[name].count for name in left_out):
+        lines.append(templates.NOT_COMPARED)
     return list(dict.fromkeys(lines))
 
 
@@ -49,11 +52,12 @@ def _fails_otherwise(comparison: Comparison, name: str) -> bool:
 
 def describe_outcomes(comparison: Comparison, rows: Sequence[Row]) -> list[str]:
     """Return the lines on those of the `rows` that were not healthy, the most serious first."""
-    alike: dict[tuple[str, bool, str], list[Row]] = {}
+    alike: dict[tuple[object, ...], list[Row]] = {}
     for kind in templates.OUTCOMES:
         for row in (row for row in rows if row.outcome == kind):
-            cause = normalise_warning(row.outcome_detail) if kind in (STOPPED, SPLIT) else ""
-            alike.setdefault((kind, _is_expected(row), cause), []).append(row)
+            # What follows "leaves" only says how a cut divides the votes.
+            cause = normalise_warning(row.outcome_detail.partition(" leaves ")[0]) if kind in (STOPPED, SPLIT) else ""
+            alike.setdefault((kind, _is_expected(row), "outcome.at_s" in row.numbers, cause), []).append(row)
     return [_describe_outcome(comparison, some) for some in alike.values()]
 
 
@@ -63,9 +67,9 @@ def _is_expected(row: Row) -> bool:
 
 
 def _describe_outcome(comparison: Comparison, rows: Sequence[Row]) -> str:
-    metric, kind, variants = comparison.metric, rows[0].outcome, {row.variant for row in rows}
+    metric, kind, variants = comparison.metric, rows[0].outcome, Counter(row.variant for row in rows)
     times_s = [row.numbers["outcome.at_s"] for row in rows if "outcome.at_s" in row.numbers]
-    made = sum(len(comparison.runs[name]) for name in variants)
+    counts = " to ".join(dict.fromkeys(str(end(variants.values())) for end in (min, max)))
     template, cause = templates.OUTCOMES[kind], _describe_cause(comparison, rows)
     if kind == UNDECIDED and all(not row.ok and row.counts_for(metric) and metric.key in row.numbers for row in rows):
         template, cause = templates.TOO_SHORT, ""
@@ -74,8 +78,8 @@ def _describe_outcome(comparison: Comparison, rows: Sequence[Row]) -> str:
     elif kind == STOPPED and not times_s:
         template = templates.NEVER_STARTED
     clause = template.format(
-        after=f" after {format_times(times_s)}" if len(times_s) == len(rows) else "",
-        runs=f" in {len(rows)} of {made} runs" if made > 1 else "",
+        after=f" after {format_times(times_s)}" if times_s else "",
+        runs=f"{counts} of {comparison.repetitions} runs" if comparison.repetitions > 1 else "the run",
         noun=metric.label.noun,
     )
     condition = name_condition(comparison.design, variants)

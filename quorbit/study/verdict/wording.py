@@ -23,7 +23,9 @@ CLUSTERS_MATTER: Final = 0.1
 class Writer:
     """The wording of one comparison's numbers. It remembers what the sentences so far have left open."""
 
-    def __init__(self, comparison: Comparison) -> None:
+    def __init__(self, comparison: Comparison, setting: str = "") -> None:
+        self.setting = setting
+        """A condition that all findings share, such as "as written"."""
         self.comparison, self.design, self.metric = comparison, comparison.design, comparison.metric
         self.estimates, self.noun = comparison.estimates, comparison.metric.label.noun
         self.subject = self.noun if self.metric.is_own else as_subject(self.metric.label)
