@@ -30,7 +30,7 @@ SLOW_START: Final = RunCaveat(
     detail="",
     remedy=f"to turn it off, add {command_line('--set', NO_RESTART)}",
 )
-"""The caveat of a run that often restarted in slow start, if no rerun has measured the effect."""
+"""The caveat of a run that often restarted in slow start, if a rerun would cost too much."""
 _EVENTS: Final = {
     FINALITY: "a block is final",
     CONFIRMATION: "a client has its confirmation",
@@ -134,6 +134,16 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
         return self.moves_delays or bool(self.moved_losses)
 
     @property
+    def is_slower(self) -> bool:
+        """True if a delay has risen by over a quarter."""
+        ratios = [self.mean_delay_ratio or 1.0, *(each.ratio for each in self.times)]
+        return max(ratios) > NOTABLE_RATIO
+
+    @property
+    def lengthens_delta(self) -> bool:
+        return any(each.startswith("consensus.delta_ms=") for each in self.settings)
+
+    @property
     def factor(self) -> float:
         """The largest factor by which a compared figure has risen or fallen."""
         ratios = [self.mean_delay_ratio, *(each.ratio for each in self.times), *(each.ratio for each in self.losses)]
@@ -186,8 +196,11 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
 
     @property
     def without_slow_start(self) -> Rerun | None:
-        """The rerun that tunes the scenario's own TCP, if it moves a time or a loss by over a quarter."""
-        return self.tuned if self.tuned is not None and not self.adds_transport and self.tuned.moves else None
+        """The rerun that tunes the scenario's own TCP, if that alone gains over a quarter."""
+        tuned = self.tuned
+        if tuned is None or self.adds_transport or tuned.lengthens_delta or tuned.is_slower:
+            return None
+        return tuned if tuned.moves else None
 
     @property
     def estimates(self) -> list[Rerun]:
@@ -196,10 +209,10 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
 
     @property
     def slow_start(self) -> RunCaveat | None:
-        """The caveat on slow start after idle: measured, or with the option alone if a suspect run had no rerun."""
+        """The caveat on slow start after idle: measured, or with the option alone if its rerun cost too much."""
         if (rerun := self.without_slow_start) is not None:
             return msgspec.structs.replace(SLOW_START, detail=rerun.describe(), remedy=rerun.remedy)
-        return SLOW_START if self.restarts_often and self.tuned is None else None
+        return SLOW_START if self.restarts_often and self.too_costly and self.tuned is None else None
 
     def caveats(self) -> Iterator[RunCaveat]:
         """Yield a caveat for each of the `notable` reruns."""

@@ -1,24 +1,26 @@
 """The one rule that advises on Δ after a run: it compares the timeouts with the times that the run's blocks took."""
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 import numpy as np
 
 from quorbit.consensus.effects import Reason
 from quorbit.consensus.membership import epoch_of
+from quorbit.consensus.replica import Chained, Dag, LaneCuts
+from quorbit.consensus.types import View
 from quorbit.diagnosis.caveats import NETWORK_KINDS, RunCaveat
 from quorbit.diagnosis.cuts import overlaps, passing_faults_ns
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.statistics import MS, percentile, reached_at
-from quorbit.network.arrays import NEVER_NS
+from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import three_digits
-from quorbit.world.build import broadcast_ms
+from quorbit.world.build import broadcast_ms, short_delta_warning
 from quorbit.world.run_settings import Setup, epoch_length_ns, leader_timeout, view_ns_of
 
 FEW_VIEW_CHANGES, FEW_PER_BLOCK = 2, 0.1
@@ -28,74 +30,184 @@ ENOUGH_VIEWS: Final = 10
 MARGIN: Final = 2
 """An advised Δ is this multiple of the blocks' time, and differs from the present one by at least this factor."""
 DELTA, TIMEOUT = "consensus.delta_ms", "consensus.timeout_ms"
+TOO_SHORT: Final = " is too short: "
 
 
 class BlockTimes:
     """The times that the blocks of live leaders took to reach a quorum, in a protocol with views."""
 
     def __init__(self, setup: Setup, metrics: BlockMetrics) -> None:
-        log, end_ns, scenario, committee = metrics.block_log, metrics.duration_ns, setup.scenario, setup.committee
-        key, value_ms = leader_timeout(setup)
-        view_ns = epoch_length_ns(scenario, setup.facts) or view_ns_of(scenario, setup.facts)
-        self.timeout_ms = view_ns / MS if key in (DELTA, TIMEOUT) else value_ms
-        held_ns = np.where(log.held_ns == NOT_YET, NEVER_NS, log.held_ns)
-        reached_ns = reached_at(held_ns, committee.quorum, committee.stakes)
-        until_ns, proposers = np.minimum(reached_ns, end_ns), [block.proposer for block in log.blocks]
+        self._setup, self._metrics, self._log = setup, metrics, metrics.block_log
+        self.timeout_ms = _timeout_ms(setup)
+        self.allowed_ms = self.timeout_ms / (setup.facts.timeout_deltas or 1)
+        """The part of the timeout that is meant for one message."""
+        held_ns = np.where(self._log.held_ns == NOT_YET, NEVER_NS, self._log.held_ns)
+        self.reached_ns = reached_at(held_ns, setup.committee.quorum, setup.committee.stakes)
+        self._until_ns = np.minimum(self.reached_ns, metrics.duration_ns)
+        self._waited_ms = (self._until_ns - self._log.proposed_ns) / MS
+        self.arrived = self._is_undisturbed(self._until_ns) & (self.reached_ns != NEVER_NS)
+        self.took_ms = self._waited_ms[self.arrived]
+
+    def are_late(self) -> bool:
+        """Return True if many blocks outlasted the timeout, or a part of it in a view that timed out."""
+        changes = [(at_ns, at_ns) for at_ns in self._log.view_changes_ns.values()]
+        is_overtaken = overlaps(self._log.proposed_ns, self._until_ns, changes)
+        limits_ms = np.where(is_overtaken, self.timeout_ms / 2, self.timeout_ms)
+        limits_ms[self._timed_out_needlessly()] = self.allowed_ms
+        # A lost or withheld block comes after a timer or never, so only the fastest is sure to show the network.
+        took_ms = self.took_ms.min(initial=np.inf) if _may_lose_blocks(self._setup) else self.took_ms
+        late = np.sum(took_ms > limits_ms[self.arrived])
+        fewest = FEW_VIEW_CHANGES if self._log.commits else 1
+        return bool(late >= max(fewest, FEW_PER_BLOCK * len(self.took_ms)))
+
+    def missing_ms(self) -> float:
+        """Return the longest wait for an overdue block that is larger than all that arrived; 0 if there is none."""
+        log, committee, end_ns = self._log, self._setup.committee, self._metrics.duration_ns
+        sizes = np.array([block.payload.size_bytes for block in log.blocks])
+        is_delivered = (self.reached_ns != NEVER_NS) | (log.committed_ns != NOT_YET).any(axis=1)
+        is_larger = sizes > sizes[is_delivered].max(initial=-1)
+        stayed_up = self._metrics.base & log.up_within(end_ns, end_ns)
+        has_quorum = stayed_up @ (committee.stakes or [1] * log.n) >= committee.quorum
+        could_arrive = log.published & has_quorum & self._is_undisturbed(self._until_ns)
+        is_missing = is_larger & could_arrive & (self._waited_ms > self.timeout_ms)
+        # A replica may discard the block of an earlier view, whose arrival is then not recorded.
+        seen_until_ns = np.array([log.view_changes_ns.get(View(block.view + 1), end_ns) for block in log.blocks])
+        return float((seen_until_ns - log.proposed_ns)[is_missing].max(initial=0)) / MS
+
+    def _is_undisturbed(self, until_ns: IntArray) -> BoolArray:
+        """Mark the blocks whose proposer is still up at `until_ns`, and which met no fault's end before."""
+        proposers = [block.proposer for block in self._log.blocks]
+        is_up: BoolArray = self._log.up_within(until_ns, until_ns)[range(len(proposers)), proposers]
         # After a fault, retransmissions may wait for as long again as it has lasted.
-        aftermaths = [(over_ns, 2 * over_ns - begin_ns) for begin_ns, over_ns in passing_faults_ns(setup)]
-        counts = metrics.base[range(len(proposers)), proposers] & ~overlaps(log.proposed_ns, until_ns, aftermaths)
-        took_ms, arrived = (until_ns - log.proposed_ns) / MS, counts & (reached_ns != NEVER_NS)
-        self.sorted_ms, self.arrivals_ns = np.sort(took_ms[arrived]), np.sort([*reached_ns[arrived], NEVER_NS])
-        sizes, up = np.array([block.payload.size_bytes for block in log.blocks]), log.up_within(end_ns, end_ns)
-        can_arrive = up[proposers] & ((metrics.base & up) @ (committee.stakes or [1] * log.n) >= committee.quorum)
-        is_larger = sizes > sizes[(reached_ns != NEVER_NS) | (log.committed_ns != NOT_YET).any(axis=1)].max(initial=-1)
-        self.missing_ms = float(took_ms[counts & can_arrive & log.published & is_larger].max(initial=0))
-        """The longest wait for a block that never arrived, and is larger than all that did."""
-        kinds = (FAULTS[fault.kind] for fault in scenario.active_faults)
-        is_lost = scenario.network.loss and scenario.network.transport.kind == "none"
-        if is_lost or not all(kind.stops_nodes or kind.harms == "places" for kind in kinds):
-            # A lost or withheld block comes after a timer or never, so only the fastest is sure to show the network.
-            took_ms[:], self.missing_ms = self.sorted_ms.min(initial=np.inf), 0.0
-        is_overtaken = overlaps(log.proposed_ns, until_ns, [(at_ns, at_ns) for at_ns in log.view_changes_ns.values()])
-        late = np.sum(arrived & (took_ms > np.where(is_overtaken, self.timeout_ms / 2, self.timeout_ms)))
-        self.are_late = bool(late >= max(FEW_VIEW_CHANGES if log.commits else 1, FEW_PER_BLOCK * arrived.sum()))
-        """True if many blocks outlasted the timeout, or both half of it and their view."""
+        aftermaths = [(over_ns, 2 * over_ns - begin_ns) for begin_ns, over_ns in passing_faults_ns(self._setup)]
+        return is_up & ~overlaps(self._log.proposed_ns, until_ns, aftermaths)
+
+    def _timed_out_needlessly(self) -> BoolArray:
+        """Mark the last block of each view that ran out of time, although its leader was live and no fault passed."""
+        ends_ns = _find_timeouts_ns(self._setup, self._metrics, self.timeout_ms)
+        is_struck = overlaps(self._log.proposed_ns, ends_ns, passing_faults_ns(self._setup))
+        timed_out: BoolArray = ends_ns != NEVER_NS
+        return timed_out & self._is_undisturbed(ends_ns) & ~is_struck
+
+
+def _find_timeouts_ns(setup: Setup, metrics: BlockMetrics, timeout_ms: float) -> IntArray:
+    """Return when each block's view ran out of time, if it is the last block of an honest leader; else `NEVER_NS`."""
+    log, shape = metrics.block_log, setup.facts.shape
+    ends_ns = np.full(len(log.blocks), NEVER_NS)
+    if isinstance(shape, Dag | LaneCuts):  # most of their blocks are no leader's
+        return ends_ns
+    rows = [row for row, block in enumerate(log.blocks) if block.proposer in setup.honest]
+    last_rows = {log.blocks[row].view: row for row in rows}
+    first_rows = {log.blocks[row].view: row for row in reversed(rows)}
+    longest_ns = timeout_ms * MS + seconds(setup.pace.interval_s)
+    for view, row in last_rows.items():
+        next_view = View(view + 1)
+        next_row = first_rows.get(next_view)
+        if next_row is None and isinstance(shape, Chained):  # the votes may have gone to a faulty leader
+            continue
+        if next_view in log.view_changes_ns:
+            ends_ns[row] = log.view_changes_ns[next_view]
+        elif next_row is not None and log.proposed_ns[next_row] - log.proposed_ns[row] > longest_ns:
+            # Some protocols, such as Simplex, go on without a view change, and only withhold the last vote.
+            ends_ns[row] = log.proposed_ns[next_row]
+    return ends_ns
+
+
+def _timeout_ms(setup: Setup) -> float:
+    key, value_ms = leader_timeout(setup)
+    if key not in (DELTA, TIMEOUT):
+        return value_ms
+    return (epoch_length_ns(setup.scenario, setup.facts) or view_ns_of(setup.scenario, setup.facts)) / MS
+
+
+def _may_lose_blocks(setup: Setup) -> bool:
+    network = setup.scenario.network
+    if network.loss and network.transport.kind == "none":
+        return True
+    kinds = (FAULTS[fault.kind] for fault in setup.scenario.active_faults)
+    return not all(kind.stops_nodes or kind.harms == "places" for kind in kinds)
 
 
 def timeout_warning(
     setup: Setup, metrics: BlockMetrics, drops: Collection[str], caveats: Iterable[RunCaveat]
 ) -> Iterator[str]:
     """Yield at most one warning on the timeouts. `drops` has the reasons for which messages never arrived."""
-    log, nothing_final, deltas = metrics.block_log, metrics.finality_ms is None, setup.facts.timeout_deltas
-    if deltas is None or not (log.view_changes_ns or nothing_final):
+    nothing_final = metrics.finality_ms is None
+    if setup.facts.timeout_deltas is None or not (metrics.block_log.view_changes_ns or nothing_final):
         return
     changes, many = _count_needless_timeouts(setup, metrics, lossy=bool(drops))
     if (many or nothing_final) and (rejection := _rejection_warning(setup, metrics, at_least=changes)):
         yield rejection
         return
-    times, (key, value_ms) = BlockTimes(setup, metrics), leader_timeout(setup)
-    follows = f"the timeout of {times.timeout_ms:g} ms that follows from " if key == DELTA else ""
-    timeout = f"{follows}{key} = {value_ms:.10g}"
-    slow_ms = percentile(times.sorted_ms, 0.9) if len(times.sorted_ms) else 0
-    took = f"blocks of live leaders took {three_digits(slow_ms)} ms to reach a quorum (90th percentile)"
-    least_ms = MARGIN * times.timeout_ms / deltas
-    # Some protocols, such as Simplex, go on without a view change, and only withhold the last vote.
-    is_stuck = nothing_final and len(log.views) >= ENOUGH_VIEWS and not (drops or setup.scenario.active_faults)
-    is_whole = {"receiver_down", "reset"}.issuperset(drops) and setup.world.network.contacts is None
-    if times.are_late or ((many or is_stuck) and slow_ms > times.timeout_ms / deltas):
-        yield f"{timeout} is too short: {took}; try {_option(setup, max(MARGIN * slow_ms, least_ms))}"
-    elif times.missing_ms > times.timeout_ms and is_whole:
-        missing = f"the largest block had reached no quorum after {three_digits(times.missing_ms)} ms"
-        yield f"{timeout} is too short: {missing}; it needs at least {_option(setup, max(times.missing_ms, least_ms))}"
+    times = BlockTimes(setup, metrics)
+    timeout = _name_timeout(setup)
+    if times.are_late() or (many and _slow_ms(times) > times.allowed_ms):
+        yield f"{timeout}{TOO_SHORT}{_advise_larger(setup, times)}"
+    elif limit := _advise_lower_limit(setup, times, drops):
+        yield f"{timeout}{TOO_SHORT}{limit}"
     elif many:
         needs = "must also cover the votes, the time to compute and the wait for the next block"
         yield f"{changes:,} views timed out without a fault, a lost message or late blocks; {timeout} {needs}"
-    elif key == DELTA and "delta_ms" not in setup.scenario.consensus.model_fields_set and slow_ms and log.commits:
-        views, delta_ms = _count_faulty_leaders(setup, metrics, times), _fit(setup, MARGIN * times.sorted_ms[-1])
-        is_ideal = any(each.kind in NETWORK_KINDS for each in caveats)  # their remedy makes blocks slower
-        if views * times.timeout_ms * MS > metrics.duration_ns / 2 and MARGIN * delta_ms <= value_ms and not is_ideal:
-            waited = f"replicas waited for faulty leaders for most of the run, in {views:,} views"
-            yield f"{waited}: {DELTA} was left out and is {value_ms:g}, but {took}; try {_option(setup, delta_ms)}"
+    elif not any(each.kind in NETWORK_KINDS for each in caveats):  # their remedy makes blocks slower
+        yield from _advise_smaller(setup, metrics, times)
+
+
+def has_short_timeouts(warnings: Iterable[str], caveats: Iterable[RunCaveat]) -> bool:
+    """Return True if a run was told to raise its timeouts."""
+    return any(TOO_SHORT in each for each in warnings) or any(each.kind == "short_timeout" for each in caveats)
+
+
+def with_one_delta(setup: Setup, warnings: Sequence[str]) -> list[str]:
+    """Leave out the Δ that was estimated before the run, if the run's blocks have given one."""
+    if not any(TOO_SHORT in each and f"{DELTA}=" in each for each in warnings):
+        return list(warnings)
+    estimated = set(short_delta_warning(setup.scenario, setup.world.delays))
+    return [each for each in warnings if each not in estimated]
+
+
+def _name_timeout(setup: Setup) -> str:
+    key, value_ms = leader_timeout(setup)
+    setting = f"{key} = {value_ms:.10g}"
+    return f"the timeout of {_timeout_ms(setup):g} ms that follows from {setting}" if key == DELTA else setting
+
+
+def _slow_ms(times: BlockTimes) -> float:
+    return percentile(np.sort(times.took_ms), 0.9) if len(times.took_ms) else 0
+
+
+def _describe(times: BlockTimes) -> str:
+    return f"blocks of live leaders took {three_digits(_slow_ms(times))} ms to reach a quorum (90th percentile)"
+
+
+def _advise_larger(setup: Setup, times: BlockTimes) -> str:
+    took = _describe(times)
+    delta_ms = MARGIN * max(_slow_ms(times), times.allowed_ms)
+    # Views that fail quickly keep TCP's windows open, which a longer timeout ends. The first block had no such help.
+    first_ms = times.took_ms[0]
+    if first_ms > delta_ms:
+        took += f", and the first took {three_digits(first_ms)} ms"
+    return f"{took}; try {_option(setup, max(delta_ms, first_ms))}"
+
+
+def _advise_lower_limit(setup: Setup, times: BlockTimes, drops: Collection[str]) -> str:
+    has_routes = {"receiver_down", "reset"}.issuperset(drops) and setup.world.network.contacts is None
+    if not has_routes or _may_lose_blocks(setup) or not (missing_ms := times.missing_ms()):
+        return ""
+    option = _option(setup, max(missing_ms, MARGIN * times.allowed_ms))
+    return f"the largest block had reached no quorum after {three_digits(missing_ms)} ms; try at least {option}"
+
+
+def _advise_smaller(setup: Setup, metrics: BlockMetrics, times: BlockTimes) -> Iterator[str]:
+    key, value_ms = leader_timeout(setup)
+    is_default = key == DELTA and "delta_ms" not in setup.scenario.consensus.model_fields_set
+    if not (is_default and _slow_ms(times) and metrics.block_log.commits):
+        return
+    views = _count_faulty_leaders(setup, metrics, times)
+    delta_ms = _fit(setup, MARGIN * times.took_ms.max())
+    if views * times.timeout_ms * MS > metrics.duration_ns / 2 and MARGIN * delta_ms <= value_ms:
+        waited = f"replicas waited for faulty leaders for most of the run, in {views:,} views"
+        option = _option(setup, delta_ms)
+        yield f"{waited}: {DELTA} was left out and is {value_ms:g}, but {_describe(times)}; try {option}"
 
 
 def _fit(setup: Setup, delta_ms: float) -> float:
@@ -105,13 +217,18 @@ def _fit(setup: Setup, delta_ms: float) -> float:
 
 def _option(setup: Setup, delta_ms: float) -> str:
     """Return the option that allows `delta_ms` for a message, and gives a slow chain the time for some blocks."""
-    scenario, (keys, _), delta_ms = setup.scenario, leader_timeout(setup), _fit(setup, delta_ms)
-    timeout_ms = (setup.facts.timeout_deltas or 1) * delta_ms + 2e3 * setup.pace.interval_s
+    scenario = setup.scenario
+    keys, _ = leader_timeout(setup)
+    delta_ms = _fit(setup, delta_ms)
+    timeout_ms = (setup.facts.timeout_deltas or 1) * delta_ms
+    if not setup.facts.timeout_follows_pace:
+        timeout_ms += 2e3 * setup.pace.interval_s
     settings = dict.fromkeys(keys.split(" and "), timeout_ms)
     if keys == DELTA or (keys == TIMEOUT and delta_ms > scenario.consensus.delta_ms):
         settings[DELTA] = delta_ms
-    if scenario.duration_blocks is None and scenario.duration_s < ENOUGH_VIEWS * delta_ms / 1e3:
-        settings["duration_s"] = ENOUGH_VIEWS * delta_ms / 1e3
+    needed_s = ENOUGH_VIEWS * delta_ms / 1e3
+    if scenario.duration_blocks is None and scenario.duration_s < needed_s:
+        settings["duration_s"] = needed_s
     return "--set " + " ".join(f"{key}={float(f'{value:.2g}'):.10g}" for key, value in settings.items())
 
 
@@ -120,9 +237,10 @@ def _count_faulty_leaders(setup: Setup, metrics: BlockMetrics, times: BlockTimes
     faults = zip(setup.scenario.fault, setup.world.episodes, strict=True)
     windows = [each.window for fault, some in faults if FAULTS[fault.kind].harms != "messages" for each in some]
     changes_ns = np.array(list(metrics.block_log.view_changes_ns.values()))
-    next_ns = times.arrivals_ns[np.searchsorted(times.arrivals_ns, changes_ns)]
-    ends = [(at_ns, at_ns) for _, at_ns in (*passing_faults_ns(setup), (0, metrics.duration_ns))]
     is_struck = overlaps(changes_ns, changes_ns, [(each.begin_ns, each.end_ns or NEVER_NS) for each in windows])
+    arrivals_ns = np.sort([*times.reached_ns[times.arrived], NEVER_NS])
+    next_ns = arrivals_ns[np.searchsorted(arrivals_ns, changes_ns)]
+    ends = [(at_ns, at_ns) for _, at_ns in (*passing_faults_ns(setup), (0, metrics.duration_ns))]
     return int(np.sum(is_struck & ~overlaps(changes_ns, next_ns, ends)))
 
 

@@ -46,6 +46,8 @@ def printed(result):
 
 # Timeouts
 
+SLOW_SIGNING = {"signatures": "modelled", "sign_us": 1500, "verify_us": 0}
+
 
 def with_timeout(protocol, timeout_ms, **tables):
     """Six replicas with a round trip of 20 ms."""
@@ -71,7 +73,7 @@ def test_a_timeout_that_covers_one_round_trip_but_not_three_phases_is_named():
 
 
 def test_a_timeout_is_named_where_it_prevents_finality_without_a_view_change():
-    result = with_timeout("simplex", 21, compute={"signatures": "modelled", "sign_us": 1500, "verify_us": 0})
+    result = with_timeout("simplex", 21, compute=SLOW_SIGNING)
     assert (result.consensus.committed_blocks, result.consensus.view_changes) == (0, 0)
     assert "consensus.timeout_ms = 21 is too short" in warnings(result)
 
@@ -92,6 +94,68 @@ def test_timeouts_without_late_blocks_get_no_larger_delta():
 def test_late_blocks_are_named_beside_a_crash():
     result = with_timeout("hotstuff", 8, fault=[fault("crash", "replica/1", 0)])
     assert "blocks of live leaders took 10 ms to reach a quorum" in warnings(result)
+
+
+@pytest.mark.parametrize(
+    ("protocol", "timeout_ms", "tables"),
+    [
+        ("raft", 12, {"fault": [fault("crash", "replica/5", 0)]}),
+        ("pbft", 22, {"fault": [fault("crash", "replica/5", 0)]}),
+        ("pbft", 22, {"network": {"model": "fixed", "delay_ms": 10, "loss": 0.01}}),
+        ("simplex", 21, {"fault": [fault("crash", "replica/5", 0)], "compute": SLOW_SIGNING}),
+    ],
+)
+def test_a_timeout_that_covers_the_block_but_not_the_votes_is_named_under_faults(protocol, timeout_ms, tables):
+    short = with_timeout(protocol, timeout_ms, **tables)
+    assert short.network.drops
+    (told,) = advice_on_timeouts(short)
+    followed = with_timeout(protocol, settings_in(told)["consensus.timeout_ms"], **tables)
+    assert followed.consensus.committed_blocks
+    assert not advice_on_timeouts(followed)
+
+
+@pytest.mark.parametrize("protocol", ["hotstuff2", "jolteon"])
+@pytest.mark.parametrize("kind", [{"kind": "crash"}, {"kind": "byzantine", "behaviour": "silent"}])
+def test_votes_that_went_to_a_faulty_leader_are_not_blamed_on_the_timeout(protocol, kind):
+    """Blocks take longer than Δ, but the timeout covers a whole view."""
+    tables = {"consensus": {"delta_ms": 20, "timeout_ms": 70}, "fault": [kind | {"target": "replica/2"}]}
+    result = run_matrix(protocol, constant(6, 10), 0.8, **tables)
+    assert result.consensus.view_changes >= 4
+    assert not advice_on_timeouts(result)
+
+
+def test_the_lower_limit_does_not_grow_with_the_run_where_late_blocks_are_discarded():
+    """Raft's followers campaign after one to two timeouts of 160 ms. Three copies of a block take 2.4 s."""
+    tables = {"committee": [{"on": "laboratory", "count": 4, "uplink_mbps": 1}], "workload": {"block_bytes": 100_000}}
+    tables |= {"network": {"model": "fixed", "delay_ms": 10, "transport": {"kind": "tcp"}}, "duration_s": 5}
+    result = simulate(make_scenario(tables | {"consensus": {"protocol": "raft", "delta_ms": 20}}))
+    (told,) = advice_on_timeouts(result)
+    assert "try at least" in told
+    assert 160 <= settings_in(told)["consensus.delta_ms"] < 2400
+
+
+def test_a_measured_delta_replaces_the_one_from_the_routes():
+    (told,) = run_matrix("simplex", constant(4, 10), 0.2, consensus={"delta_ms": 2}).warnings
+    assert settings_in(told)["consensus.delta_ms"] == 20
+
+
+@pytest.mark.validate
+def test_the_advice_covers_the_first_block_if_failing_views_kept_the_windows_open():
+    tables = {"committee": [{"on": "laboratory", "count": 4}], "workload": {"block_bytes": 300_000}, "duration_s": 2}
+    tables |= {"network": {"model": "fixed", "delay_ms": 20, "transport": {"kind": "tcp"}}}
+    scenario = tables | {"consensus": {"protocol": "simplex", "delta_ms": 5}, "compute": {"signatures": "modelled"}}
+    (told,) = advice_on_timeouts(simulate(make_scenario(scenario)))
+    assert "and the first took" in told
+    followed = simulate(make_scenario(scenario, set=settings_in(told)))
+    assert followed.consensus.committed_blocks > followed.consensus.view_changes == 0
+
+
+@pytest.mark.parametrize(("protocol", "advised_ms"), [("simplex", 60), ("jolteon", 200)])
+def test_the_block_interval_is_added_only_to_a_timer_that_runs_during_it(protocol, advised_ms):
+    """Δ becomes 20 ms. Simplex waits for 3 Δ, and Jolteon for 8 Δ and two intervals."""
+    paced = {"delta_ms": 20, "timeout_ms": 5, "parameters": {"block_interval_ms": 20}}
+    (told,) = advice_on_timeouts(run_matrix(protocol, constant(4, 10), 0.3, consensus=paced))
+    assert settings_in(told)["consensus.timeout_ms"] == advised_ms
 
 
 @pytest.mark.parametrize(

@@ -39,7 +39,8 @@ def test_a_network_without_delay_or_rate_limit_takes_microseconds():
 def test_a_transfer_that_outlasts_the_run_gives_a_lower_limit():
     result = run(block_bytes=50_000, delta_ms=200, duration_s=3, network={"loss": 0.9}, kind="tcp")
     (warning,) = advice_on_timeouts(result)
-    assert "no quorum after 3,000 ms; it needs at least --set consensus.delta_ms=3000 duration_s=30" in warning
+    assert result.consensus.view_changes == 1  # at 2.16 s, which ends the wait
+    assert "no quorum after 2,160 ms; try at least --set consensus.delta_ms=2200 duration_s=22" in warning
 
 
 def test_empty_blocks_that_are_late_get_one_remedy():

@@ -25,6 +25,7 @@ from quorbit.study.runs.checked_runs import check_variants
 from quorbit.study.runs.row import Row, run_jobs
 from quorbit.virtual.reruns import cross_check, cross_check_plan
 from quorbit.virtual.reruns.cross_check import with_cross_check
+from quorbit.virtual.reruns.cross_check_plan import restarts_often
 from tests.laboratory import constant, run_matrix
 
 pytestmark = [pytest.mark.validate, pytest.mark.cross_check]
@@ -529,6 +530,38 @@ def test_the_retransmissions_of_a_partition_are_not_taken_for_random_loss():
 def test_a_narrow_uplink_is_told_from_slow_start_by_the_rerun():
     result = checked(TURNS, "committee.0.uplink_mbps=8", "duration_s=30")
     assert (result.cross_check.restarts_often, result.cross_check.tuned.moves, kinds(result)) == (True, False, [])
+
+
+def test_a_run_whose_timeouts_are_too_short_gets_no_note_on_slow_start(command):
+    short = ("consensus.delta_ms=220", "duration_s=8")
+    result = checked(TURNS, *short)
+    assert result.running.finality_ms
+    assert restarts_often(result.scenario, dict(flat_numbers(result.to_dict())))
+    assert (result.cross_check, kinds(result)) == (None, ["warm_connections", "short_timeout"])
+    command("sweep", TURNS, "--vary", "workload.block_bytes=1000,500000", "--set", *short, *ONCE)
+    assert "after idle delays" not in "".join(footnotes())
+
+
+def test_the_command_prints_one_warning_on_a_delta_below_the_delay(command):
+    short = ("--set", "workload.block_bytes=1000", "duration_s=2")
+    _, _, (measured,) = command("run", TURNS, *short, "consensus.delta_ms=20")
+    assert "blocks of live leaders took" in measured
+    _, _, (estimated,) = command("run", TURNS, *short, "consensus.delta_ms=79")
+    assert "the slowest route takes" in estimated
+
+
+@pytest.mark.parametrize(
+    ("ratio", "longer", "noted"), [(0.5, [], True), (2, [], False), (0.5, ["consensus.delta_ms=2000"], False)]
+)
+def test_slow_start_is_noted_only_if_tuning_alone_gains(ratio, longer, noted):
+    block = ScaledTime(metric="running.finality_ms.p50", ratio=ratio, estimate_ms=100)
+    tuned = Rerun(name="tuned TCP", settings=[TUNED, *longer], blocks=6, block=block)
+    check = CrossCheck(tuned=tuned, restarts_often=True)
+    assert bool(check.slow_start) == bool(check.estimates) == noted
+
+
+def test_a_rerun_that_failed_does_not_give_the_option_alone():
+    assert CrossCheck(restarts_often=True, skipped="the first blocks are not typical of the run").slow_start is None
 
 
 @pytest.fixture

@@ -12,6 +12,7 @@ import msgspec
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.diagnosis.caveats import NETWORK_KINDS
 from quorbit.diagnosis.cross_check import CrossCheck, Rerun
+from quorbit.diagnosis.timeout_advice import has_short_timeouts
 from quorbit.result.outcome import HEALTHY, UNEVEN
 from quorbit.scenario.assumptions.alternatives import has_hosts_on_stations
 from quorbit.scenario.mistakes import key_text
@@ -117,6 +118,7 @@ class _Checker:
     def _plan(self, row: Row) -> _Candidate | None:
         job = next(job for job in self.jobs_of(row.repetition) if job.variant == row.variant)
         tuned = job.scenario.network.transport.kind != "none" and not self._has_tuned_variant
+        tuned = tuned and not has_short_timeouts(row.warnings, row.caveats)
         often = tuned and restarts_often(job.scenario, row.numbers)
         suspect = often or is_suspect(row.caveats)
         plan = plan_cross_check(job.scenario, row.numbers, self._allowed[suspect], suspect=suspect, tuned=tuned)

@@ -22,7 +22,7 @@ import numpy as np
 from quorbit.diagnosis.caveats import as_notes
 from quorbit.diagnosis.cross_check import MEAN_DELAY, NOTABLE_RATIO, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.diagnosis.run_length import ENOUGH_BLOCKS, may_count_blocks
-from quorbit.diagnosis.timeout_advice import BlockTimes
+from quorbit.diagnosis.timeout_advice import BlockTimes, has_short_timeouts
 from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.arrays import SECOND_NS, FloatArray
@@ -104,10 +104,11 @@ def with_cross_check(result: Result, *, forced: bool) -> Result:
     spent = spent_events(engine.deliveries, batched=engine.is_batched)
     is_sound = result.ok and not (result.partial or result.invalid or result.outcome.is_interrupted)
     guesses = result.caveats or ()
-    often = is_sound and restarts_often(result.scenario, numbers)
+    tuned = result.scenario.network.transport.kind == "none" or not has_short_timeouts(result.warnings, guesses)
+    often = is_sound and tuned and restarts_often(result.scenario, numbers)
     suspect = often or is_suspect(guesses)
     allowed = math.inf if forced else allowed_events(spent, suspect=suspect)
-    plan = plan_cross_check(result.scenario, numbers if is_sound else {}, allowed, suspect=suspect)
+    plan = plan_cross_check(result.scenario, numbers if is_sound else {}, allowed, suspect=suspect, tuned=tuned)
     if plan is None:
         return result
     check = (
@@ -256,7 +257,7 @@ class _Reruns:
         """Return True also if a whole run would find that blocks are late, among the timeouts of a fault."""
         has_own_timeouts = bool(self._own.run.block_log.view_changes_ns and run.machine.setup.facts.timeout_deltas)
         setup, watch, end_ns = run.machine.setup, run.machine.watch, run.report.reached_ns
-        is_blamed = has_own_timeouts and BlockTimes(setup, block_metrics(setup, watch, end_ns)[0]).are_late
+        is_blamed = has_own_timeouts and BlockTimes(setup, block_metrics(setup, watch, end_ns)[0]).are_late()
         return is_blamed or self._has_more_timeouts(run.block_log)
 
     def _sample(self, settings: Sequence[str], give_up: Callable[[BlockLog], bool] = lambda _: False) -> _Sample | None:
