@@ -417,7 +417,7 @@ def test_a_study_checks_a_cleared_variant_again_and_names_a_new_leader(command):
     assert Path("study/runs.jsonl").read_text().count('"adds_transport"') == 3
     assert len(load_study("study").runs) == 4
     option = re.search(r"add (--set .*?)\.( |$)", " ".join(out.split()))[1]
-    assert command("sweep", tables, *words, *shlex.split(option), "--repeat", "1")[1].startswith("PBFT")
+    assert "slower than PBFT" in command("sweep", tables, *words, *shlex.split(option), "--repeat", "1")[1]
 
 
 def test_a_study_checks_its_slowest_repetition_and_marks_only_the_variant_that_moves(command):
@@ -429,9 +429,9 @@ def test_a_study_checks_its_slowest_repetition_and_marks_only_the_variant_that_m
     slowest = max((run for run in runs if run["variant"] == "hotstuff"), key=lambda run: run["running.finality_ms.p50"])
     assert study["cross_checks"]["hotstuff"]["repetition"] == slowest["repetition"] != 1
     assert [(each["kind"], each["variants"]) for each in study["caveats"]] == [("no_transport", ["hotstuff"])]
-    assert study["sentences"][2] == study["caveats"][0]["text"]
-    assert "times as high (HotStuff);" in study["verdict"]
-    assert (warnings, " ".join(out.split()).count("Linux's TCP")) == ([], 1)
+    assert study["sentences"][-1].startswith("These results may be far off")
+    assert "times as high (HotStuff);" in study["caveats"][0]["text"]
+    assert (warnings, " ".join(out.split()).count("network.model=full")) == ([], 1)
 
 
 def test_a_study_that_cannot_check_all_variants_takes_the_most_suspect(command, monkeypatch):

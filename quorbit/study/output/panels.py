@@ -116,7 +116,7 @@ class Panel:
         Such a chain's times are those from before it stopped, and would look like a gain.
         """
         stopped = {name for each in self.measure.caveats if each.kind == "stopped" for name in each.variants}
-        stopped |= {point.name for point in self.measure.variants if point.unranked}
+        stopped |= {point.name for point in self.measure.variants if point.unranked and self.measure.metric != SUCCESS}
         joined = (ys.keys() & xs.keys()) - stopped
         return tuple((xs[name][0], ys[name]) if name in joined else _GAP for name in curve)
 
