@@ -228,11 +228,14 @@ class Pbft(ChainReplica):
         self._new_view: NewView | None = None
         self._asked_period = -1
         """When this replica last asked a peer for a `NewView`, in timeouts since time 0."""
-        self._timeout_ns = timeout_ns(seat, TIMEOUT_DELTAS)
         self._doublings = 0
         self._pace = ProposalPace.of(seat, self._timeout_ns)
         self._turn_began_ns = self._proposed_ns = 0
         self._proposed: Block | None = None
+
+    @property
+    def _timeout_ns(self) -> int:  # no attribute, for the reason given in `Replica`
+        return timeout_ns(self._seat, TIMEOUT_DELTAS)
 
     # Events
 
