@@ -786,7 +786,7 @@ def test_a_block_in_whose_life_something_happened_is_counted_apart(case: str) ->
 @pytest.mark.validate
 def test_a_certificate_from_another_plane_is_no_breach_of_the_bound() -> None:
     """After a partition, replicas without a vote ask for a view that has begun, and a nearer representative answers."""
-    tables = draw_for_campaign("orbitbft", 2026, 95) | {"duration_s": 81.0, "expect": {}}
+    tables = draw_for_campaign("orbitbft", 2026, 95) | {"seed": 2, "duration_s": 81.0, "expect": {}}
     result = simulate(make_scenario(tables))
     blocks = result.blocks.to_pylist()
     early = [block for block in blocks if block["bound_ns"] and block["finality_ns"] < block["bound_ns"]]

@@ -26,7 +26,7 @@ FREE = {
     # The length of the run caps these.
     "network.gossip.rounds", "network.update_interval_s", "network.reconfiguration_interval_s",
     "network.message_lifetime_s", "consensus.parameters.checkpoint_interval", "consensus.parameters.confirmations",
-    "consensus.parameters.parallel_slots", "consensus.parameters.standstill_deltas",
+    "consensus.parameters.parallel_slots", "consensus.parameters.standstill_deltas", "network.transport.give_up_s",
     # These are only compared with, or not used in virtual time.
     "fault.0.protons_per_cm2_s", "expect.reversals_at_most", "mqtt.time_scale", "real_chain.nodes",
     # These only change how long messages take.

@@ -99,12 +99,12 @@ def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
 
 ROW: Final = StoredFormat(
     "row",
-    5,
-    {1: lambda found: {"warnings": [], **found}, 2: _with_cause, 3: unchanged, 4: unchanged},
+    6,
+    {1: lambda found: {"warnings": [], **found}, 2: _with_cause, 3: unchanged, 4: unchanged, 5: unchanged},
     unnamed=lambda found: 2 if "warnings" in found else 1,
 )
 """The format of a line in `runs.jsonl`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of
-0.2.0 to 1.2.0, and 4 that of 1.3.0."""
+0.2.0 to 1.2.0, 4 that of 1.3.0, and 5 that of 1.4.0."""
 
 
 class Job(msgspec.Struct, frozen=True):
