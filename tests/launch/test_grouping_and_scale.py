@@ -92,7 +92,7 @@ def test_a_late_run_is_advised_a_larger_scale(scale, p99_ms, estimate, advised):
 @pytest.mark.validate
 @pytest.mark.parametrize("case", CASES)
 def test_a_scale_is_estimated_with_clients_gossip_crashes_and_a_transport(case):
-    setup = setup_of(build_world(scenario(**CASES[case] | {"duration_s": 0.3})), load_protocol("hotstuff"))
+    setup = setup_of(build_world(scenario(**{"duration_s": 0.3} | CASES[case])), load_protocol("hotstuff"))
     assert 1 < estimate_time_scale(setup, group_replicas(6, 2), Machine(verify_ns=1e7, cores=1)) < 10_000
 
 

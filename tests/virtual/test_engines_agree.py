@@ -129,7 +129,7 @@ def test_each_key_of_the_schema(base):
     keys, parts = [key for key in KEYS if key not in ("duration_s", "constellation")], 1 if SHARE == 1 else len(BASES)
     # In CI each key is tried on one of the bases, except `chain`, which runs whole presets.
     keys = keys[list(BASES).index(base) % parts :: parts]
-    keys = dict.fromkeys([*keys, "network.model"])  # so that each part has a key that needs events
+    keys = dict.fromkeys([*keys, "network.loss"])  # so that each part has a key that needs events
     engines = compare_each_key(base, [key for key in keys if SHARE == 1 or key != "chain"])
     assert engines.count(BASES[base][0]) >= 25 // parts
     assert "events" in engines
