@@ -126,6 +126,9 @@ def test_a_study_says_whether_its_protocols_have_the_same_pace():
 
     (same,) = notes()
     assert same.startswith("All keep the chain's pace of 5 s")
+    assert "duration_blocks" in same
+    (with_timeline,) = notes('fault=[{kind="crash",target="replica/1",window_s=[10]}]')
+    assert "duration_blocks" not in with_timeline, "that would be refused"
     assert notes(*same.removesuffix(".").partition("--set ")[2].split()) == []
     differ = "The paces differ (between blocks, 5 s for Tendermint; no wait for HotStuff)."
     assert notes("consensus.parameters.block_interval_ms=0") == [differ]

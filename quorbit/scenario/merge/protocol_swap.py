@@ -86,10 +86,13 @@ def read_shared_pace(tables: Mapping[str, Any], protocol: type[Replica]) -> Pace
     return try_read_pace(consensus | {"parameters": table_at(consensus, "parameters") | own}, protocol)
 
 
-def advise_no_pace(keys: Iterable[str]) -> str:
-    """Return a clause on switching off the parameters `keys`. The old duration would then hold too many blocks."""
+def advise_no_pace(keys: Iterable[str], *, may_count: bool) -> str:
+    """Return a clause on switching off the parameters `keys`.
+
+    The old duration would then hold too many blocks, so the run counts them instead if it `may_count`.
+    """
     settings = " ".join(f"{key_text((*PARAMETERS, key))}=0" for key in dict.fromkeys(keys))
-    return f"to compare without a pace, add --set {settings} duration_blocks=20"
+    return f"to compare without a pace, add --set {settings}{' duration_blocks=20' * may_count}"
 
 
 def _swap_rank(layers: Layers) -> int:

@@ -11,6 +11,7 @@ from quorbit.consensus.replica import Dag
 from quorbit.diagnosis.cross_check import format_factor
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.protocol import load_scenario_protocol
+from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.scenario.models import label_of
 from quorbit.study.design.factors import Design, join_words
@@ -64,7 +65,8 @@ def note_paces(scenarios: Collection[Scenario], varied: Collection[str] = ()) ->
     ):
         return []
     clause = f"all keep the chain's pace of {next(iter(names_by_pace))}"
-    return [Caveat(PACES, [], clause, f"A{clause[1:]}; {advise_no_pace(keys)}.", marked=False)]
+    advice = advise_no_pace(keys, may_count=not any(map(needs_timeline, scenarios)))
+    return [Caveat(PACES, [], clause, f"A{clause[1:]}; {advice}.", marked=False)]
 
 
 def note_loads(scenarios: Mapping[str, Scenario], design: Design, rows: Sequence[Row]) -> list[Caveat]:
