@@ -169,4 +169,4 @@ def test_a_study_does_not_blame_the_shortest_slot_for_what_all_lose(tmp_path):
     vary = {"consensus.parameters.slot_ms": [4000, 4001]}
     study = run_study(late, vary=vary, repeat=2, workers=1, out=tmp_path)
     assert min(study.table("consensus.heads.wrong_vote_share")["mean"].to_pylist()) > 0.1
-    assert "wrong votes" not in study.answer
+    assert {each.metric for each in study._findings.contrasts} == {study._findings.metric}

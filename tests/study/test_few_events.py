@@ -132,6 +132,11 @@ def test_the_ratio_of_one_shared_event_is_not_known(metric):
         assert (found.low, found.high) == pytest.approx((1 / 4, 4), rel=0.01)
 
 
+@pytest.mark.parametrize("counts", [NONE, ONE])
+def test_a_ranking_is_unsure_of_a_tie_with_few_events(counts):
+    assert Comparison.of(rows_of(STALE, {"a": counts, "b": counts}), STALE, ()).standings[1].unsure
+
+
 def test_many_shared_events_make_a_tie_with_a_margin():
     counts = [20, 22, 18, 21, 19]
     assert study_of(STALE, RANKING, counts, counts).verdict == "Bb is within 0.81 percentage points of Aa."

@@ -96,6 +96,7 @@ def test_the_lead_in_forks_changes_only_if_that_in_propagation_does(fast_ms, cha
         block = ScaledTime(metric=PROPAGATION_TO_90, ratio=after_ms / before_ms, estimate_ms=after_ms)
         checks[name] = CrossCheck(full=Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block))
     verdict = analyse(rows, "consensus.fork_rate.value", (), checks=checks).verdict
+    assert ("may be faster" in verdict) == changes
     assert ('"slow" may be faster than "fast" if the network has queues: a factor of 2 ' in verdict) == changes
 
 

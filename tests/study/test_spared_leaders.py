@@ -29,6 +29,7 @@ def compared(hits, targets=("11111", "11111")):
         for number, hit in enumerate(some)
     ]
     findings = analyse(rows, STALL, ("start",), None)
+    assert all(bool(point.unranked) != bool(findings.contrasts) for point in findings.variants)
     return words_of(findings), [each for each in findings.caveats if each.kind == SPARED_LEADER]
 
 
