@@ -165,7 +165,7 @@ def test_the_share_in_orbit_is_one_of_stake_and_not_of_hosts():
 
 @pytest.mark.validate
 def test_a_study_does_not_blame_the_shortest_slot_for_what_all_lose(tmp_path):
-    late = ETHEREUM.changed({"consensus.parameters.publish_ms": 1100, "duration_s": 80}).load()
+    late = ETHEREUM.changed({"consensus.parameters.publish_ms": 1100, "duration_s": 130}).load()
     vary = {"consensus.parameters.slot_ms": [4000, 4001]}
     study = run_study(late, vary=vary, repeat=2, workers=1, out=tmp_path)
     assert min(study.table("consensus.heads.wrong_vote_share")["mean"].to_pylist()) > 0.1

@@ -88,10 +88,10 @@ def test_a_table_is_named_if_all_repetitions_drew_its_leaders(second, is_named):
     assert ['Only host group "sats" led' in each for each in found] == [True] * is_named
 
 
-@pytest.mark.parametrize(("fast_ms", "changes"), [(919, False), (2290, True)])
-def test_the_lead_in_forks_changes_only_if_that_in_propagation_does(fast_ms, changes):
+@pytest.mark.parametrize(("fast_ms", "forks", "changes"), [(919, 12, False), (2290, 12, True), (2290, 2, True)])
+def test_the_lead_in_forks_changes_only_if_that_in_propagation_does(fast_ms, forks, changes):
     """TCP slows fast lasers by the larger factor. Their few forks, times that factor, would put them behind."""
-    rows, checks = mining_rows({"fast": [12] * 3, "slow": [41] * 3}, heights=1000), {}
+    rows, checks = mining_rows({"fast": [forks] * 3, "slow": [41] * 3}, heights=1000), {}
     for name, before_ms, after_ms in (("fast", 152, fast_ms), ("slow", 848, 1145)):
         block = ScaledTime(metric=PROPAGATION_TO_90, ratio=after_ms / before_ms, estimate_ms=after_ms)
         checks[name] = CrossCheck(full=Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block))
