@@ -2,7 +2,6 @@
 
 import os
 from importlib.resources import files
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Annotated
 
@@ -106,8 +105,6 @@ def init(
     for name, what in names.items():
         print(f"{folder / name!s:<32} {what}")
     print(f"\nnext: {command_line('quorbit', 'run', folder / 'scenario.toml')}, {test}")
-    if test.startswith("pytest") and find_spec("pytest") is None:
-        print("the tests need: pip install pytest")
     print(f"docs/{page}.md in Quorbit's repository explains it")
     return DONE
 
