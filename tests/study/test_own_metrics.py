@@ -1,6 +1,7 @@
 """Formulas and Python functions as metrics of a study."""
 
 import json
+import re
 import sys
 
 import pytest
@@ -149,7 +150,7 @@ def test_the_commands_take_functions(folder, capsys):
     for name in "ab":
         assert main(["run", "small.toml", "--out", name]) == 0
     assert main(["compare", "a", "b", "--metric", "my_costs:cost"]) == 0
-    assert "Cost by" in capsys.readouterr().out
+    assert re.findall(r"^ ([ab]) +(\d+) +1\.00 ", capsys.readouterr().out, re.MULTILINE) == [("a", "8"), ("b", "8")]
 
 
 @pytest.mark.parametrize(
