@@ -1,6 +1,6 @@
 # Two commands do all the set-up on a machine with Python 3.11+ and make:
 #   make demo    runs the demo study, prints its table and writes its report
-#   make test    runs the quick tests, in about five minutes on two cores; `make validate` runs all the others
+#   make test    runs the quick tests; `make validate` runs all the others
 PYTHON ?= python3
 BIN := .venv/bin
 

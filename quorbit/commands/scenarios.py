@@ -61,7 +61,7 @@ def _list_examples(everything: bool, as_json: bool) -> None:
                 textwrap.fill(head + _shown(examples[name]), width, subsequent_indent=hanging, break_on_hyphens=False)
             )
         print()
-    print("Times are rough, for one core. Begin with: quorbit run orbit_pbft")
+    print("Times are rough, for one core. Begin with: quorbit run smoke")
     if not everything:
         print(f"quorbit scenarios --all lists {len(examples) - len(FIRST)} more, such as iridium_forks.")
 
