@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+import ast
+import builtins
 import os
 import re
 import shlex
@@ -37,6 +39,33 @@ def test_links_lead_somewhere(page: Path) -> None:
         there = page.parent / file if file else page
         assert there.exists(), target
         assert not anchor or anchor in anchors(there), target
+
+
+def unknown_names(code: str) -> set[str]:
+    """The names that some code uses, but neither imports nor defines."""
+    used, known = set(), set(vars(builtins))
+    for node in ast.walk(ast.parse(code)):
+        match node:
+            case ast.Name(name, ast.Load()):
+                used.add(name)
+            case (
+                ast.Name(name) | ast.arg(name) | ast.FunctionDef(name) | ast.AsyncFunctionDef(name) | ast.ClassDef(name)
+            ):
+                known.add(name)
+            case ast.alias(name, alias):
+                known.add(alias or name.partition(".")[0])
+    return used - known
+
+
+def test_examples_import_what_they_use() -> None:
+    """The API's pages show only signatures, and an excerpt of the starter has its imports there."""
+    starter = " ".join((ROOT / "quorbit/starter/my_protocol.py").read_text("utf-8").split())
+    unknown = {}
+    for page in (each for each in PAGES if not each.name.startswith("api")):
+        blocks = re.findall(r"^```py(?:thon)?\b.*?\n(.*?)^```$", page.read_text("utf-8"), re.DOTALL | re.MULTILINE)
+        if names := unknown_names("".join(code for code in blocks if " ".join(code.split()) not in starter)):
+            unknown[page.name] = names
+    assert unknown == {"variants.md": {"seat", "recovered", "sender"}}, "only what a replica is given"
 
 
 def test_the_smallest_scenario_runs(tmp_path: Path) -> None:

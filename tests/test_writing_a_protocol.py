@@ -8,7 +8,6 @@ import subprocess
 import sys
 import textwrap
 import tomllib
-from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -19,7 +18,7 @@ from quorbit import make_scenario, protocol, simulate
 from quorbit.commands.init import FILES
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.node.effect_validation import EffectValidator
-from quorbit.protocol import GENESIS, Broadcast, Effect, Message, QuorumCertificate, SetTimer, genesis_certificate
+from quorbit.protocol import GENESIS, Broadcast, Effect, SetTimer, genesis_certificate
 from tests.consensus.stage import seat, vote
 
 ROOT = Path(__file__).parent.parent
@@ -98,7 +97,7 @@ def test_the_commands_run_and_a_mistake_is_the_sentence_that_is_shown(tmp_path: 
 
 def test_a_message_of_ones_own_is_as_short_as_shown() -> None:
     (shown,) = blocks("py", DECLARATIONS)
-    names: dict[str, Any] = {"Message": Message, "QuorumCertificate": QuorumCertificate, "Iterator": Iterator}
+    names: dict[str, Any] = {}
     exec(compile(shown, "shown", "exec", dont_inherit=True), names)
     echo = names["Echo"](genesis_certificate("certify"))
     assert list(echo.certificates()) == [genesis_certificate("certify")]
@@ -109,8 +108,7 @@ def test_a_group_is_made_as_shown() -> None:
     """Replica 7 starts, and hears a vote of replica 3."""
     *_, shown = blocks("py", VARIANTS)
     said: list[Effect] = []
-    names: dict[str, Any] = vars(protocol) | {
-        "HotStuff": HotStuff,
+    names: dict[str, Any] = {
         "seat": seat(7, HotStuff.Parameters(), 12),
         "self": SimpleNamespace(emit=lambda *effects: said.extend(effects), now_ns=0),
         "recovered": {},
