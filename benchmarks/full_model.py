@@ -1,4 +1,7 @@
-"""Benchmarks of `network.model = "full"`: its CPU time per block, relative to the ideal network or to `links`."""
+"""Benchmarks of `network.model = "full"`: its CPU time per block, relative to the ideal network or to `links`.
+
+The targets are 3 and 4 times the ideal network for PBFT, 0.45 times `links` for large blocks, and 1.2 where links fill.
+"""
 
 from __future__ import annotations
 

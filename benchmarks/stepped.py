@@ -1,4 +1,4 @@
-"""What the presets cost on stepped nodes, as a multiple of their wall time in virtual time."""
+"""What the presets cost on stepped nodes, as a multiple of their wall time in virtual time. The target is at most 5."""
 
 from __future__ import annotations
 
