@@ -122,6 +122,17 @@ def print_line(text: object) -> None:
     print(text, file=_RESULTS.get(), flush=True)
 
 
+def print_verbatim(text: str) -> None:
+    """Print text that has its own line ends, such as CSV. On Windows, `print` would double each carriage return."""
+    stdout = _RESULTS.get() or sys.stdout
+    stdout.flush()
+    if isinstance(stdout, TextIOWrapper):
+        stdout.buffer.write(text.encode(stdout.encoding, stdout.errors or "strict"))
+    else:
+        stdout.write(text)
+    stdout.flush()
+
+
 def print_page(file: Path, show: bool) -> None:
     """Print the path of an HTML page and, if `show` is set, open it in the browser."""
     import webbrowser

@@ -1,5 +1,6 @@
 """Studies as files: those of every earlier release open, later and broken ones are a sentence, and nothing is mixed."""
 
+import io
 import json
 import resource
 import shutil
@@ -62,6 +63,15 @@ def test_studies_of_earlier_releases_have_a_page_and_a_chart(tmp_path, stored):
     assert page.count("<svg") == 2  # one of them is for phones
     assert "hotstuff" in page
     assert "| pbft | 1" in load_study(tmp_path / "study").markdown()
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n"], ids=["Unix", "Windows"])
+def test_csv_has_no_blank_row(folder, monkeypatch, newline):
+    stdout = io.TextIOWrapper(io.BytesIO(), "utf-8", newline=newline)
+    monkeypatch.setattr("sys.stdout", stdout)
+    assert main(["report", str(folder), "--format", "csv"]) == 0
+    printed = stdout.buffer.getvalue()
+    assert len(printed.splitlines()) == printed.count(b"\r\n") == 1 + len(read_stored_study(folder).variants)
 
 
 def test_intervals_of_december_have_ends():
