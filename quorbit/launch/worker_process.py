@@ -1,4 +1,4 @@
-"""Set up the worker processes of a pool: their number, ignoring Ctrl-C, and exiting with the parent."""
+"""Set up the worker processes of a pool: their number, their start, ignoring Ctrl-C, and exiting with the parent."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from multiprocessing import resource_tracker
+from multiprocessing.context import BaseContext
 from multiprocessing.util import Finalize
 from threading import Thread
 from typing import Final
@@ -20,12 +21,39 @@ from quorbit.node.signal_handlers import handling
 
 _MOST_ON_WINDOWS: Final = 61
 """Largest pool that `ProcessPoolExecutor` allows on Windows."""
+_PROBE: Final = "quorbit-probe"
+"""The name of a process that only starts as a worker would, and ends."""
+_LOST: Final = 255
+"""The exit code that `multiprocessing` gives a process whose fork server has died."""
 
 
 def pool_size(wanted: int | None) -> int:
     """Return the number of worker processes: `wanted`, or by default one per CPU core. Windows has an upper limit."""
     count = wanted or usable_cores()
     return min(count, _MOST_ON_WINDOWS) if sys.platform == "win32" else count
+
+
+def start_context(modules: list[str]) -> BaseContext:
+    """Return a ready fork server with `modules` preloaded, or `spawn` on a system without fork servers.
+
+    Either way, a worker first imports the main script. Raises ValueError if that fails, or would start workers again.
+    """
+    if multiprocessing.current_process().name == _PROBE:  # a process has its name before it imports the script
+        end_process(1)
+    can_fork = "forkserver" in multiprocessing.get_all_start_methods() and can_block_signals()
+    context = multiprocessing.get_context("forkserver") if can_fork else multiprocessing.get_context("spawn")
+    if can_fork:
+        context.set_forkserver_preload(modules)
+    probe = context.Process(target=int, name=_PROBE)
+    with shield_children_from_ctrl_c():
+        probe.start()
+    probe.join()
+    if 0 < (probe.exitcode or 0) < _LOST:  # a process that was killed says nothing about the script
+        raise ValueError(
+            "worker processes cannot start, because each of them runs the main script's file again;"
+            ' put the work of that script under `if __name__ == "__main__":`'
+        )
+    return context
 
 
 def can_block_signals() -> bool:

@@ -8,11 +8,10 @@ from concurrent.futures import Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager, suppress
 from itertools import zip_longest
-from multiprocessing.context import BaseContext
 from pathlib import Path
 from typing import Final
 
-from quorbit.launch.worker_process import begin_worker, can_block_signals, pool_size, shield_children_from_ctrl_c
+from quorbit.launch.worker_process import begin_worker, pool_size, shield_children_from_ctrl_c, start_context
 from quorbit.scenario import Walker
 from quorbit.study.runs.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
 
@@ -65,31 +64,16 @@ def _modules_for(groups: Sequence[Sequence[Job]]) -> list[str]:
     return [*modules, "pyarrow", "quorbit.study.runs.row"]
 
 
-def _start_context(modules: list[str]) -> BaseContext:
-    """Return a fork server with the simulator preloaded, or `spawn` on a system without fork servers."""
-    if "forkserver" not in multiprocessing.get_all_start_methods() or not can_block_signals():
-        return multiprocessing.get_context("spawn")
-    from multiprocessing import forkserver
-
-    context = multiprocessing.get_context("forkserver")
-    context.set_forkserver_preload(modules)
-    with shield_children_from_ctrl_c():
-        forkserver.ensure_running()
-    first = context.Process(target=int)  # a no-op that waits until the fork server is ready
-    first.start()
-    first.join()
-    return context
-
-
 @contextmanager
 def _pool(workers: int, modules: list[str]) -> Iterator[ProcessPoolExecutor]:
     """Provide a process pool whose workers are terminated, even in mid-run, if the `with` block raises."""
-    with ProcessPoolExecutor(workers, _start_context(modules), initializer=begin_worker) as pool:
+    others = set(multiprocessing.active_children())  # those of the user's script or notebook
+    with ProcessPoolExecutor(workers, start_context(modules), initializer=begin_worker) as pool:
         try:
             yield pool
         except BaseException:
-            for process in multiprocessing.active_children():  # the pool treats this as a crash and shuts down
-                process.terminate()
+            for process in set(multiprocessing.active_children()) - others:
+                process.terminate()  # the pool treats this as a crash and shuts down
             raise
 
 
