@@ -17,7 +17,10 @@ def finality_ms(altitude_km, repetition):
         "consensus.first_leader": repetition,
         "shell.star.altitude_km": altitude_km,
     }
-    return simulate(load_scenario("smoke", set=changes)).consensus.finality_ms.p50
+    result = simulate(load_scenario("smoke", set=changes))
+    if result.partial:  # as after Ctrl-C
+        raise SystemExit("a run was cut short")
+    return result.consensus.finality_ms.p50
 
 
 usual = [finality_ms(780, repetition) for repetition in range(4)]

@@ -33,7 +33,7 @@ def demo(
     """
     from quorbit.report.globe.page import globe_page
     from quorbit.study.demo import compare_on_nodes, plan_demo, shown_case
-    from quorbit.virtual.simulation import simulate
+    from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
 
     plan, folder = plan_demo(), out or STUDIES / "demo"
     code = run_planned_study(
@@ -41,7 +41,8 @@ def demo(
     )
     if code != DONE or (findings := read_study_in(folder)) is None:
         return code
-    virtual, on_nodes = simulate(shown_case(plan)), ""
+    with raising_on_ctrl_c():
+        virtual, on_nodes = simulate(shown_case(plan)), ""
     if not no_nodes:
         with ProgressLine("repeating one run on real nodes"):
             why = why_no_nodes()

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from itertools import pairwise
@@ -300,7 +301,7 @@ def test_an_earlier_study_keeps_its_scenarios(digests):
 @pytest.mark.validate
 def test_ctrl_c_draws_nothing(monkeypatch):
     run_study("lab.toml", repeat=1, out="study")
-    monkeypatch.setattr(first_runs, "simulate", lambda one, **_: msgspec.structs.replace(simulate(one), partial=True))
+    monkeypatch.setattr("quorbit.commands.plot_several._show_progress", lambda *_: signal.raise_signal(signal.SIGINT))
     with pytest.raises(KeyboardInterrupt):
         draw_study("study")
 

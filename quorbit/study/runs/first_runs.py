@@ -18,7 +18,7 @@ from quorbit.node.handler_timeout import patience_s
 from quorbit.report.replay import check_application_loaded, loaded_protocol
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.bundle_files import SCENARIO_FILE, Portable
-from quorbit.virtual.simulation import simulate
+from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
 from quorbit.world.resource_estimate import check_needs
 
 if TYPE_CHECKING:
@@ -82,10 +82,9 @@ def check_repeatable(scenario: Scenario) -> None:
     check_needs(scenario)
 
 
+@raising_on_ctrl_c()
 def repeat_run(scenario: Scenario, row: Row, progress: Callable[[Progress], None] | None = None) -> Result:
     """Repeat the run of `row`, once `check_repeatable` has passed. Raises KeyboardInterrupt if Ctrl-C stops it."""
     result = simulate(scenario, progress=progress, patience_s=patience_s(os.environ))
-    if result.partial and not result.engine.out_of_memory:
-        raise KeyboardInterrupt
     # Some caveats depend on which keys the user wrote, and a stored scenario has them all.
     return msgspec.structs.replace(result, caveats=row.caveats) if result.digest == row.digest else result

@@ -32,7 +32,7 @@ from quorbit.study.runs.run_costs import CostReporter
 from quorbit.study.runs.run_key import user_code
 from quorbit.virtual.reruns.cross_check import run_cross_check
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
-from quorbit.virtual.simulation import simulate
+from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
 from quorbit.world.build import World, build_world, world_for
 
 PROCESS_DIED: Final = "the process that ran it has ended, or was out of memory"
@@ -151,10 +151,11 @@ def read_row(line: bytes, file: Path) -> Row | None:
         raise ValueError(f"{file}: contains lines that are not runs of a study") from None
 
 
+@raising_on_ctrl_c()
 def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
     """Run jobs in order and return a summary row for each. Consecutive jobs with the same network build it only once.
 
-    If `file` is given, each row is appended to the file as soon as its run ends.
+    If `file` is given, each row is appended to the file as soon as its run ends. A run that Ctrl-C stops has no row.
     """
     world: World | None = None
     rows = []
