@@ -107,6 +107,8 @@ def test_the_patience_is_the_environments() -> None:
             patience_s({TIMEOUT_VARIABLE: text})
 
 
+# The fork beside the watchdog's thread is what is tested, and the child takes no lock.
+@pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 def test_a_process_that_a_protocol_has_forked_may_end_itself() -> None:
     with watched([]):
         child = os.fork()
