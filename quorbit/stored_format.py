@@ -37,7 +37,7 @@ class NewerFormatError(ValueError):
 
 
 class UnreadableRunError(ValueError):
-    """A run's folder is damaged or incomplete, or holds files of several runs."""
+    """A run's folder is damaged or incomplete, holds files of several runs, or has changed since it was opened."""
 
 
 @dataclass(frozen=True)

@@ -132,7 +132,7 @@ class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
 
     def to_dict(self) -> dict[str, Any]:
         """Return the content of `emulation.json`."""
-        parts = {key: plain(part) for key, part in self.reported() if key not in _TABLES}
+        parts = {key: plain(part) for key, part in self.reported(without=_TABLES)}
         return parts | {"scenario": self.scenario.resolved()}
 
     def write(self, folder: str | Path, *, running: bool = False) -> None:

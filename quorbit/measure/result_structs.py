@@ -4,7 +4,7 @@ machine-readable."""
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from functools import cache
 from typing import Any, Final, NamedTuple, get_args
 
@@ -83,9 +83,11 @@ class ReportPart(msgspec.Struct, frozen=True):
     An attribute whose default is None applies to some runs only. `result.json` omits it when it is None.
     """
 
-    def reported(self) -> Iterator[tuple[str, object]]:
-        """Yield the (JSON key, value) pairs of this part, skipping optional attributes that are None."""
+    def reported(self, without: Container[str] = ()) -> Iterator[tuple[str, object]]:
+        """Yield the (JSON key, value) pairs, except the keys `without` and optional attributes that are None."""
         for name, key, optional, beside in _keys(type(self)):
+            if key in without:
+                continue
             value = getattr(self, name)
             if value is not None or not optional or (beside and getattr(self, beside) is not None):
                 yield key, value

@@ -6,6 +6,7 @@ A folder has the run's numbers as JSON, a Parquet file for each table, and the s
 from __future__ import annotations
 
 import json
+import os
 import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -31,33 +32,41 @@ LARGE_BYTES: Final = 2**20
 
 
 class LazyTable:
-    """A large Parquet table that is read on first use.
+    """A Parquet table that is read on first use.
 
-    The file is memory-mapped when this object is created. The table stays readable even if the file is later replaced
-    or deleted.
+    Its file is not kept open or mapped: a process may open only so many files, and Windows cannot replace such a file.
     """
 
     def __init__(self, file: Path, damaged: Callable[[str], Exception]) -> None:
-        """Open the Parquet file and read its metadata. Raises OSError or a pyarrow error if that fails.
+        """Read the Parquet file's metadata. Raises OSError or a pyarrow error if that fails.
 
         If the table later proves to be corrupt, `damaged(message)` is called to build the exception to raise.
         """
-        import pyarrow
         from pyarrow import parquet
 
-        self._name, self._damaged, self._file = file.name, damaged, pyarrow.memory_map(str(file))
-        self.schema = parquet.read_schema(self._file)
-        self.num_rows: int = parquet.read_metadata(self._file).num_rows
+        # The working directory, and the target of a link such as runs/latest, may change before the first use.
+        self._file, self._damaged = file.parent.resolve() / file.name, damaged
+        with parquet.ParquetFile(self._file) as stored:
+            self._footer, self.schema = stored.metadata, stored.schema_arrow
+        self.num_rows: int = self._footer.num_rows
         self.find_damage: Callable[[Table], str | None] = lambda table: None
 
     def read(self) -> Table:
-        """Read the table. Raises `UnreadableRunError` if it is damaged."""
+        """Read the table. Raises `UnreadableRunError` if its file is damaged, replaced, gone or cannot be opened."""
         from pyarrow import ArrowException, parquet
 
+        since = "since the run was opened, and large tables are read on first use; open the run again"
         try:
-            table = parquet.read_table(self._file)
+            with parquet.ParquetFile(self._file) as stored:
+                # The footer has the run's digest, and the size and range of each column.
+                if not stored.metadata.equals(self._footer):
+                    raise UnreadableRunError(f"{self._file}: has been replaced {since}")
+                table = stored.read()
+        except FileNotFoundError as error:
+            raise UnreadableRunError(f"{self._file}: has been moved or deleted {since}") from error
         except (OSError, ArrowException) as error:
-            raise self._damaged(f"{self._name} cannot be decoded") from error
+            _raise_system_error(self._file, error)
+            raise self._damaged(f"{self._file.name} cannot be decoded") from error
         if (damage := self.find_damage(table)) is not None:
             raise self._damaged(damage)
         return table
@@ -69,6 +78,12 @@ class LazyTable:
 
 def _itself(table: Table) -> Table:
     return table
+
+
+def _raise_system_error(file: Path, error: Exception) -> None:
+    """Raise `UnreadableRunError` if `error` is the system's, such as too many open files, and so shows no damage."""
+    if isinstance(error, OSError) and error.errno:
+        raise UnreadableRunError(f"{file}: cannot be read: {os.strerror(error.errno)}") from error
 
 
 class TabledReport(ReportPart, frozen=True):
@@ -204,19 +219,19 @@ class RunFiles(msgspec.Struct, frozen=True):
         `digest` is the hash that identifies the run. Raises `UnreadableRunError` if the table is damaged or belongs to
         another run.
         """
-        from pyarrow import ArrowException, parquet
+        from pyarrow import ArrowException
 
         file, damaged = folder / f"{name}.parquet", partial(self.damage_error, folder)
         if not file.exists():
             return None
         try:
-            about = parquet.read_schema(file).metadata or {}
-            found = parquet.read_table(file) if file.stat().st_size < LARGE_BYTES else LazyTable(file, damaged)
+            table, is_large = LazyTable(file, damaged), file.stat().st_size >= LARGE_BYTES
         except (OSError, ArrowException, ValueError) as error:
+            _raise_system_error(file, error)
             raise self.damage_error(folder, f"{file.name} is truncated or is not a Parquet table") from error
-        if about.get(b"digest", str(digest).encode()) != str(digest).encode():
+        if (table.schema.metadata or {}).get(b"digest", str(digest).encode()) != str(digest).encode():
             raise self.damage_error(folder, f"{file.name} belongs to another run than {self.numbers}")
-        return found
+        return table if is_large else table.read()
 
 
 def _find_lost_key(copy: object, written: object, key: str = "") -> str | None:

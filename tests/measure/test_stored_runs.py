@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import errno
 import json
+import shutil
 import subprocess
 import sys
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from pyarrow import parquet
 
 from quorbit import load_scenario, make_scenario, simulate
@@ -113,18 +116,66 @@ def test_a_folder_that_is_not_whole_is_a_sentence(short, tmp_path, spoil, senten
         Result.read(tmp_path / "one")
 
 
-def test_large_tables_are_read_when_they_are_looked_at_even_if_their_files_have_gone(short, tmp_path, monkeypatch):
+@pytest.fixture
+def large(short, tmp_path, monkeypatch):
+    """The folder of a run whose tables all count as large."""
     monkeypatch.setattr(stored_run, "LARGE_BYTES", 0)
-    read = []
-    monkeypatch.setattr(parquet, "read_table", lambda file, whole=parquet.read_table: read.append(file) or whole(file))
-    short.write(tmp_path)
-    again = Result.read(tmp_path)
+    short.write(tmp_path / "large")
+    return tmp_path / "large"
+
+
+def test_large_tables_are_read_once_and_only_when_they_are_looked_at(short, large, monkeypatch):
+    read, whole = [], parquet.ParquetFile.read
+    monkeypatch.setattr(parquet.ParquetFile, "read", lambda file: read.append(file) or whole(file))
+    again = Result.read(large)
+    assert again.to_dict()["digest"] == short.digest
     assert not read
-    for file in tmp_path.iterdir():
-        file.unlink()
     assert again.blocks.equals(short.blocks)
+    shutil.rmtree(large)
     assert again.blocks is again.blocks
     assert len(read) == 1
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="looks into /proc")
+def test_a_result_keeps_no_file_open_or_mapped(short, large):
+    again = Result.read(large)
+    assert again.blocks.equals(short.blocks)
+    assert [file for file in Path("/proc/self/fd").iterdir() if large in file.resolve().parents] == []
+    assert str(large) not in Path("/proc/self/maps").read_text()
+
+
+def test_a_large_table_is_never_taken_from_another_run(short, large):
+    again = Result.read(large)
+    replace(short, digest="0" * 64).write(large)
+    with pytest.raises(UnreadableRunError, match=r"blocks\.parquet: has been replaced since the run was opened"):
+        len(again.blocks)
+    replace(short, messages=short.messages.slice(1)).write(large)  # the digest does not cover which messages are kept
+    with pytest.raises(UnreadableRunError, match=r"messages\.parquet: has been replaced"):
+        len(again.messages)
+    large.rename(large.with_name("moved"))
+    with pytest.raises(UnreadableRunError, match=r"blocks\.parquet: has been moved or deleted since"):
+        len(again.blocks)
+
+
+def test_large_tables_outlast_a_new_link_another_working_directory_and_saving_in_place(short, large, monkeypatch):
+    monkeypatch.chdir(large.parent)
+    Path("latest").symlink_to(large)
+    one, other = Result.read("latest"), Result.read("latest")
+    Path("latest").unlink()
+    monkeypatch.chdir(large)
+    one.write(large)
+    assert all(getattr(other, name).equals(getattr(short, name)) for name in TABLES)
+
+
+def test_too_many_open_files_are_not_called_damage(large, monkeypatch):
+    def refuse(file):
+        raise OSError(errno.EMFILE, "Failed to open local file")
+
+    again = Result.read(large)
+    monkeypatch.setattr(parquet, "ParquetFile", refuse)
+    for attempt in (lambda: again.blocks, lambda: Result.read(large)):
+        with pytest.raises(UnreadableRunError, match=r"blocks\.parquet: cannot be read: Too many open files$"):
+            attempt()
 
 
 OWN = """
