@@ -39,6 +39,7 @@ DOWNWARDS = (
     "example_menu",
     "stored_format",
     "atomic_files",
+    "install_advice",
     "escaping",
     "ctrl_c",
     "time_units",

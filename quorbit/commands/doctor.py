@@ -17,6 +17,7 @@ from typing import Final
 
 from quorbit.commands.terminal import DONE, FAILED, print_line
 from quorbit.commands.unix_only import why_no_nodes
+from quorbit.install_advice import install_command
 
 EXAMPLE: Final = "smoke"
 """The example that is run as a test: four satellites for a few seconds."""
@@ -64,7 +65,7 @@ def _run() -> Diagnosis:
         with TemporaryDirectory() as folder, redirect_stdout(StringIO()), redirect_stderr(said):
             code = run(Example(EXAMPLE).file, out=Path(folder, "run"))
     except ImportError as error:
-        return Diagnosis(about, False, f"{error}: pip install . in Quorbit's checkout brings what it needs")
+        return Diagnosis(about, False, f"{error}: in Quorbit's checkout, run {install_command('.')}")
     if code != DONE:
         why = (said.getvalue().splitlines() or ["it says nothing"])[0]
         return Diagnosis(about, False, f"the example {EXAMPLE} ends with exit code {code}: {why}")
@@ -77,7 +78,7 @@ def _others() -> Iterator[Diagnosis]:
     yield _emulation()
     for package, (_, use) in EXTRAS.items():
         there = find_spec(package) is not None
-        yield Diagnosis(package, there, use if there else f"{use}: pip install {package}")
+        yield Diagnosis(package, there, use if there else f"{use}: {install_command(package)}")
     chromium = shutil.which("chromium")
     use = "for pictures and tests of pages, which are in Quorbit's repository"
     remedy = "" if chromium else ": on Debian and Ubuntu, apt install chromium"

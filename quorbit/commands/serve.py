@@ -14,6 +14,7 @@ from quorbit.commands.run import build_with_progress, launch_with_progress, prin
 from quorbit.commands.run_folder import RUNS, run_folder
 from quorbit.commands.terminal import check_writable, print_line, report_user_errors, warn
 from quorbit.commands.unix_only import why_no_nodes
+from quorbit.install_advice import install_command
 
 if TYPE_CHECKING:
     from quorbit.launch.launcher import NodesProgress
@@ -53,7 +54,7 @@ def serve(
     if (why := why_no_nodes()) is not None:
         raise typer.BadParameter(why)
     if find_spec("aiohttp") is None:
-        raise typer.BadParameter("serving needs the package aiohttp: pip install aiohttp")
+        raise typer.BadParameter(f"serving needs the package aiohttp: {install_command('aiohttp')}")
     from quorbit.launch.access import broker_named
     from quorbit.launch.launcher import Options
     from quorbit.launch.supported_on_nodes import check_for_nodes

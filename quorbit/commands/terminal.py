@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec, TextIO
 
 import typer
 
+from quorbit.install_advice import install_command
 from quorbit.network.tables.text_files import without_controls
 from quorbit.node.signal_handlers import handling
 
@@ -205,6 +206,6 @@ def report_scheduler_errors() -> Iterator[None]:
     try:
         yield
     except ModuleNotFoundError:
-        raise typer.BadParameter("needs Dask: pip install distributed", param_hint="--scheduler") from None
+        raise typer.BadParameter(f"needs Dask: {install_command('distributed')}", param_hint="--scheduler") from None
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--scheduler") from None

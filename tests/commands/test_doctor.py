@@ -1,16 +1,19 @@
 """The doctor: what it says is so, and its exit code is about `quorbit run` alone."""
 
+import shlex
 import subprocess
 import sys
 import tomllib
 from importlib import util
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from quorbit.cli import main
 from quorbit.commands import doctor
 from quorbit.emulate import isolation
+from quorbit.install_advice import install_command
 from quorbit.launch import brokers
 
 PYPROJECT = Path(__file__).parents[2] / "pyproject.toml"
@@ -49,7 +52,26 @@ def test_whatever_is_missing_comes_with_what_to_do_and_harms_no_run(
     assert about.pop("quorbit emulate") == "missing: no network: allow it with sysctl"
     for sentence in about.values():
         assert sentence.startswith("missing: ")
-        assert "pip install" in sentence or "apt install" in sentence
+        assert f"{shlex.quote(sys.executable)} " in sentence or "apt install" in sentence
+
+
+@pytest.mark.parametrize(
+    ("system", "python", "tools", "command"),
+    [
+        ("posix", "/my venv/python", {"pip", "uv"}, "'/my venv/python' -m pip install pandas"),
+        ("posix", "/my tools/python", {"uv"}, "uv pip install --python '/my tools/python' pandas"),
+        ("posix", "/bare/python", set(), "pip --python /bare/python install pandas"),
+        ("nt", r"C:\a\python", {"pip"}, r"C:\a\python -m pip install pandas"),
+        ("nt", r"C:\a b\python", {"uv"}, r'uv pip install --python "C:\a b\python" pandas'),
+        ("nt", r"C:\a b\python", {"pip"}, r'"C:\a b\python" -m pip install pandas (in PowerShell, put & before it)'),
+    ],
+)
+def test_the_advice_reaches_the_environment_in_use(system, python, tools, command, monkeypatch):
+    monkeypatch.setattr("quorbit.escaping.os", SimpleNamespace(name=system))
+    monkeypatch.setattr(sys, "executable", python)
+    for finder in ("quorbit.install_advice.find_spec", "shutil.which"):
+        monkeypatch.setattr(finder, lambda name: name if name in tools else None)
+    assert install_command("pandas") == command
 
 
 @pytest.mark.validate
@@ -61,5 +83,5 @@ def test_without_a_package_that_runs_need_it_says_which_and_fails() -> None:
     first, *others = done.stdout.splitlines()
     assert first.startswith("missing  quorbit run")
     assert "sgp4" in first
-    assert "pip install" in first
+    assert first.endswith(install_command("."))
     assert len(others) == len(doctor.EXTRAS) + 3

@@ -9,6 +9,7 @@ from contextlib import closing
 import pytest
 
 from quorbit.cli import main
+from quorbit.install_advice import install_command
 from quorbit.launch.clock_offset import ClockOffset, Probe, estimate_offset
 from quorbit.launch.worker_report import WorkerReport, worker_warnings
 from quorbit.node.process.sqlite_store import SqliteStore, read_trace
@@ -78,7 +79,7 @@ def test_options_that_cannot_work_are_refused(arguments, expected, capsys):
 def test_without_dask_the_extra_is_named(capsys, monkeypatch):
     monkeypatch.setitem(sys.modules, "distributed", None)
     monkeypatch.delitem(sys.modules, "quorbit.launch.cluster", raising=False)
-    assert "pip install distributed" in refusal(capsys, "--bus=mqtt", "--scheduler=tcp://127.0.0.1:1")
+    assert install_command("distributed") in refusal(capsys, "--bus=mqtt", "--scheduler=tcp://127.0.0.1:1")
 
 
 def version_on_worker(name):
