@@ -93,8 +93,7 @@ class Subscriptions(dict[str, list[tuple[Session, int]]]):
         return [(topic, list(subscribers)) for topic, subscribers in super().items()]
 
 
-async def serve(settings: Settings) -> None:
-    """Serve until the process is ended."""
+async def start_broker(settings: Settings) -> Broker:
     broker = Broker(
         {
             "listeners": {"default": {"type": "tcp", "bind": settings["bind"]}},
@@ -103,6 +102,12 @@ async def serve(settings: Settings) -> None:
     )
     broker._subscriptions = Subscriptions()
     await broker.start()
+    return broker
+
+
+async def serve(settings: Settings) -> None:
+    """Serve until the process is ended."""
+    await start_broker(settings)
     await asyncio.Event().wait()
 
 
