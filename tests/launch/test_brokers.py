@@ -130,11 +130,12 @@ async def test_a_node_cannot_speak_for_another_and_can_go_on(served: Served) -> 
             with suppress(MqttError):
                 async with served.client(node) as liar:
                     await liar.publish(topic, b"forged", qos=1, retain=True)
+        # The sender stays, as a node does, because amqtt may drop what arrives together with a disconnect.
         async with served.client(node) as sender:
             await sender.publish(forged[0], b"forged")
             await sender.publish(f"{RUN}/from/0/vote", b"own")
-        await honest.publish(f"{RUN}/from/1/vote", b"own")
-        assert sorted(await take(receiver, 2)) == [(f"{RUN}/from/0/vote", b"own"), (f"{RUN}/from/1/vote", b"own")]
+            await honest.publish(f"{RUN}/from/1/vote", b"own")
+            assert sorted(await take(receiver, 2)) == [(f"{RUN}/from/0/vote", b"own"), (f"{RUN}/from/1/vote", b"own")]
         # Nothing forged was retained either.
         async with served.client(third) as late:
             await late.subscribe(f"{RUN}/#")
