@@ -160,6 +160,8 @@ def test_a_table_of_other_runs_is_noticed(tmp_path, capsys):
     for _ in "another's", "cut off":
         assert main(["report", str(tmp_path / "one")]) == 0
         assert "runs.parquet: does not match this study" in capsys.readouterr().err
+        with pytest.raises(ValueError, match="does not have the runs of this study"):
+            len(load_study(tmp_path / "one").runs)
         (tmp_path / "one/runs.parquet").write_bytes(b"PAR1")
 
 
