@@ -134,7 +134,7 @@ def test_the_ratio_of_one_shared_event_is_not_known(metric):
 
 @pytest.mark.parametrize("counts", [NONE, ONE])
 def test_a_ranking_is_unsure_of_a_tie_with_few_events(counts):
-    assert Comparison.of(rows_of(STALE, {"a": counts, "b": counts}), STALE, ()).standings[1].unsure
+    assert "(unsure)" in as_markdown(analyse(rows_of(STALE, {"a": counts, "b": counts}), STALE, ()))
 
 
 def test_many_shared_events_make_a_tie_with_a_margin():
@@ -241,3 +241,10 @@ def test_a_change_without_events_has_a_small_effect_only_if_the_chain_cannot_for
     assert {each.outcome for each in study.sensitivity[0].effects} - {"refused"} == {outcome}
     assert ("may reach 0.85 percentage points" in study.verdict) == (outcome == "unsure")
     assert "at most" not in study.verdict
+
+
+def test_an_amount_that_no_run_saw_leaves_the_effect_of_a_change_unknown():
+    metric = "consensus.downtime.without_quorum_s"
+    plan = plan_study(Path("smoke"), {"sensitivity": True, "metric": metric})
+    rows = rows_of(metric, dict.fromkeys(plan.design.variants, NONE), more={"engine.virtual_s": 5.0})
+    assert "which may reach an unknown amount" in plan.analyse(rows).verdict

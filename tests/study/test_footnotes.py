@@ -235,7 +235,7 @@ def test_counts_that_happen_to_agree_do_not_give_an_exact_ratio():
 def test_equal_differences_of_counts_prove_a_lead_only_if_they_are_many(more, differ):
     rows = mining_rows({"a": [each - 2 for each in more], "b": more})
     comparison = Comparison.of(rows, "consensus.fork_rate.value", ())
-    assert comparison.standings[1].ties == comparison.against("b", "a").ties != differ
+    assert comparison.standings[1].ties != differ
     assert bool(comparison.find_differences(["a", "b"])) == differ
 
 

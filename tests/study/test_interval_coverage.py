@@ -82,7 +82,7 @@ def test_a_ranking_has_the_ratio_of_the_rates_that_it_shows():
         for numbers in [{f"{FORKS}.value": count / 100, f"{FORKS}.count": count, f"{FORKS}.of": 100}]
     ]
     comparison = Comparison.of(rows, f"{FORKS}.value", ())
-    assert comparison.rank(["few", "many"])[1].ratio == pytest.approx(4)
+    assert comparison.against("many", "few").ratio == pytest.approx(4)
     assert comparison.against("none", "few").high > 0.2, "no fork in 300 blocks does not rule out 1 %"
 
 
@@ -91,7 +91,7 @@ def test_a_ranking_has_the_ratio_of_the_rates_that_it_shows():
 def test_success_rates_and_their_ratios(own, other, n):
     def covers(wins, others):
         found, reference = estimate_success(wins, n), estimate_success(others, n)
-        ratio = widen_ratio(Contender("", found, 0, wins / others, 0, 0, True, False), reference)
+        ratio = widen_ratio(Contender("", found, wins / others, 0, 0, True), reference)
         return ratio.low <= own / other <= ratio.high
 
     mine, theirs = (binom.pmf(range(n + 1), n, share) for share in (own, other))

@@ -164,6 +164,23 @@ def test_with_variants_it_says_whether_the_verdict_holds():
     ]
 
 
+def test_a_variant_that_fails_more_often_under_a_change_is_not_ahead():
+    def finality_ms(name, number):
+        if name == "hotstuff default TCP":
+            return (50.0, 51.0, None)[number]
+        return 100.0 + 100 * ("hotstuff" in name) + number
+
+    plan = planned("smoke", vary=("consensus.protocol=pbft,hotstuff",))
+    numbers = {"engine.virtual_s": 5.0}
+    rows = [
+        Row(key="", variant=name, repetition=at, ok=True, numbers=numbers | ({FINALITY: value} if value else {}))
+        for name in plan.design.variants
+        for at in range(3)
+        for value in [finality_ms(name, at)]
+    ]
+    assert "With default TCP, too few results can be compared." in plan.analyse(rows).sentences
+
+
 def test_a_stale_rate_comes_with_the_block_interval_as_written():
     plan, numbers = planned("orbit_forks"), {"consensus.stale_rate.value": 0.1, "engine.virtual_s": 5.0}
     rows = [

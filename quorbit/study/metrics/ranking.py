@@ -58,8 +58,6 @@ class Contender:
 
     name: str
     estimate: Estimate
-    failures: int
-    """Number of repetitions without a value, because nothing was committed or the run failed."""
     ratio: float
     """This variant's value divided by the best variant's. NaN if the best value is 0 or they share no repetition."""
     low: float
@@ -68,26 +66,12 @@ class Contender:
     """The upper end of that interval."""
     compared: bool
     """True if this variant and the best one both have values in at least two repetitions."""
-    ties: bool
+    ties: bool = False
     """True if the variant was compared with the best one and does not differ significantly."""
-    gap: float | None = None
-    """The largest absolute difference from the best variant that their intervals allow, where a ratio would not tell
-    it: for success rates, beside a value of 0, and at 100 %. It is 0 only if both values are exact, and infinite if
-    nothing bounds it."""
+    by_difference: bool = False
+    """True if a ratio would not tell how the two differ: for success rates, beside a value of 0, and at 100 %."""
     has_few_events: bool = False
     """True if this variant or the best one saw too few events to be called equal."""
-
-    @property
-    def unsure(self) -> bool:
-        """True if this variant ties with the best one, but with a confidence interval too wide to trust the tie."""
-        if math.isnan(self.ratio):  # the best value is 0, so no other is close to it
-            return self.ties and bool(self.gap)
-        return self.ties and (self.has_few_events or self.margin > UNSURE_FACTOR - 1)
-
-    @property
-    def margin(self) -> float:
-        """The `gap`, or else the largest relative difference that the interval allows; NaN with neither."""
-        return max(abs(self.low - 1), abs(self.high - 1)) if self.gap is None else self.gap
 
 
 def estimate(values: FloatArray, *, geometric: bool = False) -> Estimate:
@@ -145,9 +129,8 @@ def compare_paired(
     geometric = not (pooled or binary or ((one <= 0) | (base <= 0)).any())
     differences = _paired_differences(*((np.log(one), np.log(base)) if geometric else (one, base)))
     ratio, low, high = _geometric_mean_interval(differences) if geometric else _ratio_interval(one, base, own, other)
-    compared = len(differences) > 1
-    ties = compared and _p_value(differences, binary, pooled and _overlap(own, other)) > SIGNIFICANCE_LEVEL
-    return Contender(name, own, int(np.isnan(one).sum()), ratio, max(low, 0.0), high, compared, ties)
+    by_difference = binary or min(own.mean, other.mean) <= 0
+    return Contender(name, own, ratio, max(low, 0.0), high, len(differences) > 1, by_difference=by_difference)
 
 
 def find_differences(

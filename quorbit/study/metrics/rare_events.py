@@ -67,18 +67,14 @@ def count_nonzero_runs(found: Estimate, values: Sequence[float]) -> Estimate:
 def bound_difference(
     contender: Contender, reference: Estimate, values: Sequence[float | None], reference_values: Sequence[float | None]
 ) -> Contender:
-    """Widen the comparison of a variant with a `reference` to what their numbers of events allow.
-
-    Where no ratio can tell the difference, because the reference is 0 or both are at 100 %, it gets a `gap`.
-    """
+    """Widen the comparison of a variant with a `reference` to what their numbers of events allow."""
     own = contender.estimate
     if not (own.count and reference.count):
         return contender
     few = own.has_few_events or reference.has_few_events
     contender = replace(contender, has_few_events=few)
-    if not reference.mean or (few and own.mean == own.high == reference.mean):
-        gap = max(own.high - reference.low, reference.high - own.low)
-        contender = replace(contender, gap=math.inf if few and not gap else gap)
+    if few and own.mean == own.high == reference.mean:  # both are at 100 %
+        contender = replace(contender, by_difference=True)
     if math.isnan(contender.ratio):
         return contender
     one, base = (np.array(each, dtype=np.float64) for each in (values, reference_values))

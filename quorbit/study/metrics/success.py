@@ -8,7 +8,7 @@ from dataclasses import replace
 from quorbit.measure.statistics import wilson
 from quorbit.result.model import Result
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
-from quorbit.study.metrics.ranking import Contender, Estimate, are_few, subtract
+from quorbit.study.metrics.ranking import Contender, Estimate, are_few
 
 
 def judge_success(result: Result) -> float | None:
@@ -42,16 +42,14 @@ def advise_repetitions(done: int) -> str:
 
 
 def widen_ratio(contender: Contender, reference: Estimate) -> Contender:
-    """Give the ratio and the difference of two success rates limits that follow from their Wilson intervals.
+    """Give the ratio of two success rates limits that follow from their Wilson intervals.
 
-    A t interval would have no width where all repetitions agree. These combine the two intervals, for the ratio on a
+    A t interval would have no width where all repetitions agree. These combine the two intervals on a
     logarithmic scale (Zou and Donner, Statistics in Medicine 2008). They ignore the pairing, and so are rather wide.
     """
     own = contender.estimate
     if own.count and reference.count:
-        difference = subtract(own, reference)
-        gap = min(1.0, max(difference.high, -difference.low))
-        contender = replace(contender, gap=gap, has_few_events=own.has_few_events or reference.has_few_events)
+        contender = replace(contender, has_few_events=own.has_few_events or reference.has_few_events)
     if math.isnan(contender.ratio):
         return contender
     if not own.mean:

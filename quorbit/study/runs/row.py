@@ -83,6 +83,9 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     numbers: Mapping[str, float] = {}
     """Every number of `result.json` by dotted key, such as `consensus.finality_ms.p50`, and `success_rate`."""
 
+    def value_of(self, metric: Metric) -> float | None:
+        return metric.value(self.numbers, ok=self.counts_for(metric))
+
     def counts_for(self, metric: Metric) -> bool:
         """Return True if the run passed its checks, or was only too short for a finality that `metric` does without."""
         # An undecided run that has broken a rule has a success rate of 0.

@@ -21,12 +21,11 @@ from quorbit.study.findings import Capacity, Caveat, Findings, Measure
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.sweep import Sweep
 from quorbit.study.saturation.knee import THROUGHPUT, Knee, search_knee, with_load
-from quorbit.study.verdict.answer import Answer, compare_keys
+from quorbit.study.verdict.answer import compare_other_keys
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.cross_checks import describe_large_factor
 from quorbit.study.verdict.names import as_line, name_condition
 from quorbit.study.verdict.troubles import describe_outcomes
-from quorbit.study.verdict.wording import Writer
 from quorbit.time_units import three_digits
 
 LOADS: Final = (0.1, 0.4, 0.7, 0.9, 1.0, 1.2)
@@ -139,7 +138,7 @@ def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]
 
     # A run beyond the knee may stall, which the footnotes say. Only a violation outweighs the capacities.
     unsafe = describe_outcomes(throughput, [row for row in rows if row.outcome == UNSAFE])
-    others = compare_keys(Writer(throughput.without_main(tops))) if design.others else Answer([], [])
+    others = compare_other_keys(throughput, tops)
     described = _describe(design, dict(zip(tops, capacities, strict=True)))
     sentences = [*unsafe, *described, *others.lines, *describe_large_factor(findings.cross_checks), _OF_THE_MODEL]
     return msgspec.structs.replace(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -13,30 +14,23 @@ from quorbit.measure.lead_in import counted_s
 from quorbit.report.number_format import counted
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
 from quorbit.study.design.factors import MOST_NAMED, PROTOCOL, join_words
-from quorbit.study.findings import Caveat, Change, Effect, Findings, Sensitivity, of_one_metric
-from quorbit.study.metrics.ranking import UNSURE_FACTOR, Contender
+from quorbit.study.findings import Caveat, Change, Effect, Findings, Sensitivity, Word, of_one_metric
+from quorbit.study.metrics.ranking import UNSURE_FACTOR
 from quorbit.study.metrics.units import format_ratio
 from quorbit.study.runs.row import Row
-from quorbit.study.verdict.answer import (
-    ONE_REPETITION,
-    Answer,
-    compare_keys,
-    describe_mining_interval,
-    mention_programs,
-)
+from quorbit.study.verdict.answer import ONE_REPETITION, compare_other_keys, describe_mining_interval, mention_programs
 from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.pairs import Pair, find_comparable, judge_pair
 from quorbit.study.verdict.troubles import describe_outcomes
 from quorbit.study.verdict.wording import Writer
 
 LARGE: Final = UNSURE_FACTOR - 1
-"""A significant effect is large if it moves the metric by more than this share."""
 WIDE: Final = 0.25
-"""Any other effect is unsure if its interval reaches further than this share."""
+"""An effect that is not large is unsure if its interval reaches further than this share."""
 MOST_LISTED: Final = 3
 """The largest number of changes that a clause names. The table has them all."""
 _ORDER: Final = ("stops", "other_verdict", "large", "unsure", "small", "same_verdict", "no_value", "refused")
 _OPEN: Final = "there is no clear lead"
-_NO_RANKING: Final = "there is no ranking"
 _TIMEOUTS: Final = "Views time out, unlike as written; a larger consensus.delta_ms may help."
 _LENGTHS: Final = "The runs differ in length, which this metric depends on; give it to quorbit sweep as --metric."
 
@@ -54,11 +48,7 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
     written = [group[0] for group in findings.design.groups()]
     # A stop under a change is that change's effect, and no trouble.
     troubles = describe_outcomes(comparison, [row for row in rows if row.variant in written or row.outcome == UNSAFE])
-    others = (
-        compare_keys(Writer(comparison.without_main(written), "as written"))
-        if findings.design.others
-        else Answer([], [])
-    )
+    others = compare_other_keys(comparison, written, "as written")
     effects = described[0] if len(found) == 1 else [some[0] for some in described]
     sentences = [*mention_programs(caveats), *troubles, *others.lines, *effects]
     scope = findings.scope or ONE_REPETITION
@@ -88,7 +78,12 @@ class _Analyst:
         as_written = {name: comparison.runs[name] for name in dict.fromkeys(self.written.values())}
         interval = describe_mining_interval(replace(comparison, runs=as_written))
         self.as_written = f"as written (at {interval})" if interval else "as written"
-        self.contrasts = {name: comparison.against(name, written) for name, written in self.written.items()}
+        self.pairs = {
+            name: judge_pair(comparison, design.main, name, written)
+            for name, written in self.written.items()
+            if comparison.estimates[name].count and comparison.estimates[written].count
+        }
+        """Each variant against itself as written, if both have a value."""
 
     def lay_out(self) -> Iterator[list[list[str]]]:
         """Yield a grid of variants for each value of any further factors: a row per change, first as written."""
@@ -110,7 +105,7 @@ class _Analyst:
     def find_caveats(self) -> Iterator[Caveat]:
         runs = self.comparison.runs
         views = {name: sum(bool(row.numbers.get("consensus.view_changes")) for row in runs[name]) for name in runs}
-        valued = (name for name in runs if self.contrasts[name].estimate.count)
+        valued = (name for name in runs if self.comparison.estimates[name].count)
         if late := [name for name in valued if 2 * views[name] > len(runs[name]) and not views[self.written[name]]]:
             yield Caveat("timeouts", late, "views time out", _TIMEOUTS, comparable=True)
         lengths = {counted_s(row.numbers) for rows in runs.values() for row in rows if row.numbers}
@@ -122,64 +117,57 @@ class _Analyst:
     # The effect of one change
 
     def _judge(self, name: str) -> Effect:
-        found, change = self.contrasts[name], self.design.level(name).text
-        ratios = self._ratios([name])
+        effect = partial(Effect, self.design.level(name).text, variants=[name], ratios=[self._ratio(name)])
         if stop := self._describe_stop(name):
-            return Effect(change, "stops", f"the chain {stop}", [name], ratios)
-        if not (found.estimate.count and self.contrasts[self.written[name]].estimate.count):
+            return effect("stops", f"the chain {stop}")
+        if name not in self.pairs:
             ran = any(row.numbers for row in self.comparison.runs[name])
-            return Effect(change, "no_value" if ran else "refused", "–" if ran else "cannot run", [name], ratios)
-        if math.isnan(found.ratio):  # it is 0 as written
-            if found.estimate.mean and not found.ties:
-                return Effect(change, "large", "–", [name], ratios)
-            return Effect(change, "unsure" if found.unsure or found.has_few_events else "small", "–", [name], ratios)
-        summary, ends = format_ratio(found.ratio), [format_ratio(found.low), format_ratio(found.high)]
-        summary += f" ({' to '.join(ends)})" if found.compared and ends[0] != ends[1] else ""
-        if not found.ties and abs(found.ratio - 1) > LARGE:
-            return Effect(change, "large", summary, [name], ratios)
-        is_open = found.compared and (found.has_few_events or found.margin > WIDE)
-        return Effect(change, "unsure" if is_open else "small", summary, [name], ratios)
+            return effect("no_value", "–") if ran else effect("refused", "cannot run")
+        pair, summary = self.pairs[name], "–"
+        if ratio := self._ratio(name):
+            summary, low, high = map(format_ratio, ratio)
+            summary += f" ({low} to {high})" * (low != high)
+        if pair.is_large:
+            return effect("large", summary)
+        is_wide = pair.found.has_few_events or (pair.word.is_open if pair.by_difference else pair.margin > WIDE)
+        return effect("unsure" if pair.found.compared and is_wide else "small", summary)
 
     def _judge_variants(self, names: list[str], grid: Sequence[Sequence[str]]) -> Effect:
-        written, change = grid[0], self.design.level(names[0]).text
+        effect = partial(Effect, self.design.level(names[0]).text, variants=names, ratios=[*map(self._ratio, names)])
+        if stops := [f"{self._label(name)} {stop}" for name in names if (stop := self._describe_stop(name))]:
+            return effect("stops", join_words(stops))
         # Among many changes, one would reverse a close ranking at random. Only this claim allows for their number.
-        before, after = ({self._label(one.name) for one in self._find_leaders(each)} for each in (written, names))
+        before, after = ({self._label(pair.variant) for pair in self._find_leaders(each)} for each in (grid[0], names))
         verdict, margin = self._find_verdict(names, len(grid) - 1 if before and after.isdisjoint(before) else 1)
-        stops = [f"{self._label(name)} {stop}" for name in names if (stop := self._describe_stop(name))]
-        if stops:
-            return Effect(change, "stops", join_words(stops), names, self._ratios(names))
-        if verdict == self._find_verdict(written)[0]:
-            return Effect(change, "same_verdict", verdict + margin, names, self._ratios(names))
-        return Effect(
-            change, "unsure" if verdict == _OPEN else "other_verdict", verdict + margin, names, self._ratios(names)
-        )
+        if verdict == self._find_verdict(grid[0])[0]:
+            return effect("same_verdict", verdict + margin)
+        return effect("unsure" if verdict == _OPEN else "other_verdict", verdict + margin)
 
-    def _find_leaders(self, names: Sequence[str], claims: int = 1) -> list[Contender]:
-        """Return the best of some variants, and those that tie with it; none unless two can be ranked."""
-        unranked = self.comparison.caveats.unranked
-        ranked = [name for name in names if name not in unranked and self.contrasts[name].estimate.count]
-        if len(ranked) < 2:
+    def _find_leaders(self, names: Sequence[str], claims: int = 1) -> list[Pair]:
+        """Judge some variants against their best one, and return those that are not clearly behind it."""
+        comparison, comparable = self.comparison, find_comparable(self.comparison, names)
+        if len(comparable) < 2:
             return []
-        best, *others = self.comparison.rank(ranked, claims)
-        return [best, *(each for each in others if each.ties)]
+        best = (max if comparison.metric.more_is_better else min)(comparable, key=self._mean)
+        apart = comparison.find_differences(comparable, claims)
+        pairs = (judge_pair(comparison, self.compared[0], name, best, apart) for name in comparable)
+        return [pair for pair in pairs if pair.variant == best or pair.word.is_close or pair.word.is_open]
 
     def _find_verdict(self, names: Sequence[str], claims: int = 1) -> tuple[str, str]:
         """Say which of some variants is ahead. Returns the clause, and the margin of a tie to append to it."""
-        unranked, leaders = self.comparison.caveats.unranked, self._find_leaders(names, claims)
-        if not leaders:
-            why = next((unranked[name] for name in names if name in unranked), "no value")
-            return f"{_NO_RANKING} ({why})", ""
-        who = [self._label(name) for name in names if any(each.name == name for each in leaders)]
-        if len(leaders) == 1:
+        if not (leaders := self._find_leaders(names, claims)):
+            return "too few results can be compared", ""
+        who = [self._label(pair.variant) for pair in leaders]
+        if not (rivals := [pair for pair in leaders if pair.variant != pair.reference]):
             ahead = self.comparison.repetitions > 1 and self.comparison.metric.has_direction
             most = "highest" if self.comparison.metric.more_is_better else "lowest"
             return f"{who[0]} is {'ahead' if ahead else most}", ""
-        self.writer.leave_open(leaders[0].name, (each for each in leaders if each.unsure))
-        margin = self.writer.format_margin(leaders[1:])
-        if not any(each.unsure for each in leaders[1:]):
-            return f"{join_words(who)} tie", margin and f" (within {margin})"
+        self.writer.leave_open(rivals)
+        if all(pair.word.is_close for pair in rivals):
+            is_exact = all(pair.word is Word.EQUAL for pair in rivals)
+            return f"{join_words(who)} tie", "" if is_exact else f" (within {self.writer.format_margin(rivals)})"
         names_or_count = join_words(who, "or") if len(who) <= MOST_NAMED else f"{len(who)} variants"
-        return _OPEN, f" ({names_or_count}, within {margin})"
+        return _OPEN, f" ({names_or_count}, within {self.writer.format_margin(rivals)})"
 
     def _describe_stop(self, name: str) -> str:
         """Say that a variant's chain stops, if it does so more often than as written. Otherwise return ""."""
@@ -200,17 +188,19 @@ class _Analyst:
         stopped = [each.variants for each in self.comparison.caveats.found if each.kind == "stopped"]
         return "stops early" if any(name in names and written not in names for names in stopped) else ""
 
-    def _ratios(self, names: Sequence[str]) -> list[tuple[float, float, float] | None]:
-        def ends(found: Contender) -> tuple[float, float, float] | None:
-            low, high = (found.low, found.high) if found.compared else (found.ratio, found.ratio)
-            return None if math.isnan(found.ratio) else (round(found.ratio, 6), round(low, 6), round(high, 6))
+    def _ratio(self, name: str) -> tuple[float, float, float] | None:
+        if name not in self.pairs or math.isnan((found := self.pairs[name].found).ratio):
+            return None
+        low, high = (found.low, found.high) if found.compared else (found.ratio, found.ratio)
+        return round(found.ratio, 6), round(low, 6), round(high, 6)
 
-        return [ends(self.contrasts[name]) for name in names]
+    def _mean(self, name: str) -> float:
+        return self.comparison.estimates[name].mean
 
     def _size(self, effect: Effect) -> float:
         """Return the largest factor by which a change moves a variant, or the new value if it is 0 as written."""
         sizes = (
-            max(ratio[0], 1 / (ratio[0] or 1e-9)) if ratio else self.contrasts[name].estimate.mean
+            max(ratio[0], 1 / (ratio[0] or 1e-9)) if ratio else self._mean(name)
             for name, ratio in zip(effect.variants, effect.ratios, strict=True)
         )
         return max((size for size in sizes if not math.isnan(size)), default=0.0)
@@ -232,31 +222,30 @@ class _Analyst:
 
     def _describe_effects(self, written: Effect, by: Mapping[str, Sequence[Effect]], tried: int) -> Iterator[str]:
         writer, (name,) = self.writer, written.variants
-        if not self.contrasts[name].estimate.count:
-            others = [each for each in by["no_value"] if self.contrasts[each.variants[0]].estimate.count]
+        if name not in self.pairs:
+            others = [each for each in by["no_value"] if writer.estimates[each.variants[0]].count]
             yield f"as written, no run has a value of {writer.noun}" + (
                 f"; there is one with {_join_changes(others)}" if others else ""
             )
             return
         clauses = [f"{writer.subject} is {writer.value(name)} {self.as_written}", *_group_by_summary(by["stops"])]
         large = [f"{each.change} ({self._describe_size(each)})" for each in by["large"]]
-        small = [found for each in by["small"] if (found := self.contrasts[each.variants[0]]).compared]
+        small, unsure = ([self.pairs[each.variants[0]] for each in by[outcome]] for outcome in ("small", "unsure"))
+        small = [pair for pair in small if pair.found.compared]
         valued = len(large) + len(by["unsure"]) + len(by["small"])
         among = counted(valued, "other change" if by["stops"] else "change")
         moving = f"{len(large) or 'none'} of {among} {'move' if large[1:] else 'moves'} it"
         clearly = " clearly" if by["unsure"] or any(each.margin > LARGE for each in small) else ""
         listed = f"{', most of all' if large[MOST_LISTED:] else ':'} {join_words(large[:MOST_LISTED])}" if large else ""
         yield f"{'; '.join(clauses)}; {moving}{clearly} by more than {100 * LARGE:.0f} %{listed}"
-        if unsure := [self.contrasts[each.variants[0]] for each in by["unsure"]]:
-            writer.leave_open(name, (each for each in unsure if each.ratio >= 0 or each.has_few_events))
-            count = self.comparison.repetitions
-            few = f"{count} repetitions are" if count > 1 else "one repetition is"
-            changes = _join_changes(by["unsure"])
-            yield f"{few} too few to tell the effect of {changes}, which may reach {writer.format_margin(unsure)}"
-        if margin := writer.format_margin(small):
+        if unsure:
+            writer.leave_open(unsure)
+            few = f"{self.comparison.repetitions} repetitions are too few to tell the effect"
+            yield f"{few} of {_join_changes(by['unsure'])}, which may reach {writer.format_margin(unsure)}"
+        if any(pair.margin for pair in small):
             other = "the other" if len(small) < tried else "all"
             who = f"{other} {len(small)} move" if small[1:] else f"{by['small'][0].change} moves"
-            yield f"{who} it by at most {margin}"
+            yield f"{who} it by at most {writer.format_margin(small)}"
 
     def _describe_size(self, effect: Effect) -> str:
         (ratio,), value = effect.ratios, self.writer.format_means(effect.variants) + self.writer.unit.suffix

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from quorbit.diagnosis.caveats import CLUSTERED
@@ -71,12 +71,19 @@ def compare_keys(writer: Writer, notes: Sequence[Caveat] = (), without: int | No
     keys = [index for index, factor in enumerate(design.factors) if factor.levels[1:] and index != without]
     is_exact = any(note.kind == ONE_SUFFICES for note in notes)
     pairs = find_pairs(comparison, keys, is_exact=is_exact)
-    for pair in (pair for pair in pairs if pair.word.is_open):
-        writer.leave_open(pair.reference, [pair.found])
+    writer.leave_open(pairs)
     contrasts = write_contrasts(writer, pairs) + _write_trade_offs(comparison, pairs, is_exact=is_exact)
     unpaired = (design.factors[key] for key in keys if all(pair.factor != key for pair in pairs))
     unknown = [as_line(design, "", templates.NO_PAIRS.format(key=name_key(factor))) for factor in unpaired]
     return Answer([*(each.sentence for each in contrasts), *unknown], contrasts)
+
+
+def compare_other_keys(comparison: Comparison, names: Collection[str], setting: str = "") -> Answer:
+    """Compare one variant of each curve by the keys beside the main one."""
+    if not comparison.design.others:
+        return Answer([], [])
+    rows, design = [row for name in names for row in comparison.runs[name]], comparison.design.without_main(names)
+    return compare_keys(Writer(Comparison.of(rows, comparison.metric.text, comparison.over, design), setting))
 
 
 def _write_trade_offs(comparison: Comparison, pairs: Sequence[Pair], *, is_exact: bool) -> list[Contrast]:

@@ -408,8 +408,7 @@ def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
     reasons: dict[str, dict[str, int]] = {}
     repetitions = len({row.repetition for rows in runs.values() for row in rows})
     for name, rows in runs.items():
-        lacking = [row for row in rows if metric.value(row.numbers, ok=row.counts_for(metric)) is None]
-        lacking = [row for row in lacking if not is_open(row, metric)]
+        lacking = [row for row in rows if row.value_of(metric) is None and not is_open(row, metric)]
         if count := len(lacking) + repetitions - len(rows):
             why = _explain_failure(lacking[0], metric) if lacking else "the run was not made"
             similar = next((other for other in reasons if normalise_warning(other) == normalise_warning(why)), why)

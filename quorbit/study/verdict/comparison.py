@@ -64,7 +64,7 @@ class Comparison:
             runs[row.variant].append(row)
         repetitions = sorted({row.repetition for row in rows})
         chosen = Metric(metric)
-        found = {(row.variant, row.repetition): chosen.value(row.numbers, ok=row.counts_for(chosen)) for row in rows}
+        found = {(row.variant, row.repetition): row.value_of(chosen) for row in rows}
         values = {name: [found.get((name, repetition)) for repetition in repetitions] for name in runs}
         return cls(chosen, over, design, runs, values, find_caveats(chosen, runs, design, over))
 
@@ -89,27 +89,16 @@ class Comparison:
 
     @cached_property
     def standings(self) -> list[Contender]:
-        return self.rank(list(self.runs))
-
-    def rank(self, names: Sequence[str], claims: int = 1) -> list[Contender]:
-        """Compare some variants with their best one, which comes first. Those that cannot be ranked come last.
-
-        The best has the best mean among those that fail least. If this is one of several `claims`, the tests allow for
-        their number (Bonferroni's correction).
-        """
+        """All variants against the one with the best mean among those that fail least. Unranked ones come last."""
         means, sign = self.estimates, -1 if self.metric.more_is_better else 1
-        ordered = sorted(names, key=lambda name: (not means[name].count, sign * means[name].mean))
+        ordered = sorted(self.runs, key=lambda name: (not means[name].count, sign * means[name].mean))
         ranked = [name for name in ordered if name not in self.caveats.unranked] or ordered
-        failures = {name: self.repetitions - means[name].count for name in names}
-        best = min(ranked, key=failures.__getitem__) if self.metric.has_direction else ranked[0]
-        apart = self.find_differences(ranked, claims)
-        found = (self.against(name, best) for name in dict.fromkeys([best, *ranked]))
-        found = (replace(each, ties=each.compared and frozenset((each.name, best)) not in apart) for each in found)
-        nothing = math.nan, math.nan, math.nan, False, False
-        return [
-            *found,
-            *(Contender(name, means[name], failures[name], *nothing) for name in ordered if name not in ranked),
-        ]
+        best = max(ranked, key=lambda name: means[name].count) if self.metric.has_direction else ranked[0]
+        apart = self.find_differences(ranked)
+        found = [self.against(name, best) for name in dict.fromkeys([best, *ranked])]
+        found = [replace(each, ties=each.compared and frozenset((each.name, best)) not in apart) for each in found]
+        others = (name for name in ordered if name not in ranked)
+        return [*found, *(Contender(name, means[name], math.nan, math.nan, math.nan, False) for name in others)]
 
     def against(self, name: str, reference: str) -> Contender:
         """Compare one variant with another, repetition by repetition."""
@@ -138,15 +127,10 @@ class Comparison:
         found, metric = self.estimates, self.metric
         pooled = found if metric.is_share or metric.is_success else None
         if self.repetitions < 2 and pooled is None:
-            pairs = map(frozenset, combinations(names, 2))
+            pairs = map(frozenset, combinations({*names}, 2))
             return {pair for pair in pairs if not math.isclose(*(found[one].mean for one in pair), rel_tol=NEGLIGIBLE)}
         values = {name: self.values[name] for name in names}
         return find_differences(values, metric.is_success, pooled, SIGNIFICANCE_LEVEL / claims)
-
-    def without_main(self, names: Collection[str]) -> Comparison:
-        """Compare one variant of each curve by the other keys alone."""
-        rows = [row for name in names for row in self.runs[name]]
-        return Comparison.of(rows, self.metric.text, self.over, self.design.without_main(names))
 
     def widest(self) -> float:
         """Return the half-width of the widest interval as a share of its mean, such as 0.02 for ±2 %.
@@ -207,7 +191,7 @@ class Comparison:
                 low=finite(each.low) if has_ratios else None,
                 high=finite(each.high) if has_ratios else None,
                 ties=each.ties,
-                failures=each.failures,
+                failures=self.repetitions - each.estimate.count,
                 predicted=self._average_prediction(each.name),
                 unranked=self.caveats.unranked.get(each.name, ""),
                 label=self.design.label(each.name),

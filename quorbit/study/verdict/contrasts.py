@@ -98,7 +98,7 @@ class _Line:
             show="show" if a[1:] else "shows",
             value=self._describe_value(),
             size=self._describe_size() if self.first.direction else "",
-            margin=self._describe_margin() if word is Word.WITHIN else "",
+            margin=self.writer.format_margin(self.pairs) if word is Word.WITHIN else "",
             interval=self._describe_interval(),
         )
         clause = templates.TRADE_OFF.format(finding=clause) if self.is_trade_off else clause
@@ -150,15 +150,6 @@ class _Line:
         if min(ends) == max(ends):
             return templates.NO_INTERVAL
         return templates.INTERVAL.format(by=self.by, ends=self._format_range(ends))
-
-    def _describe_margin(self) -> str:
-        """Give the largest difference that the intervals allow. Beside a rate, a bare percentage would be ambiguous."""
-        unit, estimates = self.writer.unit, self.writer.estimates
-        if self.first.by_difference:
-            return unit.format_difference(max(pair.margin for pair in self.pairs))
-        if unit.name == PERCENT:
-            return unit.format_difference(max(pair.margin * estimates[pair.reference].mean for pair in self.pairs))
-        return f"{max(1, math.ceil(100 * max(pair.margin for pair in self.pairs)))} %"
 
     def _format_range(self, sizes: Sequence[float]) -> str:
         ends, unit = (min(sizes), max(sizes)), self.writer.unit

@@ -8,10 +8,11 @@ from typing import Final
 
 from quorbit.study.design.factors import Design
 from quorbit.study.findings import Caveat
-from quorbit.study.metrics.ranking import NEGLIGIBLE, Contender
+from quorbit.study.metrics.ranking import Contender
 from quorbit.study.metrics.units import count_decimals, format_interval
 from quorbit.study.verdict.moved_losses import describe_moved_losses, table_stakes
 from quorbit.study.verdict.names import as_line, name_condition
+from quorbit.study.verdict.pairs import judge_pair
 from quorbit.study.verdict.wording import Writer
 from quorbit.study.worlds.notes import MOVE, STILL, STILL_BIAS
 from quorbit.study.worlds.placements import FILED, NETWORK, PLACEMENTS, Placement
@@ -54,7 +55,7 @@ def _name_placement(writer: Writer, placement: Placement, point: _Point) -> str:
     return f"with {percents} % of the stake {placement.phrase}"
 
 
-def _judge_move(writer: Writer, placement: Placement, point: _Point, bias: float) -> tuple[str, str]:
+def _judge_move(writer: Writer, factor: int, placement: Placement, point: _Point, bias: float) -> tuple[str, str]:
     """Return a verdict, and any reason why it is "not known".
 
     It is "faster" or "slower" only if all worlds of a placement agree. The first may be too fast by the share `bias`.
@@ -72,26 +73,19 @@ def _judge_move(writer: Writer, placement: Placement, point: _Point, bias: float
     silent = {tuple(len(row.never_committed) for row in comparison.runs[name]) for name in (reference, *names)}
     if len(silent) > 1:
         return unknown, "some replicas are cut off in only some of the networks"
-    paired = [comparison.against(name, reference) for name in names]
-    if not bias and all(each.low > 1 - NEGLIGIBLE and each.high < 1 + NEGLIGIBLE for each in paired):
-        return f"{subject} is as {'fast' if is_time else 'high'} as before, within 1 %", ""
-    signs = [_sign_of(writer, each, reference) for each in paired]
+    pairs = [judge_pair(comparison, factor, name, reference) for name in names]
+    if not bias and all(pair.word.is_close for pair in pairs):
+        return f"{subject} is as {'fast' if is_time else 'high'} as before, within {writer.format_margin(pairs)}", ""
+    signs = [pair.direction for pair in pairs]
     if set(signs) == {1}:
         return f"{subject} is {higher}", ""
-    if set(signs) == {-1} and paired[0].high >= 1 - bias:
+    if set(signs) == {-1} and pairs[0].found.high >= 1 - bias:
         return unknown, "still satellites could explain the filed model's gain"
     if set(signs) == {-1}:
         return f"{subject} is {lower}", ""
     if set(signs) == {-1, 1}:
         return unknown, "the models of Starlink disagree"
     return unknown, "only one model of Starlink shows a clear change" if any(signs) else ""
-
-
-def _sign_of(writer: Writer, paired: Contender, reference: str) -> int:
-    """Return 1 if a variant's value is clearly higher than that of the reference, -1 if lower, and otherwise 0."""
-    if math.isnan(paired.ratio):  # the reference is 0
-        return int(bool(writer.comparison.find_differences([paired.name, reference])))
-    return (paired.low > 1) - (paired.high < 1)
 
 
 def _list_values(writer: Writer, placement: Placement, point: _Point) -> str:
@@ -110,7 +104,7 @@ def _list_values(writer: Writer, placement: Placement, point: _Point) -> str:
 
 def _describe_point(writer: Writer, factor: int, placement: Placement, point: _Point, bias: float) -> str:
     """Give the verdict on one placement, under one setting of all other keys, with its figures."""
-    verdict = ", since ".join(filter(None, _judge_move(writer, placement, point, bias)))
+    verdict = ", since ".join(filter(None, _judge_move(writer, factor, placement, point, bias)))
     if any(writer.estimates[point[world]].high for world in (placement.reference, *placement.worlds)):
         verdict += f": {_list_values(writer, placement, point)}"
     condition = name_condition(writer.design, point.values(), without=factor)

@@ -30,7 +30,10 @@ class Pair(NamedTuple):
     found: Contender
     size: Estimate
     """The ratio of the variant to its reference or, with `by_difference`, their difference."""
-    by_difference: bool
+
+    @property
+    def by_difference(self) -> bool:
+        return self.found.by_difference
 
     @property
     def names(self) -> tuple[str, str]:
@@ -40,7 +43,8 @@ class Pair(NamedTuple):
     def margin(self) -> float:
         """The largest difference that the interval allows: absolute with `by_difference`, and otherwise relative."""
         level = 0 if self.by_difference else 1
-        return max(self.size.high - level, level - self.size.low)
+        margin = max(self.size.high - level, level - self.size.low)
+        return math.inf if self.found.has_few_events and not margin else margin
 
     @property
     def direction(self) -> int:
@@ -50,6 +54,12 @@ class Pair(NamedTuple):
         if is_negligible or self.word.is_close or self.word is Word.UNCLEAR:
             return 0
         return (change > 0) - (change < 0)
+
+    @property
+    def is_large(self) -> bool:
+        """True if the two differ by more than a tenth, and do so clearly wherever that could be tested."""
+        is_large = self.size.mean != 0 if self.by_difference else abs(self.size.mean - 1) > UNSURE_FACTOR - 1
+        return is_large and (self.word.is_clear or self.word is Word.UNTESTED)
 
     @property
     def form(self) -> tuple[object, ...]:
@@ -65,7 +75,7 @@ def find_pairs(comparison: Comparison, factors: Iterable[int], *, is_exact: bool
     best_first = _rank_values(comparison, {name for _, names in groups for name in names})
     for factor, names in groups:
         apart = comparison.find_differences(names, claims=len(groups))
-        judge = partial(_judge, comparison, factor, apart=apart, is_exact=is_exact)
+        judge = partial(judge_pair, comparison, factor, apart=apart, is_exact=is_exact)
         if design.factors[factor].numeric:
             pairs += _judge_curve(comparison, names, judge, apart)
         elif design.has_baseline(factor):
@@ -88,7 +98,7 @@ def find_comparable(comparison: Comparison, group: Sequence[str]) -> list[str]:
 def _count_failures(comparison: Comparison, name: str) -> int:
     """Count the repetitions without a value, and those whose value misses that the chain did not go on."""
     metric, rows = comparison.metric, comparison.runs[name]
-    valued = [row for row in rows if metric.value(row.numbers, ok=row.counts_for(metric)) is not None]
+    valued = [row for row in rows if row.value_of(metric) is not None]
     sound = [row for row in valued if not (metric.misses_stops and row.outcome in (STOPPED, SPLIT, UNSAFE))]
     # The interval of a success rate allows for its undecided runs.
     return comparison.repetitions - len(sound) - sum(is_open(row, metric) for row in rows)
@@ -115,28 +125,35 @@ def _judge_curve(
     return [judge(after, before) for before, after in pairwise(corners)]
 
 
-def _judge(comparison: Comparison, factor: int, name: str, reference: str, apart: Apart, *, is_exact: bool) -> Pair:
+def judge_pair(
+    comparison: Comparison,
+    factor: int,
+    name: str,
+    reference: str,
+    apart: Apart | None = None,
+    *,
+    is_exact: bool = False,
+) -> Pair:
+    """Judge two variants that have values. Without the pairs that are `apart`, they are tested alone."""
+    apart = comparison.find_differences((name, reference)) if apart is None else apart
     found = comparison.against(name, reference)
     own, other = comparison.estimates[name], comparison.estimates[reference]
-    by_difference = found.gap is not None or min(own.mean, other.mean) <= 0
-    if by_difference:
+    if found.by_difference:
         size = comparison.difference(name, reference)
     else:
         ratio = found.ratio if found.ratio > 0 else own.mean / other.mean  # they may share no repetition
         size = Estimate(ratio, found.low, found.high, own.count)
     if is_exact:
         size = Estimate(size.mean, size.mean, size.mean, size.count)
-    pair = Pair(factor, name, reference, Word.UNTESTED, found, size, by_difference)
-    if not (found.compared or is_exact):
-        return pair
-    return pair._replace(word=_choose_word(comparison, pair, is_significant=frozenset(pair.names) in apart))
+    pair = Pair(factor, name, reference, Word.UNTESTED, found, size)
+    return pair._replace(word=_choose_word(comparison, pair, apart)) if found.compared or is_exact else pair
 
 
-def _choose_word(comparison: Comparison, pair: Pair, *, is_significant: bool) -> Word:
+def _choose_word(comparison: Comparison, pair: Pair, apart: Apart) -> Word:
     is_higher = comparison.estimates[pair.variant].mean > comparison.estimates[pair.reference].mean
     level = 0 if pair.by_difference else 1
     leaves_out_level = pair.size.low > level if is_higher else pair.size.high < level
-    if is_significant and leaves_out_level:
+    if frozenset(pair.names) in apart and leaves_out_level:
         return Word.HIGHER if is_higher else Word.LOWER
     if not pair.found.has_few_events:
         if not pair.margin:
@@ -155,8 +172,6 @@ def find_trade_offs(pairs: Sequence[Pair], other: Comparison, *, is_exact: bool)
         if len(find_comparable(other, pair.names)) < 2:
             continue
         apart = other.find_differences(pair.names, claims=SIDE_CLAIMS * len(pairs))
-        judged = _judge(other, pair.factor, *pair.names, apart, is_exact=is_exact)
-        is_clear = judged.word.is_clear or (judged.word is Word.UNTESTED and bool(apart))
-        is_large = judged.by_difference or abs(math.log(judged.size.mean)) > math.log(UNSURE_FACTOR)
-        if is_clear and is_large and judged.direction != pair.direction:
+        judged = judge_pair(other, pair.factor, *pair.names, apart, is_exact=is_exact)
+        if apart and judged.is_large and judged.direction != pair.direction:
             yield judged

@@ -45,8 +45,8 @@ def _find_untold(comparison: Comparison, caveat: Caveat) -> list[str]:
 
 def _fails_otherwise(comparison: Comparison, name: str) -> bool:
     """Return True if a variant lacks a value in some repetition, and the outcome of that run does not explain it."""
-    metric, rows = comparison.metric, comparison.runs[name]
-    lacking = (row for row in rows if metric.value(row.numbers, ok=row.counts_for(metric)) is None)
+    rows = comparison.runs[name]
+    lacking = (row for row in rows if row.value_of(comparison.metric) is None)
     return len(rows) < comparison.repetitions or any(row.outcome in ("", HEALTHY, UNEVEN) for row in lacking)
 
 

@@ -8,12 +8,14 @@ from functools import cached_property
 from statistics import median
 from typing import Final
 
-from quorbit.report.number_format import counted, number
+from quorbit.report.number_format import counted
+from quorbit.scenario.labels import PERCENT
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.labels import as_subject
-from quorbit.study.metrics.ranking import NEGLIGIBLE, Contender, split_clusters
+from quorbit.study.metrics.ranking import Contender, split_clusters
 from quorbit.study.metrics.units import DisplayUnit, format_estimates
 from quorbit.study.verdict.comparison import Comparison, finite
+from quorbit.study.verdict.pairs import Pair
 from quorbit.time_units import three_digits
 
 CLUSTERS_MATTER: Final = 0.1
@@ -51,21 +53,18 @@ class Writer:
         ends = (end(names, key=lambda name: self.estimates[name].mean) for end in (min, max))
         return " to ".join(dict.fromkeys(self._cells[name][0] for name in ends))
 
-    def format_margin(self, contenders: Sequence[Contender]) -> str:
-        """Format the largest difference that some comparisons allow: at least "1 %", or "" for exact zeros."""
-        if not (contenders := [each for each in contenders if each.gap != 0]):
-            return ""
-        if any(each.gap for each in contenders):
-            return self.unit.format_difference(max(each.gap or each.estimate.high for each in contenders))
-        most = max(each.margin for each in contenders)
-        if most < NEGLIGIBLE:
-            return "1 %"
-        if math.isinf(most):  # as for variants that share only one repetition with a value
-            return self.unit.format_difference(most)
-        return f"{number(100 * most, 1.0)} %" if most < 1 else f"a factor of {three_digits(1 + most)}"
+    def format_margin(self, pairs: Sequence[Pair]) -> str:
+        """Give the largest difference that the intervals allow. Beside a rate, a bare percentage would be ambiguous."""
+        most = max(pair.margin for pair in pairs)
+        if self.unit.name == PERCENT or math.isinf(most) or any(pair.by_difference for pair in pairs):
+            scales = (1 if pair.by_difference else self.estimates[pair.reference].mean for pair in pairs)
+            return self.unit.format_difference(
+                max(pair.margin * scale for pair, scale in zip(pairs, scales, strict=True))
+            )
+        return f"{max(1, math.ceil(round(100 * most, 6))):,} %"
 
-    def leave_open(self, reference: str, contenders: Iterable[Contender]) -> None:
-        self.unsettled |= {frozenset((reference, each.name)): each for each in contenders}
+    def leave_open(self, pairs: Iterable[Pair]) -> None:
+        self.unsettled |= {frozenset(pair.names): pair.found for pair in pairs if pair.word.is_open}
 
     def find_clusters(self) -> Iterator[Caveat]:
         """Yield a caveat if repetitions fall into two groups, whose shares are too uncertain for a precise mean."""
