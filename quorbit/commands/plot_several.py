@@ -55,6 +55,7 @@ def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *
     """Repeat the first run of a study's variants, and draw the figure `name`. Raises BadParameter or ScenarioError."""
     from quorbit.report.figures.several_runs import SHARED_FIGURES, LabelledRun
     from quorbit.report.number_format import counted
+    from quorbit.study.design.names import as_line
     from quorbit.study.design.run_labels import label_variant
     from quorbit.study.runs.first_runs import FIRST_RUNS
 
@@ -83,7 +84,7 @@ def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *
         LabelledRun(label_variant(study.design, row.variant), None, ()) for row in firsts if metric not in row.numbers
     ]
     if failed := study.design.variants.keys() - {row.variant for row in firsts}:
-        notes.append(study.design.qualify(study.design.describe(failed), "no run has a result"))
+        notes.append(as_line(study.design, "no run has a result", failed))
         warn(notes[-1:])
     return _draw(runs, name, width_in, notes)
 
@@ -149,6 +150,7 @@ def _repeat(
     study: "Findings", rows: "Sequence[Row]", scenarios: "Sequence[Scenario]", name: str
 ) -> "list[LabelledRun]":
     from quorbit.report.figures.several_runs import LabelledRun
+    from quorbit.study.design.names import as_line
     from quorbit.study.design.run_labels import label_variant
     from quorbit.study.runs.first_runs import repeat_run
 
@@ -166,7 +168,7 @@ def _repeat(
     if changed:
         why = "the protocol or Quorbit has changed since, or the protocol is random"
         clause = f"repeated, this is not the study's run: {why}; run the study again, so that its table fits the figure"
-        warn([study.design.qualify(study.design.describe(changed), clause)])
+        warn([as_line(study.design, clause, changed)])
     return runs
 
 

@@ -211,7 +211,7 @@ def test_warnings_that_differ_in_numbers_are_one():
         return {"warnings": [f"{value} routes do not exist: gs/a to gs/b{value}"] * (value > 100)}
 
     (warning,) = study_of(["committee.count=4,8,16"], (100, 200, 300), fields=fields).describe_warnings()
-    assert warning == "8 and 16 replicas, in 6 runs, for example: 200 routes do not exist: gs/a to gs/b200"
+    assert warning == "With 8 or 16 replicas, in 6 runs, for example: 200 routes do not exist: gs/a to gs/b200"
 
 
 STUDY = """

@@ -187,7 +187,7 @@ def test_a_footnote_names_the_mean_if_only_that_moves_and_names_unchecked_varian
     study = analyse(mining_rows({"a": (3, 4), "b": (30, 31)}), "consensus.fork_rate.value", (), checks=checks)
     assert study.footnotes()[0].startswith(
         "† In a few blocks of one repetition with queues, mean delays, which forks depend on, are 0.33 times as high;"
-        " not fully checked: b;"
+        ' not fully checked with "b";'
     )
 
 
@@ -278,7 +278,9 @@ def test_until_ends_although_a_variant_never_has_an_event():
     comparison = Comparison.of(rows, "consensus.fork_rate.value", ())
     assert comparison.estimates["never"].high > 0
     assert 0 < comparison.widest() == comparison.estimates["often"].half / comparison.estimates["often"].mean
-    assert _describe_shortfall(comparison, 50).startswith("--until 50% does not cover never, because a mean of 0")
+    assert _describe_shortfall(comparison, 50).startswith(
+        '--until 50% does not cover the values with "never", because a mean of 0'
+    )
     assert _describe_shortfall(Comparison.of(mining_rows({"often": (30,) * 10}), comparison.metric.key, ()), 50) == ""
 
 
@@ -318,7 +320,10 @@ def test_variants_that_differ_in_an_advised_key_keep_their_factor_and_get_no_opt
     rerun = Rerun(name="TCP", settings=["network.model=full", "consensus.delta_ms=800"], blocks=6, block=block)
     check = _for_all(CrossCheck(full=rerun), varied)
     study = analyse(mining_rows({"a": (3, 4), "b": (3, 4)}), "consensus.fork_rate.value", (), checks={"a": check})
-    assert f"5 times as high (a); no option suits all variants, because the study varies {key}." in study.footnotes()[0]
+    assert (
+        f'5 times as high (with "a"); no option suits all variants, because the study varies {key}.'
+        in study.footnotes()[0]
+    )
 
 
 def test_a_gain_from_a_longer_delta_is_not_put_down_to_the_network():

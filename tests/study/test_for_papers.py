@@ -107,7 +107,7 @@ def test_the_page_states_what_the_variants_assume():
     rows = [Row(key="", variant=name, repetition=1, ok=True, numbers={FINALITY: 1.0}) for name in plan.sweep.variants]
     study = reanalyse(plan.analyse(rows), rows, [FINALITY])
     assert study.assumptions["Satellites"] == ["72 × 22 at 550 km and 53°."]
-    assert study.assumptions["Replicas"] == ["4 replicas: 4 on satellites.", "7 replicas: 7 on satellites."]
+    assert study.assumptions["Replicas"] == ["With 4 replicas: 4 on satellites.", "With 7 replicas: 7 on satellites."]
     assert ["keep their windows" in each for each in study.assumptions["Transport"]] == [False, True]
     assert study.assumptions["Packet loss"] == ["Nothing is lost at random."]
     assert "return to slow start" in study_page(study).partition("<details>")[0]
@@ -141,8 +141,8 @@ def test_a_committee_over_fibre_assumes_nothing_about_satellites():
     plan = plan_demo()
     assumed = describe_assumptions(plan.sweep.variants, plan.design)
     assert assumed["Link rates"] == [
-        "In orbit: Between satellites 100 Gbit/s.",
-        "Worldwide fibre and Regional fibre: Fibre 100 Gbit/s.",
+        'With "In orbit": Between satellites 100 Gbit/s.',
+        'With "Worldwide fibre" or "Regional fibre": Fibre 100 Gbit/s.',
     ]
     assert "Antennas" not in assumed
     one_run = {each.topic: each.text for each in list_assumptions(load_scenario("orbit_pbft", OVER_FIBRE))}

@@ -226,7 +226,7 @@ def test_a_host_behind_a_dish_has_fibre_in_the_world_of_fibre():
 def test_a_scenarios_own_satellites_get_the_notes_too():
     notes = notes_of(plan_of("constellation=iridium"))
     assert re.search(r"nearest to its city\. That does not last: within \d min", notes[MOVE])
-    assert notes[GROUND_LINKS].startswith("Relayed by satellites: stations have unlimited antennas and no access delay")
+    assert notes[GROUND_LINKS].startswith("Relayed by satellites, stations have unlimited antennas and no access delay")
     assert "estimated from distance" in notes[FIBRE]
 
 

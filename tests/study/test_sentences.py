@@ -58,7 +58,7 @@ def test_a_tie_is_not_read_from_a_wide_interval_and_clusters_are_named():
     orbit, worldwide = (211, 206, 218, 207, 211, 199), (232, 241, 184, 242, 193, 176)
     assert [*words_of(analyse(*rows_of([TWO], [orbit, worldwide]))).values()] == ["unclear"]
     (warning,) = analyse(*rows_of([TWO], [orbit, (64, 81, 75, 79, 69, 139)])).describe_warnings()
-    assert "ost: the repetitions fall into two clusters of median finality, 5 near 75 ms and 1 near 139 ms" in warning
+    assert "ost, the repetitions fall into two clusters of median finality, 5 near 75 ms and 1 near 139 ms" in warning
     assert "--until 10%" in warning
 
 
@@ -66,11 +66,11 @@ def test_a_tie_is_not_read_from_a_wide_interval_and_clusters_are_named():
     ("protocols", "subject", "others"),
     [
         ("streamlet", "The", ""),
-        ("streamlet,hotstuff", "Streamlet: the", " HotStuff: the repetitions also fall into two clusters."),
+        ("streamlet,hotstuff", "With Streamlet, the", " With HotStuff, the repetitions also fall into two clusters."),
         (
             "streamlet,hotstuff,pbft",
-            "Streamlet: the",
-            " HotStuff and PBFT: the repetitions also fall into two clusters.",
+            "With Streamlet, the",
+            " With HotStuff or PBFT, the repetitions also fall into two clusters.",
         ),
     ],
 )

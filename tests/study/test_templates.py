@@ -8,11 +8,11 @@ from msgspec.structs import replace
 
 from quorbit.commands.study_runner import print_comparison
 from quorbit.study.analysis import analyse
+from quorbit.study.design.names import name_condition
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.output.study_page import study_page
 from quorbit.study.output.tables import as_markdown
 from quorbit.study.runs.row import Row
-from quorbit.study.verdict.names import name_condition
 from quorbit.study.verdict.templates import NOT_COMPARED
 from tests.study.verdicts import words_of
 

@@ -3,6 +3,7 @@
 import pytest
 
 from quorbit import make_scenario, run_study
+from quorbit.study.design.names import name_condition
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row
@@ -127,7 +128,7 @@ def test_real_runs_show_whether_leaders_rotate(protocol, is_drawn, tmp_path):
 
 def test_a_note_counts_many_windows_instead_of_listing_them():
     design = planned("at_s=0..2400:240").design
-    assert design.describe(design.variants.keys() - {"at_s 480"}) == "10 values from 0 to 40 min"
+    assert name_condition(design, design.variants.keys() - {"at_s 480"}) == "after 10 values from 0 to 40 min of flight"
 
 
 @pytest.mark.parametrize(("with_value", "repetitions"), [((), 3), ((2,), 10)])

@@ -163,17 +163,6 @@ class Design(msgspec.Struct, frozen=True):
             for factor, key in keys.items()
         )
 
-    def describe(self, variants: Collection[str]) -> str:
-        """Label a set of variants briefly, such as "no ISLs", or return "" if it holds them all."""
-        names = [name for name in self.variants if name in variants]
-        used = [sorted({self.variants[name][index] for name in names}) for index in range(len(self.factors))]
-        if all(name in variants for name, levels in self.variants.items() if all(map(list.__contains__, used, levels))):
-            parts = [(factor, some) for factor, some in zip(self.factors, used, strict=True)]
-            return ", ".join(list_levels(*part) for part in parts if len(part[1]) < len(part[0].levels))
-        if len(names) * max(2, sum(len(some) > 1 for some in used)) <= 2 * MOST_NAMED:  # more keys make longer names
-            return "; ".join(map(self.label, names))
-        return f"{len(names)} of {len(self.variants)} variants"
-
     def capitalise(self, text: str) -> str:
         """Capitalise the first letter of `text`, unless the text begins with a variant name that the user chose."""
         own = (level.phrase for factor in self.factors if factor.named for level in factor.levels)
@@ -181,10 +170,6 @@ class Design(msgspec.Struct, frozen=True):
         if is_named or not text.partition(" ")[0].rstrip(",:").isalpha():
             return text
         return text[:1].upper() + text[1:]
-
-    def qualify(self, subject: str, clause: str) -> str:
-        """Return a sentence such as "Over fibre: no block became final." `subject` may be empty."""
-        return f"{self.capitalise(f'{subject}: {clause}' if subject else clause)}."
 
     def crossed(self, heading: str, variants: Mapping[str, tuple[str, str]]) -> Design:
         """Return a copy of this study design with one more varied setting, called `heading`.
@@ -212,7 +197,7 @@ def list_levels(factor: Factor, indices: Sequence[int], conjunction: str = "and"
     """Format the values of `factor` at `indices` as a phrase, such as "1 and 10 MB" or "4 to 128 replicas"."""
     phrases = [factor.levels[index].phrase for index in indices]
     if not factor.numeric:
-        return join_words(phrases) if len(phrases) <= MOST_NAMED else f"{phrases[0]} and {len(phrases) - 1} others"
+        return join_words(phrases, conjunction)
     if len(indices) > 2 and indices[-1] - indices[0] == len(indices) - 1:
         return " to ".join(drop_shared_words([phrases[0], phrases[-1]]))
     if len(indices) > 2 * MOST_NAMED:

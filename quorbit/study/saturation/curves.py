@@ -17,6 +17,7 @@ from quorbit.scenario import Scenario
 from quorbit.scenario.labels import PERCENT, Label
 from quorbit.scenario.mistakes import Mistake
 from quorbit.study.design.factors import Design, Factor, Level, join_words
+from quorbit.study.design.names import as_line
 from quorbit.study.findings import Capacity, Caveat, Findings, Measure
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.sweep import Sweep
@@ -24,7 +25,6 @@ from quorbit.study.saturation.knee import THROUGHPUT, Knee, search_knee, with_lo
 from quorbit.study.verdict.answer import compare_other_keys
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.cross_checks import describe_large_factor
-from quorbit.study.verdict.names import as_line, name_condition
 from quorbit.study.verdict.troubles import describe_outcomes
 from quorbit.time_units import three_digits
 
@@ -171,5 +171,5 @@ def _describe(design: Design, capacities: Mapping[str, Capacity]) -> Iterator[st
         which = f" (the {'highest' if name == ordered[0] else 'lowest'} of {len(ordered)})" if ordered[2:] else ""
         limit = f"the bottleneck is {each.bottleneck}" if each.bottleneck else "no single resource is the bottleneck"
         clause = f"the chain saturates at {three_digits(each.transactions_per_s)} tx/s{which}; {limit}"
-        condition = name_condition(design, [name], without=design.main)
-        yield as_line(design, condition, clause if each.transactions_per_s else "nothing becomes final at any load")
+        clause = clause if each.transactions_per_s else "nothing becomes final at any load"
+        yield as_line(design, clause, [name], without=design.main)

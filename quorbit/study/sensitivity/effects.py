@@ -14,6 +14,7 @@ from quorbit.measure.lead_in import counted_s
 from quorbit.report.number_format import counted
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
 from quorbit.study.design.factors import MOST_NAMED, PROTOCOL, join_words
+from quorbit.study.design.names import as_line
 from quorbit.study.findings import Caveat, Change, Effect, Findings, Sensitivity, Word, of_one_metric
 from quorbit.study.metrics.ranking import UNSURE_FACTOR
 from quorbit.study.metrics.units import format_ratio
@@ -48,7 +49,7 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
     written = [group[0] for group in findings.design.groups()]
     # A stop under a change is that change's effect, and no trouble.
     troubles = describe_outcomes(comparison, [row for row in rows if row.variant in written or row.outcome == UNSAFE])
-    others = compare_other_keys(comparison, written, "as written")
+    others = compare_other_keys(comparison, written, "as written, ")
     effects = described[0] if len(found) == 1 else [some[0] for some in described]
     sentences = [*mention_programs(caveats), *troubles, *others.lines, *effects]
     scope = findings.scope or ONE_REPETITION
@@ -215,7 +216,7 @@ class _Analyst:
         tried = len(found.effects) - len(by["refused"])
         describe = self._describe_verdicts if self.compared else self._describe_effects
         for clause in describe(found.as_written, by, tried):
-            yield self.design.qualify(found.subject, clause)
+            yield as_line(self.design, clause, found.as_written.variants, without=self.design.main)
         for outcome, words in (("no_value", f"has no {self.writer.noun}"), ("refused", "cannot run")):
             if by[outcome] and tried > len(by["no_value"]):
                 yield f"It {words} with {_join_changes(by[outcome])}."

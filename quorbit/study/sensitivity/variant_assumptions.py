@@ -9,6 +9,7 @@ from quorbit.scenario import Scenario, Walker
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.name_lookup import GROUND, LABORATORY, TERRESTRIAL, Places, shells_of
 from quorbit.study.design.factors import MOST_NAMED, Design, join_words
+from quorbit.study.design.names import as_note
 
 _HOSTS = {GROUND: "at stations linked by satellites", TERRESTRIAL: "on the ground", LABORATORY: "in a laboratory"}
 
@@ -22,9 +23,8 @@ def describe_assumptions(scenarios: Mapping[str, Scenario], design: Design) -> d
             found.setdefault(topic, {}).setdefault(text, []).append(variant)
     described = {}
     for topic, texts in found.items():
-        named = [(design.capitalise(design.describe(variants)), text) for text, variants in texts.items()]
-        sentences = [f"{who}: {text}" if who else text for who, text in named]
-        described[topic] = sentences if len(named) <= MOST_NAMED + 1 else [sentences[0], "The other variants differ."]
+        sentences = [as_note(design, text, variants) for text, variants in texts.items()]
+        described[topic] = sentences if len(texts) <= MOST_NAMED + 1 else [sentences[0], "The other variants differ."]
     return described
 
 

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from quorbit.diagnosis.caveats import CLUSTERED
 from quorbit.study.design.factors import join_words
+from quorbit.study.design.names import FLIGHT, as_line, name_condition, name_key
 from quorbit.study.design.repetition import CAN_VARY
 from quorbit.study.findings import ONE_SUFFICES, Caveat, Contrast
 from quorbit.study.metrics.defaults import COUNTED_STALE, WRONG_VOTES
@@ -15,7 +16,6 @@ from quorbit.study.runs.row import Row
 from quorbit.study.verdict import templates
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.contrasts import write_contrasts
-from quorbit.study.verdict.names import FLIGHT, as_line, name_condition, name_key
 from quorbit.study.verdict.orbit_verdict import describe_move, find_worlds
 from quorbit.study.verdict.paces import PACES
 from quorbit.study.verdict.pairs import Pair, find_pairs, find_trade_offs
@@ -50,7 +50,7 @@ def write_answer(comparison: Comparison, notes: Sequence[Caveat] = ()) -> tuple[
         *describe_troubles(comparison),
         *moved,
         *(found.lines if moved or found.lines else [_describe_alone(writer)]),
-        *(as_line(design, name_condition(design, note.variants), note.summary) for note in notes if note.kind == RATES),
+        *(as_line(design, note.summary, note.variants) for note in notes if note.kind == RATES),
         *_mention_timers(comparison),
         *(note.text for note in notes if note.kind == PACES),
         *(templates.NO_RARE_EVENTS for each in design.factors if each.key == FLIGHT),
@@ -74,7 +74,7 @@ def compare_keys(writer: Writer, notes: Sequence[Caveat] = (), without: int | No
     writer.leave_open(pairs)
     contrasts = write_contrasts(writer, pairs) + _write_trade_offs(comparison, pairs, is_exact=is_exact)
     unpaired = (design.factors[key] for key in keys if all(pair.factor != key for pair in pairs))
-    unknown = [as_line(design, "", templates.NO_PAIRS.format(key=name_key(factor))) for factor in unpaired]
+    unknown = [as_line(design, templates.NO_PAIRS.format(key=name_key(factor))) for factor in unpaired]
     return Answer([*(each.sentence for each in contrasts), *unknown], contrasts)
 
 
@@ -111,8 +111,8 @@ def _describe_alone(writer: Writer) -> str:
     """Describe a study in which nothing can be compared, because it has one variant or no values."""
     name = writer.comparison.standings[0].name
     if not writer.estimates[name].count:
-        return as_line(writer.design, "", templates.NO_VALUES.format(noun=writer.noun))
-    return as_line(writer.design, "", templates.ALONE.format(metric=writer.subject, value=writer.value(name)))
+        return as_line(writer.design, templates.NO_VALUES.format(noun=writer.noun))
+    return as_line(writer.design, templates.ALONE.format(metric=writer.subject, value=writer.value(name)))
 
 
 def _mention_timers(comparison: Comparison) -> Iterator[str]:
@@ -126,7 +126,7 @@ def _mention_timers(comparison: Comparison) -> Iterator[str]:
         cause, design = slowest.timers, comparison.design
         if any(row.timers != cause for row in timed.values()):
             cause = f"{name_condition(design, [slowest.variant])}, {cause}"
-        yield as_line(design, name_condition(design, timed), templates.TIMERS.format(cause=cause))
+        yield as_line(design, templates.TIMERS.format(cause=cause), timed)
 
 
 # What the numbers hold for
@@ -142,7 +142,7 @@ def describe_mining_interval(comparison: Comparison) -> str:
         for interval_ms in {row.numbers[MINING_INTERVAL] for row in rows if MINING_INTERVAL in row.numbers}:
             found.setdefault(interval_ms, []).append(name)
     texts = [
-        format_duration(interval_ms / 1e3) + (f" ({design.describe(names)})" if len(found) > 1 else "")
+        format_duration(interval_ms / 1e3) + (f" {name_condition(design, names)}" if len(found) > 1 else "")
         for interval_ms, names in sorted(found.items())
     ]
     return f"a block interval of {join_words(texts, 'or')}" if texts else ""

@@ -24,10 +24,10 @@ from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import unknown_name_message
 from quorbit.study.design.factors import Design, drop_shared_words, list_levels
+from quorbit.study.design.names import as_line
 from quorbit.study.findings import FAILED, Caveat, RunWarning
 from quorbit.study.metrics.metric import Metric, Numbers
 from quorbit.study.runs.row import Row, mean_block_bytes
-from quorbit.study.verdict.names import as_line, name_condition
 from quorbit.study.verdict.spared_leaders import find_spared_leaders
 from quorbit.time_units import format_duration
 
@@ -459,8 +459,7 @@ def _find_silent_replicas(runs: Runs, design: Design) -> Iterator[Caveat]:
         sets = {tuple(row.never_committed) for row in rows}
         who = named_replicas(sets.pop()) if len(sets) == 1 else f"up to {max(map(len, sets)):,} of the replicas"
         clause = f"{who} committed nothing in {len(rows)} of {sum(len(runs[name]) for name in silent)} runs"
-        text = as_line(design, name_condition(design, silent), clause)
-        yield Caveat(SILENT, list(silent), clause, text, marked=False)
+        yield Caveat(SILENT, list(silent), clause, as_line(design, clause, silent), marked=False)
 
 
 # Varied keys without effect
@@ -504,8 +503,7 @@ def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
             clause = f"{noun} had no effect: {same} gave identical runs"
             if len(levels) < len(factor.levels):
                 clause = f"some values of the {noun} gave identical runs: {same}"
-            groups = [name for group in design.groups(index) if not set(group).isdisjoint(names) for name in group]
-            yield Caveat("no_effect", names, clause, design.qualify(design.describe(groups), clause), marked=False)
+            yield Caveat("no_effect", names, clause, as_line(design, clause, names, without=index), marked=False)
 
 
 def _identify(row: Row) -> tuple[object, ...]:

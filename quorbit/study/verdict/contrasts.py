@@ -8,12 +8,12 @@ from typing import Final, Literal
 
 from quorbit.scenario.labels import PERCENT
 from quorbit.study.design.factors import Design, drop_shared_words, join_words
+from quorbit.study.design.names import FLIGHT, as_line, name_key, name_values, with_values
 from quorbit.study.findings import Contrast, PairedSize, Word
 from quorbit.study.metrics.ranking import Estimate
 from quorbit.study.metrics.units import format_ratio
 from quorbit.study.verdict import templates
 from quorbit.study.verdict.comparison import finite
-from quorbit.study.verdict.names import FLIGHT, as_line, name_condition, name_key, name_values, with_values
 from quorbit.study.verdict.pairs import Pair
 from quorbit.study.verdict.wording import Writer
 from quorbit.time_units import three_digits
@@ -102,8 +102,7 @@ class _Line:
             interval=self._describe_interval(),
         )
         clause = templates.TRADE_OFF.format(finding=clause) if self.is_trade_off else clause
-        condition = name_condition(self.design, self.a, without=self.first.factor)
-        return as_line(self.design, " and ".join(filter(None, (self.writer.setting, condition))), clause)
+        return as_line(self.design, self.writer.setting + clause, self.a, without=self.first.factor)
 
     def _choose_templates(self) -> Mapping[Word, str]:
         if self.is_trade_off:

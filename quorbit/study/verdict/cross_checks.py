@@ -23,11 +23,11 @@ from quorbit.escaping import command_line
 from quorbit.measure.stale_shares import MOST_STALE
 from quorbit.report.number_format import counted
 from quorbit.study.design.factors import Design, join_words
+from quorbit.study.design.names import as_line, name_condition, name_values
 from quorbit.study.runs.checked_runs import CrossChecks, is_sound
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict import templates
 from quorbit.study.verdict.comparison import Comparison
-from quorbit.study.verdict.names import as_line, name_condition, name_values
 
 Doubts = Mapping[str, Sequence[RunCaveat]]
 """By variant, the caveats on a missing transport or missing queues that no check has settled."""
@@ -93,13 +93,13 @@ def _measured_notes(checks: CrossChecks, doubts: Doubts, design: Design, may_cou
         reruns, own = list(moved.values()), doubts if kind in NETWORK_KINDS else {}
         lacking = [variant for variant, check in checks.items() if _lacks(check, name)]
         others = {*lacking, *own} - moved.keys()
-        where = f" ({design.describe(moved)})" if design.variants.keys() - {*moved, *others} else ""
+        where = f" ({name_condition(design, moved)})" if design.variants.keys() - {*moved, *others} else ""
         clauses = [f"in a few blocks of one repetition with {name}, {', and '.join(_describe_changes(reruns))}{where}"]
         if any(each.summary == OVER_ITS_RATE for some in own.values() for each in some):
             clauses.append(f"without queues, {OVER_ITS_RATE}")
         if others:
             option = " (see --cross-check)" * any(checks[variant].too_costly for variant in lacking)
-            clauses.append(f"not fully checked: {design.describe(others)}{option}")
+            clauses.append(f"not fully checked {name_condition(design, others)}{option}")
         remedy = _advise_whole_runs(reruns, design, may_count)
         found[name] = RunCaveat(kind=kind, summary="; ".join(clauses), detail="", remedy=remedy)
     return found
@@ -112,7 +112,7 @@ def _slow_start_notes(checks: CrossChecks, design: Design) -> dict[str, list[Run
     note = SLOW_START
     if moved:
         changes = ", and ".join(_describe_changes(list(moved.values())))
-        where = f" ({design.describe(moved)})" if len(moved) < len(noted) else ""
+        where = f" ({name_condition(design, moved)})" if len(moved) < len(noted) else ""
         summary = f"{note.summary}: in a few blocks without it, {changes}{where}"
         note = msgspec.structs.replace(note, summary=summary)
     return {variant: [note] for variant in noted}
@@ -190,7 +190,7 @@ def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterato
             design = comparison.design
             a, b = (name_values(design.factors[key], [design.variants[name][key]]) for name in (new, old))
             clause = templates.NEW_LEADER.format(a=a, b=b, model=reruns[new].name, factor=format_factor(ratio))
-            yield as_line(design, name_condition(design, [new], without=key), clause)
+            yield as_line(design, clause, [new], without=key)
 
 
 def _find_new_leaders(comparison: Comparison, reruns: Mapping[str, Rerun]) -> Iterator[tuple[float, int, str, str]]:

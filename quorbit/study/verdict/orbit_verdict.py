@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from quorbit.study.design.factors import Design
+from quorbit.study.design.names import as_line
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.ranking import Contender
 from quorbit.study.metrics.units import count_decimals, format_interval
 from quorbit.study.verdict.moved_losses import describe_moved_losses, table_stakes
-from quorbit.study.verdict.names import as_line, name_condition
 from quorbit.study.verdict.pairs import judge_pair
 from quorbit.study.verdict.wording import Writer
 from quorbit.study.worlds.notes import MOVE, STILL, STILL_BIAS
@@ -107,8 +107,8 @@ def _describe_point(writer: Writer, factor: int, placement: Placement, point: _P
     verdict = ", since ".join(filter(None, _judge_move(writer, factor, placement, point, bias)))
     if any(writer.estimates[point[world]].high for world in (placement.reference, *placement.worlds)):
         verdict += f": {_list_values(writer, placement, point)}"
-    condition = name_condition(writer.design, point.values(), without=factor)
-    return as_line(writer.design, condition, f"{_name_placement(writer, placement, point)}, {verdict}")
+    clause = f"{_name_placement(writer, placement, point)}, {verdict}"
+    return as_line(writer.design, clause, point.values(), without=factor)
 
 
 def _describe_change(writer: Writer, name: str, reference: str) -> str:

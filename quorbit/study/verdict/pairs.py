@@ -9,11 +9,11 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from quorbit.result.outcome import SPLIT, STOPPED, UNSAFE
+from quorbit.study.design.names import FLIGHT
 from quorbit.study.findings import Word
 from quorbit.study.metrics.ranking import NEGLIGIBLE, UNSURE_FACTOR, Contender, Estimate
 from quorbit.study.verdict.caveats import is_open
 from quorbit.study.verdict.comparison import Comparison
-from quorbit.study.verdict.names import FLIGHT
 
 SIDE_CLAIMS: Final = 5
 """A further metric is tested as one of so many, so that it adds few false findings to those of the main one."""

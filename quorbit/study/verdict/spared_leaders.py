@@ -11,9 +11,9 @@ from statistics import mean
 from typing import Final
 
 from quorbit.study.design.factors import Design
+from quorbit.study.design.names import name_condition
 from quorbit.study.findings import Caveat
 from quorbit.study.runs.row import Row
-from quorbit.study.verdict.names import name_condition
 
 SPARED_LEADER: Final = "spared_leader"
 DECISIVE_HITS: Final = 3

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorbit.result.outcome import HEALTHY, SPLIT, STOPPED, UNDECIDED, UNEVEN
+from quorbit.study.design.names import as_line
 from quorbit.study.findings import FAILED, Caveat
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict import templates
 from quorbit.study.verdict.caveats import REVERSED, SILENT, advise_duration, format_times, normalise_warning
 from quorbit.study.verdict.comparison import Comparison
-from quorbit.study.verdict.names import as_line, name_condition
 from quorbit.study.verdict.pairs import find_comparable
 
 _RESTATED: Final = {"partitioned": (SPLIT,)} | dict.fromkeys(("stopped", "incomplete", UNDECIDED), (STOPPED, UNDECIDED))
@@ -25,7 +25,7 @@ def describe_troubles(comparison: Comparison) -> list[str]:
     lines = describe_outcomes(comparison, [row for rows in comparison.runs.values() for row in rows])
     for caveat in comparison.caveats.found:
         if variants := _find_untold(comparison, caveat):
-            lines.append(as_line(design, name_condition(design, variants), caveat.summary))
+            lines.append(as_line(design, caveat.summary, variants))
     groups = (group for key in range(len(design.factors)) for group in design.groups(key) if group[1:])
     left_out = (name for group in groups for name in {*group}.difference(find_comparable(comparison, group)))
     if any(comparison.estimates[name].count for name in left_out):
@@ -82,8 +82,7 @@ def _describe_outcome(comparison: Comparison, rows: Sequence[Row]) -> str:
         runs=f"{counts} of {comparison.repetitions} runs" if comparison.repetitions > 1 else "the run",
         noun=metric.label.noun,
     )
-    condition = name_condition(comparison.design, variants)
-    return as_line(comparison.design, condition, f"{clause}: {cause}" if cause else clause)
+    return as_line(comparison.design, f"{clause}: {cause}" if cause else clause, variants)
 
 
 def _describe_cause(comparison: Comparison, rows: Sequence[Row]) -> str:

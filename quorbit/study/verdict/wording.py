@@ -10,6 +10,7 @@ from typing import Final
 
 from quorbit.report.number_format import counted
 from quorbit.scenario.labels import PERCENT
+from quorbit.study.design.names import as_line
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.labels import as_subject
 from quorbit.study.metrics.ranking import Contender, split_clusters
@@ -27,7 +28,7 @@ class Writer:
 
     def __init__(self, comparison: Comparison, setting: str = "") -> None:
         self.setting = setting
-        """A condition that all findings share, such as "as written"."""
+        """A condition with which all findings begin, such as "as written, "."""
         self.comparison, self.design, self.metric = comparison, comparison.design, comparison.metric
         self.estimates, self.noun = comparison.estimates, comparison.metric.label.noun
         self.subject = self.noun if self.metric.is_own else as_subject(self.metric.label)
@@ -77,11 +78,9 @@ class Writer:
             f"{len(each)} near {three_digits(median(each) / self.unit.size)}{self.unit.suffix}" for each in found[first]
         )
         clause = f"the repetitions fall into two clusters of {self.noun}, {sizes}, so their mean describes them poorly"
-        note = self.design.qualify(self.design.describe([first]), clause)
+        note = as_line(self.design, clause, [first])
         if others:
-            note += " " + self.design.qualify(
-                self.design.describe(others), "the repetitions also fall into two clusters"
-            )
+            note += " " + as_line(self.design, "the repetitions also fall into two clusters", others)
         advice = f"A mean depends on how often each cluster was drawn; --until {100 * CLUSTERS_MATTER:g}% settles it."
         yield Caveat("clusters", list(found), note.removesuffix("."), f"{note} {advice}", marked=False)
 

@@ -11,6 +11,7 @@ from quorbit.scenario.assumptions.alternatives import has_access_delay, uses_gro
 from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.study.design.factors import Design, join_words
+from quorbit.study.design.names import as_line
 from quorbit.study.design.study_file import Study
 from quorbit.study.findings import Caveat
 from quorbit.study.worlds.host_moves import gateways_of, has_laser_rate, has_rates_per_message
@@ -110,7 +111,7 @@ def _describe_ground_links(moved: Mapping[str, Scenario], design: Design) -> Ite
         lacks = ["unlimited antennas"] * is_unlimited + ["no access delay"] * (not has_access_delay(scenario))
         if lacks:
             variants.setdefault(f"stations have {join_words(lacks)}, which favours the satellites", []).append(name)
-    return (design.qualify(design.describe(names), clause) for clause, names in variants.items())
+    return (as_line(design, clause, names) for clause, names in variants.items())
 
 
 def _describe_fibre(scenarios: Collection[Scenario]) -> str:

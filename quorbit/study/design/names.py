@@ -7,13 +7,13 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from quorbit.scenario.models import label_of
-from quorbit.study.design.factors import PROTOCOL, Design, Factor, Level, join_words, list_levels
+from quorbit.study.design.factors import MOST_NAMED, PROTOCOL, Design, Factor, Level, join_words, list_levels
 from quorbit.study.metrics.labels import is_count
 
 MOST_CONDITIONS: Final = 3
 """A set of variants that takes more conditions to name is only counted."""
 FLIGHT: Final = "at_s"
-_PREPOSITIONS: Final = ("on ", "in ", "over ", "relayed ", "with")
+_PREPOSITIONS: Final = ("as ", "on ", "in ", "over ", "relayed ", "with")
 
 
 def name_key(factor: Factor) -> str:
@@ -60,7 +60,7 @@ def name_condition(design: Design, variants: Collection[str], without: int | Non
     chosen, every = (
         {tuple(design.variants[name][key] for key in keys) for name in some} for some in (variants, design.variants)
     )
-    if chosen == every:
+    if chosen in (every, set()):
         return ""
     grids = _split_into_grids(chosen)
     if len(grids) > MOST_CONDITIONS:
@@ -73,7 +73,12 @@ def _name_grid(factors: Sequence[Factor], grid: Sequence[Sequence[int]]) -> str:
     some = [
         (factor, indices) for factor, indices in zip(factors, grid, strict=True) if len(indices) < len(factor.levels)
     ]
-    first, *others = (with_values(factor, indices, "or") for factor, indices in some)
+    first, *others = (
+        with_values(factor, indices, "or")
+        if factor.numeric or len(indices) <= 2 * MOST_NAMED
+        else f"with {len(indices)} of {len(factor.levels)} values of {name_key(factor)}"
+        for factor, indices in some
+    )
     if first.startswith("with "):
         others = [each.removeprefix("with ") for each in others]
     return " and ".join([first, *others])
@@ -89,6 +94,13 @@ def _split_into_grids(points: Collection[tuple[int, ...]]) -> list[list[list[int
     return [[firsts, *grid] for rest, firsts in alike.items() for grid in _split_into_grids(rest)]
 
 
-def as_line(design: Design, condition: str, clause: str) -> str:
-    """Return a sentence that has its condition, if any, first."""
-    return design.qualify("", f"{condition}, {clause}" if condition else clause)
+def as_line(design: Design, clause: str, variants: Collection[str] = (), without: int | None = None) -> str:
+    """Return a sentence that first says for which `variants` it holds, unless it holds for all."""
+    condition = name_condition(design, variants, without)
+    return design.capitalise(f"{condition}, {clause}." if condition else f"{clause}.")
+
+
+def as_note(design: Design, text: str, variants: Collection[str]) -> str:
+    """Put the same condition before a text that is complete in itself."""
+    condition = name_condition(design, variants)
+    return f"{design.capitalise(condition)}: {text}" if condition else text
