@@ -113,7 +113,7 @@ def test_a_stop_comes_first_then_large_effects_and_the_rest_has_its_margin():
         f"{changes - 1} other changes move it clearly by more than 10 %: radiation-hardened"
         " processors (500.0 ms, 5.0 times), "
     )
-    assert study.sentences[1].startswith("3 repetitions are too few to tell the effect of random placement")
+    assert study.sentences[1].startswith("The repetitions are too few to tell the effect of random placement")
     assert study.sentences[2] == f"The other {changes - 5} move it by at most 4 %."
     written, stops, largest, *rest = make_tables(study)[0].texts
     assert (written[0], stops[0]) == ("As written", "Another phasing")

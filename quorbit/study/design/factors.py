@@ -8,7 +8,7 @@ design.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Literal
 
 import msgspec
@@ -119,12 +119,6 @@ class Design(msgspec.Struct, frozen=True):
         categories = [index for index, factor in enumerate(self.factors) if not factor.numeric and sizes[index] > 1]
         return msgspec.structs.replace(self, main=max(curves, key=sizes.__getitem__, default=[*categories, 0][0]))
 
-    def without_main(self, variants: Collection[str]) -> Design:
-        """Return the design of one variant of each curve, in which only the other keys vary."""
-        factors = [self.factors[index] for index in self.others]
-        levels = {name: [self.variants[name][index] for index in self.others] for name in variants}
-        return Design(factors, levels, self.values)
-
     def has_baseline(self, factor: int) -> bool:
         """Return True if a study file names the values of this factor, so that their order is the user's choice."""
         return self.factors[factor].named and any(self.values.values())
@@ -167,9 +161,7 @@ class Design(msgspec.Struct, frozen=True):
         """Capitalise the first letter of `text`, unless the text begins with a variant name that the user chose."""
         own = (level.phrase for factor in self.factors if factor.named for level in factor.levels)
         is_named = any(text.startswith(name) and not text.removeprefix(name)[:1].isalpha() for name in own)
-        if is_named or not text.partition(" ")[0].rstrip(",:").isalpha():
-            return text
-        return text[:1].upper() + text[1:]
+        return text if is_named else capitalise(text)
 
     def crossed(self, heading: str, variants: Mapping[str, tuple[str, str]]) -> Design:
         """Return a copy of this study design with one more varied setting, called `heading`.
@@ -183,6 +175,11 @@ class Design(msgspec.Struct, frozen=True):
         levels = {name: [*self.variants[old], texts.index(level)] for name, (old, level) in variants.items()}
         values = {name: self.values.get(old, {}) for name, (old, _) in variants.items()}
         return Design([*self.factors, msgspec.structs.replace(factor, named=False)], levels, values)
+
+
+def capitalise(text: str) -> str:
+    """Capitalise the first letter of an ordinary word, and not that of a key or of a file's name."""
+    return re.sub(r"^[a-z](?=[a-z'-]*([ ,:]|$))", lambda letter: letter[0].upper(), text)
 
 
 def name_value(key: str, value: str) -> str:

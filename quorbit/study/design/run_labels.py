@@ -15,7 +15,7 @@ from quorbit.scenario.merge.origin import Origin
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import label_of
 from quorbit.scenario.toml_line_numbers import KeyPath
-from quorbit.study.design.factors import Design, join_words
+from quorbit.study.design.factors import Design, capitalise, join_words
 from quorbit.study.design.scenario_diff import differing_values
 from quorbit.study.design.variants import Variant, design_of
 
@@ -25,8 +25,6 @@ if TYPE_CHECKING:
 MOST_KEYS: Final = 3
 """The largest number of settings that a label or a note names."""
 LONGEST_PHRASE: Final = 60
-_FIRST_LETTER: Final = re.compile(r"^[a-z](?=[a-z'-]*([ ,:]|$))")
-"""Matches the first letter of an ordinary word, and not that of a file's name."""
 _DATE: Final = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 _PROTOCOL: Final = ("consensus", "protocol")
 _INCIDENTAL: Final = ("seed", "start", "duration_s", "duration_blocks", "mqtt", "real_chain")
@@ -65,7 +63,7 @@ def label_runs(runs: Mapping[str, Result]) -> tuple[list[str], list[str]]:
     if len(chosen) > MOST_KEYS and _have_own_titles(results):
         return _label_by_title(runs), _note_omitted(found, [], "The runs differ in")
     chosen = _extend(chosen if len(chosen) <= MOST_KEYS else [], usable, len(results))
-    labels = [_capitalise(label) for label in _join(chosen, len(results))]
+    labels = [capitalise(label) for label in _join(chosen, len(results))]
     counts = Counter(labels)
     labels = [
         label if label and counts[label] == 1 else f"{label} ({name})" if label else name
@@ -79,12 +77,7 @@ def label_runs(runs: Mapping[str, Result]) -> tuple[list[str], list[str]]:
 def label_variant(design: Design, variant: str) -> str:
     """Return the label of a study's variant for a legend, which has no heading to name the varied settings."""
     varied = [index for index, factor in enumerate(design.factors) if len(factor.levels) > 1] or [design.main]
-    label = ", ".join(design.factors[index].spell_out(design.level(variant, index)) for index in varied)
-    return label if design.factors[varied[0]].named else _capitalise(label)
-
-
-def _capitalise(label: str) -> str:
-    return _FIRST_LETTER.sub(lambda letter: letter[0].upper(), label)
+    return design.capitalise(", ".join(design.factors[at].spell_out(design.level(variant, at)) for at in varied))
 
 
 def _have_own_titles(results: Sequence[Result]) -> bool:

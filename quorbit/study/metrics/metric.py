@@ -256,11 +256,6 @@ class Metric:
         """True for a latency, share or rate. A total, such as committed blocks, compares only runs of equal time."""
         return bool(self.among) or self.is_steady or self.is_success or self.key.endswith("_per_s")
 
-    @property
-    def unit(self) -> str:
-        """The unit to print after a value of this metric, such as " ms"; "" for counts and proportions."""
-        return f" {self.label.unit}" if self.label.unit not in ("", PERCENT) else ""
-
     @cached_property
     def label(self) -> Label:
         """The metric's display name and unit, such as "Median finality" in ms."""

@@ -66,12 +66,10 @@ class Contender:
     """The upper end of that interval."""
     compared: bool
     """True if this variant and the best one both have values in at least two repetitions."""
-    ties: bool = False
-    """True if the variant was compared with the best one and does not differ significantly."""
-    by_difference: bool = False
-    """True if a ratio would not tell how the two differ: for success rates, beside a value of 0, and at 100 %."""
     has_few_events: bool = False
     """True if this variant or the best one saw too few events to be called equal."""
+    ties: bool = False
+    """True if the variant was compared with the best one and does not differ significantly."""
 
 
 def estimate(values: FloatArray, *, geometric: bool = False) -> Estimate:
@@ -129,8 +127,8 @@ def compare_paired(
     geometric = not (pooled or binary or ((one <= 0) | (base <= 0)).any())
     differences = _paired_differences(*((np.log(one), np.log(base)) if geometric else (one, base)))
     ratio, low, high = _geometric_mean_interval(differences) if geometric else _ratio_interval(one, base, own, other)
-    by_difference = binary or min(own.mean, other.mean) <= 0
-    return Contender(name, own, ratio, max(low, 0.0), high, len(differences) > 1, by_difference=by_difference)
+    few = own.has_few_events or other.has_few_events
+    return Contender(name, own, ratio, max(low, 0.0), high, len(differences) > 1, few)
 
 
 def find_differences(

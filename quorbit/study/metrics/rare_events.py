@@ -69,12 +69,6 @@ def bound_difference(
 ) -> Contender:
     """Widen the comparison of a variant with a `reference` to what their numbers of events allow."""
     own = contender.estimate
-    if not (own.count and reference.count):
-        return contender
-    few = own.has_few_events or reference.has_few_events
-    contender = replace(contender, has_few_events=few)
-    if few and own.mean == own.high == reference.mean:  # both are at 100 %
-        contender = replace(contender, by_difference=True)
     if math.isnan(contender.ratio):
         return contender
     one, base = (np.array(each, dtype=np.float64) for each in (values, reference_values))

@@ -48,8 +48,6 @@ def widen_ratio(contender: Contender, reference: Estimate) -> Contender:
     logarithmic scale (Zou and Donner, Statistics in Medicine 2008). They ignore the pairing, and so are rather wide.
     """
     own = contender.estimate
-    if own.count and reference.count:
-        contender = replace(contender, has_few_events=own.has_few_events or reference.has_few_events)
     if math.isnan(contender.ratio):
         return contender
     if not own.mean:

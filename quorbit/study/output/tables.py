@@ -14,7 +14,7 @@ from quorbit.escaping import command_line, latex_table, markdown_list, markdown_
 from quorbit.study.findings import Findings, Measure, Point, Sensitivity
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.metrics.ranking import UNSURE_FACTOR
-from quorbit.study.metrics.units import DisplayUnit, count_decimals, format_estimates, format_interval
+from quorbit.study.metrics.units import DisplayUnit, format_estimates
 from quorbit.study.sensitivity.effects import describe_refusal
 from quorbit.study.verdict.answer import INTERVALS
 
@@ -84,7 +84,7 @@ def _tabulate_effects(findings: Findings, found: Sensitivity) -> Table:
         text, bracket, interval = effect.summary.partition(" (")
         summary = Cell(design.capitalise(text) if compared else text, bracket.strip() + interval, mark)
         settings = Cell(command_line(*change.settings) if change else "")
-        rows.append([Cell(effect.label), *cells, summary, settings])
+        rows.append([Cell(design.capitalise(effect.change)), *cells, summary, settings])
     if not compared:
         return Table(["Change", heading, "Relative to as written", "--set"], rows, trailing=1)
     header = ["Change", *map(design.capitalise, found.labels), "Verdict", "--set"]
@@ -95,14 +95,12 @@ def _tabulate_knees(findings: Findings) -> Table:
     design = findings.design
     heading, values = _format_values(findings, findings.label, findings)
     curves = {design.label(group[0], design.others): group for group in design.groups()}
-    rows = []
+    knees = {each.name: (each.transactions_per_s, each.low, each.high) for each in findings.capacities}
+    rates, rows = format_estimates(knees, DisplayUnit(1.0, "")), []
     for each in findings.capacities:
-        rate = each.transactions_per_s
-        decimals = 0 if rate >= 100 else 1
-        throughput = Cell(f"{rate:,.{decimals}f}", format_interval(rate, each.low, each.high, decimals))
         limit = Cell(each.bottleneck.removeprefix("the ") or "no single one")
         gain = Cell(f"{100 * (each.gain - 1):.0f}" if each.gain > 1 else "–")
-        rows.append([Cell(each.label or "–"), limit, throughput, gain, values[curves[each.label][0]]])
+        rows.append([Cell(each.label or "–"), limit, Cell(*rates[each.name]), gain, values[curves[each.label][0]]])
     low_load = f"{heading} at {design.axis.levels[0].text} load"
     header = ["Variant", "Bottleneck", "Knee (tx/s)", "Gain if doubled (%)", low_load]
     first = 0 if design.others else 1  # a single curve has no name
@@ -181,10 +179,8 @@ def _format_details(findings: Findings) -> dict[str, dict[str, Cell]]:
 
 
 def _format_column(values: Mapping[str, float | None], unit: DisplayUnit) -> dict[str, Cell]:
-    decimals = count_decimals([value / unit.size for value in values.values() if value is not None])
-    return {
-        name: Cell("–" if value is None else f"{value / unit.size:,.{decimals}f}") for name, value in values.items()
-    }
+    texts = format_estimates({name: (value, None, None) for name, value in values.items() if value is not None}, unit)
+    return {name: Cell(*texts.get(name, ("–", ""))) for name in values}
 
 
 def _format_ratio(point: Point, measure: Measure) -> Cell:

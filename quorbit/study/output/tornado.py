@@ -163,7 +163,7 @@ class _Tornado:
         marks = " ".join(dict.fromkeys(findings.marks[each.text] for each in caveats))
         place = blended_transform_factory(figure.dpi_scale_trans, axes.transData)
         name_in = top_in + (0.12 if self.narrow else self.row_in / 2)
-        name = f"{effect.label} {marks}".strip()
+        name = f"{findings.design.capitalise(effect.change)} {marks}".strip()
         axes.text(EDGE_IN, name_in, name, transform=place, va="center")
         summary = effect.summary
         if not self.compared and summary[0].isdigit():

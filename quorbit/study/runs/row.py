@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -85,6 +86,11 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
     def value_of(self, metric: Metric) -> float | None:
         return metric.value(self.numbers, ok=self.counts_for(metric))
+
+    def by_host_group(self, key: str) -> dict[str, float]:
+        """Return a metric such as "power_share" for each host group that has it."""
+        found = (re.fullmatch(rf"consensus\.by_committee\.(.+)\.{re.escape(key)}", each) for each in self.numbers)
+        return {each[1]: self.numbers[each[0]] for each in found if each}
 
     def counts_for(self, metric: Metric) -> bool:
         """Return True if the run passed its checks, or was only too short for a finality that `metric` does without."""

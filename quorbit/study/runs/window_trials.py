@@ -58,7 +58,7 @@ def count_repetitions(
     """
     values: dict[str, list[float]] = {}
     rows = run([job for number in range(1, TRIALS + 1) for job in jobs(number)])
-    found = [metric.value(row.numbers, ok=row.counts_for(metric)) for row in rows]
+    found = [row.value_of(metric) for row in rows]
     if all(value is None for value in found):
         return min(most, TRIALS), []
     for row, value in zip(rows, found, strict=True):

@@ -25,7 +25,7 @@ from quorbit.study.findings import Caveat, Change
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.sweep import Sweep
-from quorbit.time_units import format_duration
+from quorbit.study.verdict.caveats import format_times
 from quorbit.world.build import build_world
 
 AS_WRITTEN: Final = "as written"
@@ -147,10 +147,8 @@ def shorten_runs(
     shorter = {name: each for name, each in durations_s.items() if each < sweep.variants[name].duration_s}
     if not shorter:
         return sweep, []
-    lengths = " and ".join(dict.fromkeys(format_duration(end(durations_s.values())) for end in (min, max)))
     keep = command_line("--set", f"duration_s={sweep.variants[next(iter(shorter))].duration_s:g}")
-    span = f"between {lengths}" if " and " in lengths else lengths
-    text = f"Runs were shortened to {span}; {keep} keeps their length."
+    text = f"Runs were shortened, and last {format_times(durations_s.values())}; {keep} keeps their length."
     note = Caveat("model", [], "", text, marked=False)
     return replace(sweep, variants=sweep.variants | _with_durations(sweep, shorter)), [note]
 

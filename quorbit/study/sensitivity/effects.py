@@ -130,8 +130,8 @@ class _Analyst:
             summary += f" ({low} to {high})" * (low != high)
         if pair.is_large:
             return effect("large", summary)
-        is_wide = pair.found.has_few_events or (pair.word.is_open if pair.by_difference else pair.margin > WIDE)
-        return effect("unsure" if pair.found.compared and is_wide else "small", summary)
+        is_wide = pair.word.is_open and (pair.by_difference or pair.margin > WIDE)
+        return effect("unsure" if is_wide or pair.found.has_few_events else "small", summary)
 
     def _judge_variants(self, names: list[str], grid: Sequence[Sequence[str]]) -> Effect:
         effect = partial(Effect, self.design.level(names[0]).text, variants=names, ratios=[*map(self._ratio, names)])
@@ -241,8 +241,8 @@ class _Analyst:
         yield f"{'; '.join(clauses)}; {moving}{clearly} by more than {100 * LARGE:.0f} %{listed}"
         if unsure:
             writer.leave_open(unsure)
-            few = f"{self.comparison.repetitions} repetitions are too few to tell the effect"
-            yield f"{few} of {_join_changes(by['unsure'])}, which may reach {writer.format_margin(unsure)}"
+            changes, margin = _join_changes(by["unsure"]), writer.format_margin(unsure)
+            yield f"the repetitions are too few to tell the effect of {changes}, which may reach {margin}"
         if any(pair.margin for pair in small):
             other = "the other" if len(small) < tried else "all"
             who = f"{other} {len(small)} move" if small[1:] else f"{by['small'][0].change} moves"

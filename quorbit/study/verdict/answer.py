@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from quorbit.diagnosis.caveats import CLUSTERED
-from quorbit.study.design.factors import join_words
+from quorbit.study.design.factors import Design, join_words
 from quorbit.study.design.names import FLIGHT, as_line, name_condition, name_key
 from quorbit.study.design.repetition import CAN_VARY
 from quorbit.study.findings import ONE_SUFFICES, Caveat, Contrast
@@ -80,10 +80,12 @@ def compare_keys(writer: Writer, notes: Sequence[Caveat] = (), without: int | No
 
 def compare_other_keys(comparison: Comparison, names: Collection[str], setting: str = "") -> Answer:
     """Compare one variant of each curve by the keys beside the main one."""
-    if not comparison.design.others:
+    design, rows = comparison.design, [row for name in names for row in comparison.runs[name]]
+    if not design.others:
         return Answer([], [])
-    rows, design = [row for name in names for row in comparison.runs[name]], comparison.design.without_main(names)
-    return compare_keys(Writer(Comparison.of(rows, comparison.metric.text, comparison.over, design), setting))
+    levels = {name: [design.variants[name][index] for index in design.others] for name in names}
+    others = Design([design.factors[index] for index in design.others], levels, design.values)
+    return compare_keys(Writer(Comparison.of(rows, comparison.metric.text, comparison.over, others), setting))
 
 
 def _write_trade_offs(comparison: Comparison, pairs: Sequence[Pair], *, is_exact: bool) -> list[Contrast]:

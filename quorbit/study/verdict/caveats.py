@@ -351,8 +351,8 @@ def _find_undrawn_leaders(runs: Runs) -> Iterator[Caveat]:
     for name, rows in runs.items():
         if any(row.mined or _may_skip_leaders(row) for row in rows):
             continue
-        led = {table for row in rows for table, blocks in _by_table(row, "final_share.count").items() if blocks}
-        if len(led) == 1 and _by_table(rows[0], "power_share")[table := led.pop()] <= MOST_STAKE:
+        led = {table for row in rows for table, blocks in row.by_host_group("final_share.count").items() if blocks}
+        if len(led) == 1 and rows[0].by_host_group("power_share")[table := led.pop()] <= MOST_STAKE:
             found.setdefault(table, []).append(name)
     for table, names in found.items():
         clause = f'only host group "{table}" led'
@@ -362,15 +362,6 @@ def _find_undrawn_leaders(runs: Runs) -> Iterator[Caveat]:
 
 def _may_skip_leaders(row: Row) -> bool:
     return any(row.numbers.get(key) for key in ("consensus.view_changes", "consensus.downtime.at_once"))
-
-
-def _by_table(row: Row, key: str) -> dict[str, float]:
-    prefix, suffix = "consensus.by_committee.", f".{key}"
-    return {
-        each.removeprefix(prefix).removesuffix(suffix): number
-        for each, number in row.numbers.items()
-        if each.startswith(prefix) and each.endswith(suffix)
-    }
 
 
 def _find_partitions(runs: Runs) -> Iterator[Caveat]:

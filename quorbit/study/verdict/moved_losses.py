@@ -7,15 +7,15 @@ from statistics import fmean
 from typing import Final
 
 from quorbit.report.number_format import format_percent
+from quorbit.scenario.labels import PERCENT
 from quorbit.study.metrics.estimates import estimate_loss
 from quorbit.study.metrics.ranking import Estimate
-from quorbit.study.metrics.units import count_decimals, format_estimate
+from quorbit.study.metrics.units import DisplayUnit, format_estimates
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.worlds.host_moves import MOVED
 from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
 
-_TABLES: Final = "consensus.by_committee."
 _LOSSES: Final = {
     "heads.wrong_vote_share": "cast {} of their votes wrongly",
     "missed_signatures.value": "miss {} of their signatures",
@@ -26,30 +26,21 @@ _LOSSES: Final = {
 
 
 def table_stakes(row: Row, *, moved: bool) -> dict[str, float]:
-    """Return the shares of the stake of the moved or the other tables, by the prefix of their metrics."""
-    shares = {
-        key: share for key, share in row.numbers.items() if key.startswith(_TABLES) and key.endswith(".power_share")
-    }
-    tables = {key.removesuffix(".power_share"): share for key, share in shares.items() if share}
-    return {table: share for table, share in tables.items() if table.endswith(MOVED) == moved}
-
-
-def _losses(rows: Sequence[Row], key: str, *, moved: bool) -> list[float]:
-    """Return the mean by stake of a table's metric, for each run that has it."""
-    found = []
-    for row in rows:
-        stakes = {
-            name: share for name, share in table_stakes(row, moved=moved).items() if f"{name}.{key}" in row.numbers
-        }
-        if stakes:
-            found.append(fmean([row.numbers[f"{name}.{key}"] for name in stakes], list(stakes.values())))
-    return found
+    """Return the shares of the stake of the moved or the other tables."""
+    shares = row.by_host_group("power_share")
+    return {table: share for table, share in shares.items() if share and table.endswith(MOVED) == moved}
 
 
 def _estimate_loss(rows: Sequence[Row], key: str, *, moved: bool) -> Estimate:
-    of = key.removesuffix("value") + "of"
-    mined = (row.numbers.get(f"{name}.{of}", 0) for row in rows if row.mined for name in table_stakes(row, moved=moved))
-    return estimate_loss(key, rows, _losses(rows, key, moved=moved), sum(mined))
+    """Estimate the mean by stake of a table's metric, from the runs that have it."""
+    means, mined_blocks = [], 0.0
+    for row in rows:
+        stakes, losses = table_stakes(row, moved=moved), row.by_host_group(key)
+        if tables := [table for table in stakes if table in losses]:
+            means.append(fmean([losses[table] for table in tables], [stakes[table] for table in tables]))
+        blocks = row.by_host_group(key.removesuffix("value") + "of") if row.mined else {}
+        mined_blocks += sum(blocks.get(table, 0) for table in stakes)
+    return estimate_loss(key, rows, means, mined_blocks)
 
 
 def describe_moved_losses(comparison: Comparison) -> str:
@@ -73,6 +64,5 @@ def describe_moved_losses(comparison: Comparison) -> str:
 
 
 def _percent(share: Estimate) -> str:
-    mean, low, high = (100 * each for each in (share.mean, max(share.low, 0), min(share.high, 1)))
-    decimals = count_decimals([mean], [100 * share.half])
-    return " ".join(filter(None, (*format_estimate(mean, low, high, decimals, 100), "%")))
+    texts = format_estimates({"": (share.mean, max(share.low, 0), min(share.high, 1))}, DisplayUnit.of(PERCENT, ()))
+    return " ".join(filter(None, (*texts[""], "%")))

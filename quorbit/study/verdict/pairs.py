@@ -30,10 +30,7 @@ class Pair(NamedTuple):
     found: Contender
     size: Estimate
     """The ratio of the variant to its reference or, with `by_difference`, their difference."""
-
-    @property
-    def by_difference(self) -> bool:
-        return self.found.by_difference
+    by_difference: bool
 
     @property
     def names(self) -> tuple[str, str]:
@@ -138,14 +135,16 @@ def judge_pair(
     apart = comparison.find_differences((name, reference)) if apart is None else apart
     found = comparison.against(name, reference)
     own, other = comparison.estimates[name], comparison.estimates[reference]
-    if found.by_difference:
+    are_both_full = found.has_few_events and own.mean == own.high == other.mean  # at 100 %, a ratio tells nothing
+    by_difference = comparison.metric.is_success or min(own.mean, other.mean) <= 0 or are_both_full
+    if by_difference:
         size = comparison.difference(name, reference)
     else:
         ratio = found.ratio if found.ratio > 0 else own.mean / other.mean  # they may share no repetition
         size = Estimate(ratio, found.low, found.high, own.count)
     if is_exact:
         size = Estimate(size.mean, size.mean, size.mean, size.count)
-    pair = Pair(factor, name, reference, Word.UNTESTED, found, size)
+    pair = Pair(factor, name, reference, Word.UNTESTED, found, size, by_difference)
     return pair._replace(word=_choose_word(comparison, pair, apart)) if found.compared or is_exact else pair
 
 

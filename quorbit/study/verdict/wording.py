@@ -58,10 +58,8 @@ class Writer:
         """Give the largest difference that the intervals allow. Beside a rate, a bare percentage would be ambiguous."""
         most = max(pair.margin for pair in pairs)
         if self.unit.name == PERCENT or math.isinf(most) or any(pair.by_difference for pair in pairs):
-            scales = (1 if pair.by_difference else self.estimates[pair.reference].mean for pair in pairs)
-            return self.unit.format_difference(
-                max(pair.margin * scale for pair, scale in zip(pairs, scales, strict=True))
-            )
+            sizes = (one.margin * (1 if one.by_difference else self.estimates[one.reference].mean) for one in pairs)
+            return self.unit.format_difference(max(sizes))
         return f"{max(1, math.ceil(round(100 * most, 6))):,} %"
 
     def leave_open(self, pairs: Iterable[Pair]) -> None:
