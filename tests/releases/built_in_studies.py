@@ -9,9 +9,17 @@ from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row
 
 
+SENSITIVITY = " --sensitivity"
+WITH_ALL_CHANGES = (
+    *("smoke", "miner_in_orbit", "ground_relay_pbft", "byzantine_operator", "orbit_clients", "ethereum"),
+    *("ethereum_in_orbit", "booked_passes", "iridium_forks", "no_ground_station"),
+)
+"""Examples whose sensitivity studies together have the name of every change."""
+
+
 def identifiers(name):
     """Return the metric behind each key of a study's `columns`, and the names of its variants."""
-    plan = plan_study(Path(name), {})
+    plan = plan_study(Path(name.removesuffix(SENSITIVITY)), {"sensitivity": True} if SENSITIVITY in name else {})
     rows = [Row(key=variant, variant=variant, repetition=1, ok=True) for variant in plan.design.variants]
     found = plan.analyse(rows).to_dict()
     return {
@@ -21,5 +29,6 @@ def identifiers(name):
 
 
 def all_identifiers():
-    """Return the identifiers of every built-in study, by its name."""
-    return {name: identifiers(name) for name, each in all_examples().items() if isinstance(each, ExampleStudy)}
+    """Return the identifiers of every built-in study, and of some sensitivity studies, by name."""
+    names = [name for name, each in all_examples().items() if isinstance(each, ExampleStudy)]
+    return {name: identifiers(name) for name in (*names, *(each + SENSITIVITY for each in WITH_ALL_CHANGES))}

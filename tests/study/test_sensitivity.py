@@ -82,6 +82,12 @@ def test_a_preset_replaces_the_scenarios_own_times():
     assert (changed.compute.sign_us, changed.compute.verify_us) == (24 * 180, 64 * 180)
 
 
+def test_an_ideal_network_gets_queues_alone_and_with_tcp():
+    variants = planned("smoke").sweep.variants
+    networks = (variants[name].network for name in ("queues at links", "Linux's TCP and queues"))
+    assert [(each.model, each.transport.kind) for each in networks] == [("links", "none"), ("full", "tcp")]
+
+
 def test_what_cannot_apply_is_left_out_and_what_cannot_run_has_its_reason():
     plan = planned("smoke", "network.model=links", "network.dissemination=flood")
     assert not {"Antennas", "Access delay", "Queues"} & {each.topic for each in plan.changes}

@@ -282,11 +282,11 @@ def queues(scenario: Scenario) -> Assumption | None:
     if network.laboratory:
         return Assumption(_describe_queues(scenario), "network.store_and_forward") if network.contact_file else None
     queued = has_queues(scenario) or network.store_and_forward
-    other = QUEUES
+    others = [QUEUES]
     if allows_full_model(scenario):
-        name = TCP_AND_QUEUES if network.transport.kind == "none" else QUEUES.name
-        other = QUEUES._replace(name=name, settings=full_model_settings(scenario))
-    return Assumption(_describe_queues(scenario), "network.model", () if queued else [other])
+        full = QUEUES._replace(settings=full_model_settings(scenario))
+        others = [full._replace(name=TCP_AND_QUEUES), QUEUES] if network.transport.kind == "none" else [full]
+    return Assumption(_describe_queues(scenario), "network.model", () if queued else others)
 
 
 def full_model_settings(scenario: Scenario) -> list[str]:
