@@ -8,7 +8,6 @@ from quorbit.example_menu import ExampleStudy, all_examples
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row
 
-
 SENSITIVITY = " --sensitivity"
 WITH_ALL_CHANGES = (
     *("smoke", "miner_in_orbit", "ground_relay_pbft", "byzantine_operator", "orbit_clients", "ethereum"),

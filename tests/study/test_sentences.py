@@ -46,7 +46,7 @@ def test_the_advised_precision_settles_most_open_comparisons():
         warnings = analyse(*rows_of([TWO], values[:, :4])).describe_warnings()
         if until := re.search(r"--until ([\d.]+)%", " ".join(warnings)):
             counts, share = range(14, 300, 10), float(until[1]) / 100
-            count = next((n for n in counts if Comparison.of(*rows_of([TWO], values[:, :n])).within(share)), 2000)
+            count = next((n for n in counts if Comparison.of(*rows_of([TWO], values[:, :n])).widest() <= share), 2000)
             advised += 1
             settled += not any(each.word.is_open for each in analyse(*rows_of([TWO], values[:, :count])).contrasts)
     assert advised >= 15

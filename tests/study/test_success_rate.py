@@ -111,7 +111,10 @@ def test_a_run_without_a_result_has_no_value():
 
 
 def test_until_ends_at_a_rate_of_zero():
-    assert [Comparison.of(rows_of({"a": [0] * n}), "success_rate", ()).within(0.05) for n in (30, 40)] == [False, True]
+    assert [Comparison.of(rows_of({"a": [0] * n}), "success_rate", ()).widest() <= 0.05 for n in (30, 40)] == [
+        False,
+        True,
+    ]
 
 
 @pytest.mark.validate

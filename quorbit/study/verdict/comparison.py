@@ -141,9 +141,6 @@ class Comparison:
         shares = (each.half / (1.0 if self.metric.is_success else abs(each.mean)) for each in found)
         return max((math.inf if math.isnan(share) else share for share in shares), default=0.0)
 
-    def within(self, share: float) -> bool:
-        return self.widest() <= share
-
     def advise(self, unsettled: Sequence[Contender]) -> str:
         """Return a clause with the option that helps to decide the comparisons of these variants."""
         if self.metric.is_success:

@@ -122,7 +122,8 @@ def _describe_changes(reruns: Sequence[Rerun]) -> Iterator[str]:
     """Yield a clause for each kind of figure that moves. A host group's losses say more than their mean delay."""
     delayed = [each for each in reruns if each.moves_median or not each.moved_losses]
     if not all(rerun.moves_median for rerun in delayed):
-        yield f"mean delays, which forks depend on, {_change_by([_delay_ratio(each) for each in delayed])}"
+        ratios = [each.mean_delay_ratio or each.block.ratio for each in delayed]
+        yield f"mean delays, which forks depend on, {_change_by(ratios)}"
     elif delayed:
         slows_blocks = any(rerun.block.moves for rerun in delayed)
         times = "latencies" if slows_blocks else "the clients' waits, but not the blocks' times,"
@@ -146,10 +147,6 @@ def _losses_of(losses: Sequence[ScaledLoss]) -> str:
     if others := tables[MOST_LOSSES:]:
         tables = [*tables[:MOST_LOSSES], counted(len(others), "other host group")]
     return f"the losses of {join_words(tables)}"
-
-
-def _delay_ratio(rerun: Rerun) -> float:
-    return rerun.mean_delay_ratio or rerun.block.ratio
 
 
 def _lacks(check: CrossCheck, name: str) -> bool:

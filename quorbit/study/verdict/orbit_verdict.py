@@ -76,7 +76,7 @@ def _judge_move(writer: Writer, factor: int, placement: Placement, point: _Point
     pairs = [judge_pair(comparison, factor, name, reference) for name in names]
     if not bias and all(pair.word.is_close for pair in pairs):
         return f"{subject} is as {'fast' if is_time else 'high'} as before, within {writer.format_margin(pairs)}", ""
-    signs = [pair.direction for pair in pairs]
+    signs = [pair.direction if pair.word.is_clear else 0 for pair in pairs]
     if set(signs) == {1}:
         return f"{subject} is {higher}", ""
     if set(signs) == {-1} and pairs[0].found.high >= 1 - bias:
