@@ -13,7 +13,7 @@ WITH_ALL_CHANGES = (
     *("smoke", "miner_in_orbit", "ground_relay_pbft", "byzantine_operator", "orbit_clients", "ethereum"),
     *("ethereum_in_orbit", "booked_passes", "iridium_forks", "no_ground_station"),
 )
-"""Examples whose sensitivity studies together have the name of every change."""
+"""Examples whose sensitivity studies together have nearly all changes."""
 
 
 def identifiers(name):
