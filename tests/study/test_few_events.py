@@ -244,7 +244,30 @@ def test_a_change_without_events_has_a_small_effect_only_if_the_chain_cannot_for
 
 
 def test_an_amount_that_no_run_saw_leaves_the_effect_of_a_change_unknown():
-    metric = "consensus.downtime.without_quorum_s"
+    study = sensitivity_of("consensus.downtime.without_quorum_s", lambda name: NONE)
+    assert "which may reach an unknown amount" in study.verdict
+
+
+def sensitivity_of(metric, counts_of):
     plan = plan_study(Path("smoke"), {"sensitivity": True, "metric": metric})
-    rows = rows_of(metric, dict.fromkeys(plan.design.variants, NONE), more={"engine.virtual_s": 5.0})
-    assert "which may reach an unknown amount" in plan.analyse(rows).verdict
+    counts = {name: counts_of(name) for name in plan.design.variants}
+    return plan.analyse(rows_of(metric, counts, more={"engine.virtual_s": 5.0}))
+
+
+def test_one_repetition_shows_no_effect_clearly():
+    study = sensitivity_of(STALE, lambda name: [4 if "TCP" in name else 3])
+    assert "move it by more than 10 %" in study.verdict
+    assert "too few" not in study.verdict
+
+
+def test_a_wide_margin_of_a_rate_is_a_factor():
+    study = sensitivity_of(STALE, lambda name: [40, 0, 2] if "TCP" in name else [0, 9, 1])
+    assert "which may reach a factor of " in study.verdict
+
+
+@pytest.mark.parametrize(("count", "outcome"), [(95, "small"), (250, "large")])
+def test_the_effect_on_a_negative_metric_is_large_only_beyond_a_tenth(count, outcome):
+    plan = plan_study(Path("smoke"), {"sensitivity": True, "metric": f"{FINALITY} - 1000"})
+    counts = {name: [count * (name == "default TCP") + at for at in range(3)] for name in plan.design.variants}
+    effects = plan.analyse(rows_of(FINALITY, counts, more={"engine.virtual_s": 5.0})).sensitivity[0].effects
+    assert [each.outcome for each in effects if each.change == "default TCP"] == [outcome]

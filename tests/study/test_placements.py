@@ -4,6 +4,7 @@ import re
 import shlex
 from pathlib import Path
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -102,6 +103,17 @@ def test_a_world_without_values_leaves_only_its_own_placement_open():
 def test_a_rate_that_is_always_0_is_not_called_unknown():
     (answer,) = judge({name: [0, 0, 0] for name in MOVES}, COUNTED_STALE)
     assert answer == "On random satellites, stale rate is 0 in every run, as on the ground."
+
+
+def test_a_world_that_drops_its_load_is_not_called_faster():
+    metric = "consensus.transaction_latency_ms.p50"
+    values = dict(zip(MOVES, ([400, 404, 408], [200, 202, 204], [200, 202, 204]), strict=True))
+    load = {"workload.submitted": 100, "workload.final": 99, "engine.virtual_s": 60}
+    sound = [msgspec.structs.replace(row, numbers=row.numbers | load) for row in rows_of(values, metric)]
+    overloaded = [msgspec.structs.replace(row, overloaded=row.numbers[metric] < 300) for row in sound]
+    design = Design.of_names(MOVES, NETWORK)
+    assert "the chain is faster" in analyse(sound, metric, (), design, notes=NOTES).verdict
+    assert "it is not known whether the chain" in analyse(overloaded, metric, (), design, notes=NOTES).verdict
 
 
 def test_a_single_pair_of_runs_among_failures_gives_no_exact_change():

@@ -117,7 +117,7 @@ def test_a_stop_comes_first_then_large_effects_and_the_rest_has_its_margin():
     assert study.sentences[0].startswith(
         "Median finality is 100.0 ± 2.5 ms as written; with another phasing, the chain never starts; 3 of "
         f"{changes - 1} other changes move it clearly by more than 10 %: radiation-hardened"
-        " processors (500.0 ms, 5.0 times), "
+        " processors (500.0 ms, 5.00 times), "
     )
     assert study.sentences[1].startswith("The repetitions are too few to tell the effect of random placement")
     assert study.sentences[2] == f"The other {changes - 5} move it by at most 4 %."
@@ -184,7 +184,9 @@ def test_a_variant_that_fails_more_often_under_a_change_is_not_ahead():
         for at in range(3)
         for value in [finality_ms(name, at)]
     ]
-    assert "With default TCP, too few results can be compared." in plan.analyse(rows).sentences
+    (effect,) = (each for each in plan.analyse(rows).sensitivity[0].effects if each.change == "default TCP")
+    assert effect.outcome == "unsure"
+    assert effect.summary.startswith("there is no ranking (no value in 1 of 3 repetitions")
 
 
 def test_a_stale_rate_comes_with_the_block_interval_as_written():

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from quorbit.commands.study_runner import print_comparison
 from quorbit.study.analysis import analyse
+from quorbit.study.design.factors import Design
 from quorbit.study.design.names import name_condition
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.output.study_page import study_page
@@ -130,6 +131,13 @@ def test_scattered_variants_are_counted():
     assert (
         name_condition(design, list(design.variants)[::5]) == "in 4 of 16 combinations of protocol and committee size"
     )
+
+
+def test_a_condition_too_long_to_read_is_counted():
+    design = design_of(variants_of([f"{PROTOCOLS},simplex", SIZES]))
+    assert name_condition(design, list(design.variants)[::2]).startswith("in 5 of 9 combinations")
+    design = Design.of_names(f"variant number {number}" for number in range(20))
+    assert name_condition(design, list(design.variants)[1:]) == "in 19 of 20 cases"
 
 
 def troubled(*changes):

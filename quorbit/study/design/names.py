@@ -7,11 +7,11 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from quorbit.scenario.models import label_of
-from quorbit.study.design.factors import MOST_NAMED, PROTOCOL, Design, Factor, Level, join_words, list_levels
+from quorbit.study.design.factors import PROTOCOL, Design, Factor, Level, join_words, list_levels
 from quorbit.study.metrics.labels import is_count
 
-MOST_CONDITIONS: Final = 3
-"""A set of variants that takes more conditions to name is only counted."""
+MOST_WORDS: Final = 16
+"""A set of variants is only counted if its conditions take more words, or a single condition twice as many."""
 FLIGHT: Final = "at_s"
 _PREPOSITIONS: Final = ("as ", "on ", "in ", "over ", "relayed ", "with")
 
@@ -60,25 +60,21 @@ def name_condition(design: Design, variants: Collection[str], without: int | Non
     chosen, every = (
         {tuple(design.variants[name][key] for key in keys) for name in some} for some in (variants, design.variants)
     )
-    if chosen in (every, set()):
+    if not chosen or chosen == every:
         return ""
     grids = _split_into_grids(chosen)
-    if len(grids) > MOST_CONDITIONS:
-        nouns = join_words([factor.label.noun for factor in factors if factor.levels[1:]])
-        return f"in {len(chosen)} of {len(every)} combinations of {nouns}"
-    return ", and ".join(_name_grid(factors, grid) for grid in grids)
+    text = ", and ".join(_name_grid(factors, grid) for grid in grids)
+    if len(chosen) == 1 or len(text.split()) <= (MOST_WORDS if grids[1:] else 2 * MOST_WORDS):
+        return text
+    nouns = [factor.label.noun for factor in factors if factor.levels[1:]]
+    return f"in {len(chosen)} of {len(every)} {f'combinations of {join_words(nouns)}' if nouns[1:] else 'cases'}"
 
 
 def _name_grid(factors: Sequence[Factor], grid: Sequence[Sequence[int]]) -> str:
     some = [
         (factor, indices) for factor, indices in zip(factors, grid, strict=True) if len(indices) < len(factor.levels)
     ]
-    first, *others = (
-        with_values(factor, indices, "or")
-        if factor.numeric or len(indices) <= 2 * MOST_NAMED
-        else f"with {len(indices)} of {len(factor.levels)} values of {name_key(factor)}"
-        for factor, indices in some
-    )
+    first, *others = (with_values(factor, indices, "or") for factor, indices in some)
     if first.startswith("with "):
         others = [each.removeprefix("with ") for each in others]
     return " and ".join([first, *others])

@@ -57,7 +57,7 @@ class DisplayUnit(NamedTuple):
         """Format an absolute difference of stored values, with two significant digits and this unit."""
         if math.isinf(difference):
             return "an unknown amount"
-        size = three_digits(float(f"{difference / self.size:.2g}"))
+        size = three_digits(float(f"{min(difference / self.size, self.most):.2g}"))
         if not self.name:  # a bare number would read as a factor
             return f"an amount of {size}"
         return f"{size} percentage points" if self.name == PERCENT else f"{size}{self.suffix}"

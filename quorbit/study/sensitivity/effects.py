@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from typing import Final
 
 import msgspec
@@ -15,7 +14,7 @@ from quorbit.report.number_format import counted
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
 from quorbit.study.design.factors import MOST_NAMED, PROTOCOL, join_words
 from quorbit.study.design.names import as_line
-from quorbit.study.findings import Caveat, Change, Effect, Findings, Sensitivity, Word, of_one_metric
+from quorbit.study.findings import FAILED, Caveat, Change, Effect, Findings, Sensitivity, of_one_metric
 from quorbit.study.metrics.ranking import UNSURE_FACTOR
 from quorbit.study.metrics.units import format_ratio
 from quorbit.study.runs.row import Row
@@ -32,6 +31,7 @@ MOST_LISTED: Final = 3
 """The largest number of changes that a clause names. The table has them all."""
 _ORDER: Final = ("stops", "other_verdict", "large", "unsure", "small", "same_verdict", "no_value", "refused")
 _OPEN: Final = "there is no clear lead"
+_NO_RANKING: Final = "there is no ranking"
 _TIMEOUTS: Final = "Views time out, unlike as written; a larger consensus.delta_ms may help."
 _LENGTHS: Final = "The runs differ in length, which this metric depends on; give it to quorbit sweep as --metric."
 
@@ -49,7 +49,7 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
     written = [group[0] for group in findings.design.groups()]
     # A stop under a change is that change's effect, and no trouble.
     troubles = describe_outcomes(comparison, [row for row in rows if row.variant in written or row.outcome == UNSAFE])
-    others = compare_other_keys(comparison, written, "as written, ")
+    others = compare_other_keys(comparison, written, "as written")
     effects = described[0] if len(found) == 1 else [some[0] for some in described]
     sentences = [*mention_programs(caveats), *troubles, *others.lines, *effects]
     scope = findings.scope or ONE_REPETITION
@@ -118,57 +118,60 @@ class _Analyst:
     # The effect of one change
 
     def _judge(self, name: str) -> Effect:
-        effect = partial(Effect, self.design.level(name).text, variants=[name], ratios=[self._ratio(name)])
+        change, ratio = self.design.level(name).text, self._ratio(name)
         if stop := self._describe_stop(name):
-            return effect("stops", f"the chain {stop}")
+            return Effect(change, "stops", f"the chain {stop}", [name], [ratio])
         if name not in self.pairs:
             ran = any(row.numbers for row in self.comparison.runs[name])
-            return effect("no_value", "–") if ran else effect("refused", "cannot run")
-        pair, summary = self.pairs[name], "–"
-        if ratio := self._ratio(name):
-            summary, low, high = map(format_ratio, ratio)
-            summary += f" ({low} to {high})" * (low != high)
+            return Effect(change, "no_value" if ran else "refused", "–" if ran else "cannot run", [name], [ratio])
+        size, low, high = map(format_ratio, ratio) if ratio else ["–"] * 3
+        summary = size if low == high else f"{size} ({low} to {high})"
+        pair, found = self.pairs[name], self.pairs[name].found
         if pair.is_large:
-            return effect("large", summary)
-        is_wide = pair.word.is_open and (pair.by_difference or pair.margin > WIDE)
-        return effect("unsure" if is_wide or pair.found.has_few_events else "small", summary)
+            return Effect(change, "large", summary, [name], [ratio])
+        is_wide = pair.word.is_open and not (found.low >= 1 - WIDE and found.high <= 1 + WIDE)
+        saw_too_little = found.has_few_events and (found.compared or ratio is None)
+        return Effect(change, "unsure" if is_wide or saw_too_little else "small", summary, [name], [ratio])
 
     def _judge_variants(self, names: list[str], grid: Sequence[Sequence[str]]) -> Effect:
-        effect = partial(Effect, self.design.level(names[0]).text, variants=names, ratios=[*map(self._ratio, names)])
+        change, ratios = self.design.level(names[0]).text, [self._ratio(name) for name in names]
         if stops := [f"{self._label(name)} {stop}" for name in names if (stop := self._describe_stop(name))]:
-            return effect("stops", join_words(stops))
+            return Effect(change, "stops", join_words(stops), names, ratios)
         # Among many changes, one would reverse a close ranking at random. Only this claim allows for their number.
-        before, after = ({self._label(pair.variant) for pair in self._find_leaders(each)} for each in (grid[0], names))
+        before, after = ({*self._name_leaders(each, self._compare_with_best(each))} for each in (grid[0], names))
         verdict, margin = self._find_verdict(names, len(grid) - 1 if before and after.isdisjoint(before) else 1)
         if verdict == self._find_verdict(grid[0])[0]:
-            return effect("same_verdict", verdict + margin)
-        return effect("unsure" if verdict == _OPEN else "other_verdict", verdict + margin)
+            return Effect(change, "same_verdict", verdict + margin, names, ratios)
+        is_unsure = verdict.startswith((_OPEN, _NO_RANKING))
+        return Effect(change, "unsure" if is_unsure else "other_verdict", verdict + margin, names, ratios)
 
-    def _find_leaders(self, names: Sequence[str], claims: int = 1) -> list[Pair]:
-        """Judge some variants against their best one, and return those that are not clearly behind it."""
-        comparison, comparable = self.comparison, find_comparable(self.comparison, names)
-        if len(comparable) < 2:
-            return []
-        best = (max if comparison.metric.more_is_better else min)(comparable, key=self._mean)
-        apart = comparison.find_differences(comparable, claims)
-        pairs = (judge_pair(comparison, self.compared[0], name, best, apart) for name in comparable)
-        return [pair for pair in pairs if pair.variant == best or pair.word.is_close or pair.word.is_open]
+    def _compare_with_best(self, names: Sequence[str], claims: int = 1) -> list[Pair]:
+        comparison, sign = self.comparison, -1 if self.comparison.metric.more_is_better else 1
+        ranked = sorted(find_comparable(comparison, names), key=lambda name: sign * comparison.estimates[name].mean)
+        apart = comparison.find_differences(ranked, claims)
+        return [judge_pair(comparison, self.compared[0], name, ranked[0], apart) for name in ranked[1:]]
+
+    def _name_leaders(self, names: Sequence[str], pairs: Sequence[Pair]) -> list[str]:
+        leaders = {pair.reference for pair in pairs} | {pair.variant for pair in pairs if not pair.is_decided}
+        return [self._label(name) for name in names if name in leaders]
 
     def _find_verdict(self, names: Sequence[str], claims: int = 1) -> tuple[str, str]:
         """Say which of some variants is ahead. Returns the clause, and the margin of a tie to append to it."""
-        if not (leaders := self._find_leaders(names, claims)):
-            return "too few results can be compared", ""
-        who = [self._label(pair.variant) for pair in leaders]
-        if not (rivals := [pair for pair in leaders if pair.variant != pair.reference]):
-            ahead = self.comparison.repetitions > 1 and self.comparison.metric.has_direction
-            most = "highest" if self.comparison.metric.more_is_better else "lowest"
-            return f"{who[0]} is {'ahead' if ahead else most}", ""
+        pairs, metric = self._compare_with_best(names, claims), self.comparison.metric
+        if not pairs:
+            doubts = (each for each in self.comparison.caveats.found if each.is_doubt or each.kind == FAILED)
+            why = next((each.summary for each in doubts if {*each.variants} & {*names}), "too few sound results")
+            return f"{_NO_RANKING} ({why})", ""
+        who, rivals = self._name_leaders(names, pairs), [pair for pair in pairs if not pair.is_decided]
+        if not rivals:
+            is_ahead = metric.has_direction and all(pair.word.is_clear for pair in pairs)
+            return f"{who[0]} is {'ahead' if is_ahead else 'highest' if metric.more_is_better else 'lowest'}", ""
         self.writer.leave_open(rivals)
+        margin = self.writer.format_margin(rivals)
         if all(pair.word.is_close for pair in rivals):
-            is_exact = all(pair.word is Word.EQUAL for pair in rivals)
-            return f"{join_words(who)} tie", "" if is_exact else f" (within {self.writer.format_margin(rivals)})"
+            return f"{join_words(who)} tie", f" (within {margin})" if any(pair.margin for pair in rivals) else ""
         names_or_count = join_words(who, "or") if len(who) <= MOST_NAMED else f"{len(who)} variants"
-        return _OPEN, f" ({names_or_count}, within {self.writer.format_margin(rivals)})"
+        return _OPEN, f" ({names_or_count}, within {margin})"
 
     def _describe_stop(self, name: str) -> str:
         """Say that a variant's chain stops, if it does so more often than as written. Otherwise return ""."""
@@ -195,13 +198,10 @@ class _Analyst:
         low, high = (found.low, found.high) if found.compared else (found.ratio, found.ratio)
         return round(found.ratio, 6), round(low, 6), round(high, 6)
 
-    def _mean(self, name: str) -> float:
-        return self.comparison.estimates[name].mean
-
     def _size(self, effect: Effect) -> float:
         """Return the largest factor by which a change moves a variant, or the new value if it is 0 as written."""
         sizes = (
-            max(ratio[0], 1 / (ratio[0] or 1e-9)) if ratio else self._mean(name)
+            max(ratio[0], 1 / ratio[0] if ratio[0] else math.inf) if ratio else self.writer.estimates[name].mean
             for name, ratio in zip(effect.variants, effect.ratios, strict=True)
         )
         return max((size for size in sizes if not math.isnan(size)), default=0.0)
@@ -243,14 +243,14 @@ class _Analyst:
             writer.leave_open(unsure)
             changes, margin = _join_changes(by["unsure"]), writer.format_margin(unsure)
             yield f"the repetitions are too few to tell the effect of {changes}, which may reach {margin}"
-        if any(pair.margin for pair in small):
+        if any(pair.margin or not pair.by_difference for pair in small):
             other = "the other" if len(small) < tried else "all"
             who = f"{other} {len(small)} move" if small[1:] else f"{by['small'][0].change} moves"
             yield f"{who} it by at most {writer.format_margin(small)}"
 
     def _describe_size(self, effect: Effect) -> str:
         (ratio,), value = effect.ratios, self.writer.format_means(effect.variants) + self.writer.unit.suffix
-        return value if ratio is None else f"{value}, {ratio[0]:,.{2 if ratio[0] < 2 else 1}f} times"
+        return value if ratio is None else f"{value}, {format_ratio(ratio[0])} times"
 
     def _describe_verdicts(self, written: Effect, by: Mapping[str, Sequence[Effect]], tried: int) -> Iterator[str]:
         same = len(by["same_verdict"])

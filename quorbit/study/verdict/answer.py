@@ -144,7 +144,7 @@ def describe_mining_interval(comparison: Comparison) -> str:
         for interval_ms in {row.numbers[MINING_INTERVAL] for row in rows if MINING_INTERVAL in row.numbers}:
             found.setdefault(interval_ms, []).append(name)
     texts = [
-        format_duration(interval_ms / 1e3) + (f" {name_condition(design, names)}" if len(found) > 1 else "")
+        format_duration(interval_ms / 1e3) + (f" ({name_condition(design, names)})" if len(found) > 1 else "")
         for interval_ms, names in sorted(found.items())
     ]
     return f"a block interval of {join_words(texts, 'or')}" if texts else ""

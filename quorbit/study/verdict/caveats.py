@@ -82,7 +82,8 @@ def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[st
     stopped = dict(_find_stopped(valid)) if metric.misses_stops else {}
     unranked = {name: f"stopped after {format_duration(after_s, digits=2)}" for name, after_s in stopped.items()}
     if metric.is_success:
-        unranked = dict.fromkeys(_find_open_rates(runs), "undecided in too many runs")
+        shares = {name: mean(row.outcome == UNDECIDED for row in rows) for name, rows in runs.items() if rows}
+        unranked = {name: "undecided in too many runs" for name, share in shares.items() if share > MOST_UNDECIDED}
     if len(unranked) == len(runs):  # none has an advantage then
         unranked = {}
     found = [*_describe_stopped(stopped, metric), *(() if metric.is_success else _find_partitions(runs))]
@@ -283,12 +284,6 @@ def _describe_open_rates(metric: Metric, runs: Runs) -> Iterator[Caveat]:
             found.setdefault(clause, []).append(name)
     for clause, names in found.items():
         yield Caveat(UNDECIDED, names, clause, f"U{clause[1:]}. The rate counts only decided runs.", comparable=True)
-
-
-def _find_open_rates(runs: Runs) -> list[str]:
-    """Return the variants with too many undecided runs for a success rate."""
-    undecided = {name: sum(row.outcome == UNDECIDED for row in rows) for name, rows in runs.items()}
-    return [name for name, count in undecided.items() if count > MOST_UNDECIDED * len(runs[name])]
 
 
 def is_open(row: Row, metric: Metric) -> bool:

@@ -102,7 +102,8 @@ class _Line:
             interval=self._describe_interval(),
         )
         clause = templates.TRADE_OFF.format(finding=clause) if self.is_trade_off else clause
-        return as_line(self.design, self.writer.setting + clause, self.a, without=self.first.factor)
+        clause = f"{self.writer.setting}, {clause}" if self.writer.setting else clause
+        return as_line(self.design, clause, self.a, without=self.first.factor)
 
     def _choose_templates(self) -> Mapping[Word, str]:
         if self.is_trade_off:

@@ -28,6 +28,7 @@ from quorbit.study.runs.checked_runs import CrossChecks, is_sound
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict import templates
 from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.pairs import find_comparable
 
 Doubts = Mapping[str, Sequence[RunCaveat]]
 """By variant, the caveats on a missing transport or missing queues that no check has settled."""
@@ -197,8 +198,7 @@ def _find_new_leaders(comparison: Comparison, reruns: Mapping[str, Rerun]) -> It
     keys = (key for key, factor in enumerate(design.factors) if not factor.numeric)
     groups = [(key, group) for key in keys for group in design.groups(key)]
     for key, group in groups:
-        means = {name: estimates[name].mean for name in group if estimates[name].count}
-        means = {name: mean for name, mean in means.items() if name not in comparison.caveats.unranked}
+        means = {name: estimates[name].mean for name in find_comparable(comparison, group)}
         old = min(means, key=means.__getitem__, default="")
         if old not in times:
             continue

@@ -68,7 +68,7 @@ def _judge_move(writer: Writer, factor: int, placement: Placement, point: _Point
         return f"{writer.subject} is 0 in every run, as {placement.reference}", ""
     if comparison.repetitions < 2:
         return f"{unknown} after one repetition", ""
-    if any(name in comparison.caveats.unranked or None in comparison.values[name] for name in (reference, *names)):
+    if any(name in comparison.caveats.doubtful or None in comparison.values[name] for name in (reference, *names)):
         return unknown, "some runs cannot be compared"
     silent = {tuple(len(row.never_committed) for row in comparison.runs[name]) for name in (reference, *names)}
     if len(silent) > 1:

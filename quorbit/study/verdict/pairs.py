@@ -53,10 +53,14 @@ class Pair(NamedTuple):
         return (change > 0) - (change < 0)
 
     @property
+    def is_decided(self) -> bool:
+        """True if the two differ, and do so clearly wherever that could be tested."""
+        return self.word.is_clear or (self.word is Word.UNTESTED and self.direction != 0)
+
+    @property
     def is_large(self) -> bool:
-        """True if the two differ by more than a tenth, and do so clearly wherever that could be tested."""
-        is_large = self.size.mean != 0 if self.by_difference else abs(self.size.mean - 1) > UNSURE_FACTOR - 1
-        return is_large and (self.word.is_clear or self.word is Word.UNTESTED)
+        ratio = self.found.ratio if self.by_difference else self.size.mean  # NaN if the reference is 0
+        return self.is_decided and not abs(ratio - 1) <= UNSURE_FACTOR - 1
 
     @property
     def form(self) -> tuple[object, ...]:

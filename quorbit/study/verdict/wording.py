@@ -28,7 +28,7 @@ class Writer:
 
     def __init__(self, comparison: Comparison, setting: str = "") -> None:
         self.setting = setting
-        """A condition with which all findings begin, such as "as written, "."""
+        """A condition that all findings share, such as "as written"."""
         self.comparison, self.design, self.metric = comparison, comparison.design, comparison.metric
         self.estimates, self.noun = comparison.estimates, comparison.metric.label.noun
         self.subject = self.noun if self.metric.is_own else as_subject(self.metric.label)
@@ -56,11 +56,13 @@ class Writer:
 
     def format_margin(self, pairs: Sequence[Pair]) -> str:
         """Give the largest difference that the intervals allow. Beside a rate, a bare percentage would be ambiguous."""
-        most = max(pair.margin for pair in pairs)
-        if self.unit.name == PERCENT or math.isinf(most) or any(pair.by_difference for pair in pairs):
+        most, by_difference = max(pair.margin for pair in pairs), any(pair.by_difference for pair in pairs)
+        if 1 <= most < math.inf and not by_difference:
+            return f"a factor of {three_digits(1 + most)}"
+        if self.unit.name == PERCENT or math.isinf(most) or by_difference:
             sizes = (one.margin * (1 if one.by_difference else self.estimates[one.reference].mean) for one in pairs)
             return self.unit.format_difference(max(sizes))
-        return f"{max(1, math.ceil(round(100 * most, 6))):,} %"
+        return f"{max(1, math.ceil(round(100 * most, 6)))} %"
 
     def leave_open(self, pairs: Iterable[Pair]) -> None:
         self.unsettled |= {frozenset(pair.names): pair.found for pair in pairs if pair.word.is_open}
