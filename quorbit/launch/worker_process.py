@@ -23,6 +23,8 @@ _MOST_ON_WINDOWS: Final = 61
 """Largest pool that `ProcessPoolExecutor` allows on Windows."""
 _PROBE: Final = "quorbit-probe"
 """The name of a process that only starts as a worker would, and ends."""
+_UNGUARDED: Final = 3
+"""The exit code of a probe whose main script starts workers again. Any other exception there gives 1."""
 _LOST: Final = 255
 """The exit code that `multiprocessing` gives a process whose fork server has died."""
 
@@ -39,7 +41,7 @@ def start_context(modules: list[str]) -> BaseContext:
     Either way, a worker first imports the main script. Raises ValueError if that fails, or would start workers again.
     """
     if multiprocessing.current_process().name == _PROBE:  # a process has its name before it imports the script
-        end_process(1)
+        end_process(_UNGUARDED)
     can_fork = "forkserver" in multiprocessing.get_all_start_methods() and can_block_signals()
     context = multiprocessing.get_context("forkserver") if can_fork else multiprocessing.get_context("spawn")
     if can_fork:
@@ -49,10 +51,10 @@ def start_context(modules: list[str]) -> BaseContext:
         probe.start()
     probe.join()
     if 0 < (probe.exitcode or 0) < _LOST:  # a process that was killed says nothing about the script
-        raise ValueError(
-            "worker processes cannot start, because each of them runs the main script's file again;"
-            ' put the work of that script under `if __name__ == "__main__":`'
-        )
+        remedy = 'put the work of that script under `if __name__ == "__main__":`'
+        if probe.exitcode != _UNGUARDED:
+            remedy = "that failed as shown above; the script must be a file whose top level can run twice"
+        raise ValueError(f"worker processes cannot start, because each of them runs the main script again; {remedy}")
     return context
 
 

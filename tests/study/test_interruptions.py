@@ -173,3 +173,13 @@ def test_a_script_without_a_main_guard_gets_one_error(tmp_path, monkeypatch, sit
     assert (done.returncode, done.stderr.count("Traceback")) == (1, 1)
     assert 'if __name__ == "__main__":' in done.stderr.splitlines()[-1]
     assert not list((tmp_path / "study").iterdir())
+
+
+@pytest.mark.validate
+def test_a_guarded_script_that_cannot_run_twice_is_not_told_to_add_a_guard(tmp_path):
+    (tmp_path / "lab.toml").write_text(LAB.toml())
+    guarded = "if __name__ == '__main__':\n    quorbit.run_study('lab.toml', workers=2, out='study')\n"
+    (tmp_path / "script.py").write_text(f"import os, quorbit\nos.mkdir('results')\n{guarded}")
+    done = subprocess.run([sys.executable, "script.py"], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert "FileExistsError" in done.stderr
+    assert done.stderr.endswith("the script must be a file whose top level can run twice\n")
