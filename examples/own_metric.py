@@ -19,5 +19,7 @@ crash = {"kind": "crash", "target": "replica/0", "window_s": [2, 4]}
 changes = {"duration_s": 10, "network.model": "full", "committee.0.count": 7, "fault": [crash]}
 for protocol in ("pbft", "simplex", "hotstuff"):
     pause = LongestPause()
-    simulate(load_scenario("smoke", set=changes | {"consensus.protocol": protocol}), observers=[pause])
+    result = simulate(load_scenario("smoke", set=changes | {"consensus.protocol": protocol}), observers=[pause])
+    if result.partial:  # as after Ctrl-C
+        raise SystemExit("a run was cut short")
     print(f"{protocol:8} {pause.pause_ns / 1e6:5.0f} ms")
