@@ -81,8 +81,9 @@ docs: .venv/docs
 	touch $@
 
 # Runs the last release, or BASELINE=COMMIT, and the working tree in turn. JOBS=quick takes a few minutes.
+# WRITE=1 puts the figures into benchmarks/README.md.
 benchmarks: .venv/ready
-	$(BIN)/python -m benchmarks $(JOBS) $(if $(BASELINE),--baseline $(BASELINE))
+	$(BIN)/python -m benchmarks $(JOBS) $(if $(BASELINE),--baseline $(BASELINE)) $(if $(WRITE),--write)
 
 # pip would compile on one core, and the libraries' own tests too. What fails here is compiled when it is imported.
 COMPILE := $(BIN)/python -m compileall -qq -j 0 -x '/site-packages/.*/tests/' .venv/lib || true

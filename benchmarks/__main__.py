@@ -8,16 +8,17 @@ from __future__ import annotations
 import argparse
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from operator import methodcaller
 from pathlib import Path
 from subprocess import CalledProcessError
 from tempfile import TemporaryDirectory
-from typing import Final
+from typing import Final, NamedTuple
 
 from benchmarks import chains, engine, full_model, long_runs, paper_jobs, realistic, stepped
 from benchmarks.figures import CONFIRMING_PAIRS, FIGURES, HEADER
-from benchmarks.trees import WORKING, Tree, check_out, last_release, machine
+from benchmarks.published_table import with_figures
+from benchmarks.trees import ROOT, WORKING, Tree, check_out, last_release, machine
 
 Job = Callable[[Tree], dict[str, float]]
 """Measures figures with the code of a tree, and returns them by their keys in `FIGURES`."""
@@ -63,8 +64,16 @@ JOB_S: Final = 15.0
 """No further pair of a job begins after this time, unless it must confirm a regression."""
 
 
-def compare(job: Job, baseline: Tree, working: Tree = WORKING, job_s: float = JOB_S) -> Iterator[tuple[str, bool]]:
-    """Run a job with both trees in turn. Yield each figure's row, and whether it has regressed."""
+class Compared(NamedTuple):
+    key: str
+    row: str
+    regressed: bool
+    values: list[float]
+    """What the working tree has measured."""
+
+
+def compare(job: Job, baseline: Tree, working: Tree = WORKING, job_s: float = JOB_S) -> Iterator[Compared]:
+    """Run a job with both trees in turn, and yield each of its figures."""
     began_s, before, now = time.monotonic(), [], []
     pairs = {}
     while len(now) < MOST_PAIRS:
@@ -83,10 +92,19 @@ def compare(job: Job, baseline: Tree, working: Tree = WORKING, job_s: float = JO
         if not pairs or (time.monotonic() - began_s >= job_s and not in_doubt):
             break
     for key in now[0]:
+        values = [each[key] for each in now]
         if key in pairs:
-            yield FIGURES[key].row(pairs[key]), FIGURES[key].regressed(pairs[key])
+            yield Compared(key, FIGURES[key].row(pairs[key]), FIGURES[key].regressed(pairs[key]), values)
         else:
-            yield FIGURES[key].row_without_baseline([each[key] for each in now]), False
+            yield Compared(key, FIGURES[key].row_without_baseline(values), False, values)
+
+
+def _write(job: str, figures: Sequence[Compared]) -> None:
+    page = ROOT / "benchmarks/README.md"
+    group = next((name for name, jobs in GROUPS.items() if job in jobs), job)
+    values = {each.key: each.values for each in figures}
+    text = with_figures(page.read_text(encoding="utf-8"), group, values, WORKING.commit, machine())
+    page.write_text(text, encoding="utf-8")
 
 
 def _last_line(error: CalledProcessError) -> str:
@@ -97,6 +115,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
     parser.add_argument("jobs", nargs="*", metavar="JOB", help=f"any of {', '.join(GROUPS | JOBS)} [default: all]")
     parser.add_argument("--baseline", metavar="COMMIT", help="the commit to compare with [default: the last release]")
+    parser.add_argument("--write", action="store_true", help="put the figures into benchmarks/README.md")
     given = parser.parse_args()
     names = [name for word in given.jobs for name in GROUPS.get(word, [word])] or list(JOBS)
     if unknown := [name for name in names if name not in JOBS]:
@@ -114,12 +133,16 @@ def main() -> int:
         print(f"Measured at {WORKING.commit} against {baseline.commit}, on {machine()}.\n\n{HEADER}", flush=True)
         for name in dict.fromkeys(names):
             try:
-                for row, regressed in compare(JOBS[name], baseline):
-                    print(row, flush=True)
-                    code = max(code, int(regressed))
+                figures = list(compare(JOBS[name], baseline))
             except CalledProcessError as error:
                 print(f"the job {name} failed: {_last_line(error)}", file=sys.stderr)
                 code = 2
+                continue
+            for each in figures:
+                print(each.row, flush=True)
+                code = max(code, int(each.regressed))
+            if given.write:
+                _write(name, figures)
     return code
 
 

@@ -35,14 +35,14 @@ class Figure(NamedTuple):
 
     def row(self, pairs: Sequence[Pair]) -> str:
         ratios = self.ratios(pairs)
-        before, now = (_rounded(median(values)) for values in zip(*pairs, strict=True))
+        before, now = (rounded(median(values)) for values in zip(*pairs, strict=True))
         spread = f"{min(ratios):.2f} to {max(ratios):.2f}" if len(pairs) > 1 else ""
         mark = "REGRESSION" if self.regressed(pairs) else ""
         cells = (self.work, before, now, self.unit, f"{median(ratios):.2f}", spread, str(len(pairs)), mark)
         return f"| {' | '.join(cells)} |"
 
     def row_without_baseline(self, values: Sequence[float]) -> str:
-        return f"| {self.work} | | {_rounded(median(values))} | {self.unit} | | | | not compared |"
+        return f"| {self.work} | | {rounded(median(values))} | {self.unit} | | | | not compared |"
 
 
 class Digest(Figure):
@@ -60,7 +60,7 @@ class Digest(Figure):
         return f"| {self.work} | | {int(values[0]):012x} | | | | | not compared |"
 
 
-def _rounded(value: float) -> str:
+def rounded(value: float) -> str:
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
 
 

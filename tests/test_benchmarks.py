@@ -9,6 +9,7 @@ import pytest
 
 from benchmarks.__main__ import MOST_PAIRS, compare
 from benchmarks.figures import FIGURES
+from benchmarks.published_table import BEGIN, END, with_figures
 from benchmarks.trees import ROOT, check_out, last_release
 
 
@@ -27,7 +28,7 @@ def judged(key, before, now, job_s=0.0):
         order.append(tree)
         return {key: next(values[tree])}
 
-    ((row, regressed),) = compare(job, "before", "now", job_s)
+    ((_, row, regressed, _),) = compare(job, "before", "now", job_s)
     assert ("REGRESSION" in row) == regressed
     return row, regressed, order
 
@@ -65,7 +66,9 @@ def test_a_job_that_only_the_baseline_cannot_run_is_shown_but_not_judged(capsys)
             raise CalledProcessError(2, "quorbit", stderr="no such key\n")
         return {"smoke": 1.5}
 
-    assert list(compare(job, "before", "now")) == [(FIGURES["smoke"].row_without_baseline([1.5]), False)]
+    assert list(compare(job, "before", "now")) == [
+        ("smoke", FIGURES["smoke"].row_without_baseline([1.5]), False, [1.5])
+    ]
     assert "no such key" in capsys.readouterr().err
     with pytest.raises(CalledProcessError):
         list(compare(job, "now", "before"))
@@ -86,10 +89,22 @@ def test_the_baseline_runs_its_own_code(tmp_path):
 
 def test_the_published_table_names_its_commit_and_machine_and_has_known_figures():
     page = (ROOT / "benchmarks/README.md").read_text(encoding="utf-8")
-    heading, _, _, _, *rows = page.split("<!-- benchmarks:")[1].split("<!-- /benchmarks -->")[0].splitlines()[1:]
-    assert re.fullmatch(r"Measured at [0-9a-f]{8}, on \d+ cores of .+", heading)
-    assert rows
-    assert {row.split(" | ")[0][2:] for row in rows} <= {figure.work for figure in FIGURES.values()}
+    table, machines = page.split(BEGIN)[1].split(END)[0].split("\n\n")
+    rows = [row.strip("| ").split(" | ") for row in table.splitlines()[2:]]
+    assert {row[3] for row in rows} == {*re.findall(r"^- ([0-9a-f]{8}): \d+ cores of .+$", machines, re.MULTILINE)}
+    assert {row[0] for row in rows} <= {figure.work for figure in FIGURES.values()}
+    assert {"`quick`", "`full-model`"} <= {row[2] for row in rows}
+
+
+def test_a_job_rewrites_only_its_own_rows():
+    page = with_figures(f"a\n{BEGIN}{END}\nb", "old", {"smoke": [9], "mining-memory": [250]}, "c1", "one")
+    page = with_figures(page, "new", {"smoke": [1, 2, 7], "meetings-digest": [1]}, "c2", "two")
+    assert page.splitlines()[4:] == [
+        f"| {FIGURES['smoke'].work} | 2 s | `new` | c2 |",
+        f"| {FIGURES['mining-memory'].work} | 250 MiB | `old` | c1 |",
+        *("", "- c1: one", "- c2: two", END, "b"),
+    ]
+    assert "c1" not in with_figures(page, "new", {"mining-memory": [260]}, "c2", "two")
 
 
 @pytest.mark.parametrize(("digest", "verdict"), [(0xABC, "| equal |"), (0xFFFF, "| DIFFERENT |")])
