@@ -135,7 +135,8 @@ def test_scattered_variants_are_counted():
 
 def test_a_condition_too_long_to_read_is_counted():
     design = design_of(variants_of([f"{PROTOCOLS},simplex", SIZES]))
-    assert name_condition(design, list(design.variants)[::2]).startswith("in 5 of 9 combinations")
+    scattered = [name for at, name in enumerate(design.variants) if at % 4]
+    assert name_condition(design, scattered).startswith("in 6 of 9 combinations")
     design = Design.of_names(f"variant number {number}" for number in range(20))
     assert name_condition(design, list(design.variants)[1:]) == "in 19 of 20 cases"
 
