@@ -167,7 +167,7 @@ def _repeat(
             runs.append(LabelledRun.of(label_variant(study.design, row.variant), result, name, notes))
     if changed:
         why = "the protocol or Quorbit has changed since, or the protocol is random"
-        clause = f"repeated, this is not the study's run: {why}; run the study again, so that its table fits the figure"
+        clause = f"the repeated run is not the study's: {why}; run the study again, so that its table fits the figure"
         warn([as_line(study.design, clause, changed)])
     return runs
 

@@ -268,7 +268,7 @@ def test_a_run_that_the_code_has_changed_is_marked(monkeypatch, capsys):
     figure = draw_study("study")
     assert legend_of(figure) == ["One-way delay 10 ms", "One-way delay 20 ms †"]
     assert "† Repeated, this is not the run that the study counted." in notes_of(figure)
-    assert "warning: 20 ms: repeated, this is not the study's run" in capsys.readouterr().err
+    assert "With a one-way delay of 20 ms, the repeated run is not the study's" in capsys.readouterr().err
 
 
 @pytest.mark.validate

@@ -328,7 +328,7 @@ def test_runs_that_fail_can_be_repeated_and_warnings_are_said(
     assert main(["sweep", "smoke", "--vary", "consensus.delta_ms=1,100", *short]) == 0
     assert not Path("studies/smoke/report.html").exists(), "it was another study's"
     (timeout,) = (line for line in capsys.readouterr().err.splitlines() if line.startswith("warning"))
-    assert timeout.startswith("warning: 1 ms")
+    assert timeout.startswith("warning: With an assumed delay bound Δ of 1 ms")
     assert "the timeout of 8 ms that follows from consensus.delta_ms = 1" in timeout
     drawn = parquet.read_table("studies/smoke/runs.parquet", columns=["seed", "start", "first_leader"]).to_pylist()
     assert drawn[0] == drawn[1] != drawn[2]

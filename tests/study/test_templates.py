@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from quorbit.commands.study_runner import print_comparison
 from quorbit.study.analysis import analyse
-from quorbit.study.design.factors import Design
+from quorbit.study.design.factors import Design, capitalise
 from quorbit.study.design.names import name_condition
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.output.study_page import study_page
@@ -139,6 +139,11 @@ def test_a_condition_too_long_to_read_is_counted():
     assert name_condition(design, scattered).startswith("in 6 of 9 combinations")
     design = Design.of_names(f"variant number {number}" for number in range(20))
     assert name_condition(design, list(design.variants)[1:]) == "in 19 of 20 cases"
+
+
+@pytest.mark.parametrize("text", ["central:Central is ahead", "network.bytes rises", "hosts/a.csv", "p90 finality"])
+def test_a_name_that_is_no_word_keeps_its_first_letter(text):
+    assert (capitalise(text), capitalise(f"well-placed, {text}")) == (text, f"Well-placed, {text}")
 
 
 def troubled(*changes):

@@ -430,7 +430,7 @@ def test_a_study_checks_its_slowest_repetition_and_marks_only_the_variant_that_m
     assert study["cross_checks"]["hotstuff"]["repetition"] == slowest["repetition"] != 1
     assert [(each["kind"], each["variants"]) for each in study["caveats"]] == [("no_transport", ["hotstuff"])]
     assert study["sentences"][-1].startswith("These results may be far off")
-    assert "times as high (HotStuff);" in study["caveats"][0]["text"]
+    assert "times as high (with HotStuff);" in study["caveats"][0]["text"]
     assert (warnings, " ".join(out.split()).count("network.model=full")) == ([], 1)
 
 
@@ -441,7 +441,7 @@ def test_a_study_that_cannot_check_all_variants_takes_the_most_suspect(command, 
     study = json.loads(Path("study/study.json").read_text())
     assert [check["too_costly"] for check in study["cross_checks"].values()] == [True, False]
     assert [len(each["variants"]) for each in study["caveats"]] == [2]
-    assert "; not fully checked: 100 kB (see --cross-check)" in " ".join(out.split())
+    assert "; not fully checked with a block size of 100 kB (see --cross-check)" in " ".join(out.split())
     assert warnings == []
 
 

@@ -178,8 +178,8 @@ class Design(msgspec.Struct, frozen=True):
 
 
 def capitalise(text: str) -> str:
-    """Capitalise the first letter of an ordinary word, and not that of a key or of a file's name."""
-    return re.sub(r"^[a-z](?=[a-z'-]*([ ,:]|$))", lambda letter: letter[0].upper(), text)
+    """Capitalise the first letter of an ordinary word, and not that of a key, a file or "module:Class"."""
+    return re.sub(r"^[a-z](?=[a-z'-]*[,:]?( |$))", lambda letter: letter[0].upper(), text)
 
 
 def name_value(key: str, value: str) -> str:
