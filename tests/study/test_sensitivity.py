@@ -170,23 +170,30 @@ def test_with_variants_it_says_whether_the_verdict_holds():
     ]
 
 
-def test_a_variant_that_fails_more_often_under_a_change_is_not_ahead():
-    def finality_ms(name, number):
-        if name == "hotstuff default TCP":
-            return (50.0, 51.0, None)[number]
-        return 100.0 + 100 * ("hotstuff" in name) + number
+@pytest.mark.parametrize(
+    ("under_tcp", "summary"),
+    [
+        ({"hotstuff": (50, 51, None)}, "there is no ranking (no value in 1 of 3 repetitions"),
+        ({"pbft": (100, 101, None)}, "there is no ranking (no value in 1 of 3 repetitions"),
+        (
+            {"pbft": (100, None, None), "raft": (None, 100, None), "hotstuff": (None, None, 300)},
+            "there is no clear lead (PBFT or Raft, within an unknown amount)",
+        ),
+    ],
+)
+def test_runs_without_a_value_under_a_change_put_no_variant_ahead(under_tcp, summary):
+    def row(name, at):
+        protocol, _, change = name.partition(" ")
+        usual = {"pbft": 100, "raft": 200, "hotstuff": 300}[protocol] + at
+        value = under_tcp[protocol][at] if change == "default TCP" and protocol in under_tcp else usual
+        numbers = {"engine.virtual_s": 5.0} | ({FINALITY: value} if value else {})
+        return Row(key="", variant=name, repetition=at, ok=True, numbers=numbers)
 
-    plan = planned("smoke", vary=("consensus.protocol=pbft,hotstuff",))
-    numbers = {"engine.virtual_s": 5.0}
-    rows = [
-        Row(key="", variant=name, repetition=at, ok=True, numbers=numbers | ({FINALITY: value} if value else {}))
-        for name in plan.design.variants
-        for at in range(3)
-        for value in [finality_ms(name, at)]
-    ]
-    (effect,) = (each for each in plan.analyse(rows).sensitivity[0].effects if each.change == "default TCP")
+    plan = planned("smoke", vary=("consensus.protocol=pbft,raft,hotstuff",))
+    study = plan.analyse([row(name, at) for name in plan.design.variants for at in range(3)])
+    (effect,) = (each for each in study.sensitivity[0].effects if each.change == "default TCP")
     assert effect.outcome == "unsure"
-    assert effect.summary.startswith("there is no ranking (no value in 1 of 3 repetitions")
+    assert effect.summary.startswith(summary)
 
 
 def test_a_stale_rate_comes_with_the_block_interval_as_written():

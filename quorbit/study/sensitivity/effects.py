@@ -146,10 +146,13 @@ class _Analyst:
         return Effect(change, "unsure" if is_unsure else "other_verdict", verdict + margin, names, ratios)
 
     def _compare_with_best(self, names: Sequence[str], claims: int = 1) -> list[Pair]:
-        comparison, sign = self.comparison, -1 if self.comparison.metric.more_is_better else 1
-        ranked = sorted(find_comparable(comparison, names), key=lambda name: sign * comparison.estimates[name].mean)
-        apart = comparison.find_differences(ranked, claims)
-        return [judge_pair(comparison, self.compared[0], name, ranked[0], apart) for name in ranked[1:]]
+        """Return no pairs if the best mean cannot be compared, since the next one would then seem to be ahead."""
+        comparison, comparable = self.comparison, find_comparable(self.comparison, names)
+        means = {name: comparison.estimates[name].mean for name in names if comparison.estimates[name].count}
+        best = (max if comparison.metric.more_is_better else min)(means, key=means.__getitem__, default="")
+        apart = comparison.find_differences(comparable, claims)
+        rivals = [name for name in comparable if name != best] if best in comparable else []
+        return [judge_pair(comparison, self.compared[0], name, best, apart) for name in rivals]
 
     def _name_leaders(self, names: Sequence[str], pairs: Sequence[Pair]) -> list[str]:
         leaders = {pair.reference for pair in pairs} | {pair.variant for pair in pairs if not pair.is_decided}

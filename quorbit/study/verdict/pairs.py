@@ -41,7 +41,7 @@ class Pair(NamedTuple):
         """The largest difference that the interval allows: absolute with `by_difference`, and otherwise relative."""
         level = 0 if self.by_difference else 1
         margin = max(self.size.high - level, level - self.size.low)
-        return math.inf if self.found.has_few_events and not margin else margin
+        return math.inf if math.isnan(margin) or (self.found.has_few_events and not margin) else margin
 
     @property
     def direction(self) -> int:
