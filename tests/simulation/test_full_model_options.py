@@ -141,7 +141,8 @@ def test_the_advised_settings_keep_a_transport_as_it_is_or_add_warm_tcp(own, add
     assert (settings[0], len(settings) - 1, load_warnings(advised)) == (FULL, added, ())
     assert (advised.network.transport.kind, advised.network.transport.warm) == expected
     varied, done = ({each.topic: each.alternatives for each in list_assumptions(one)} for one in (scenario, advised))
-    assert (varied["Queues"][0].settings, done["Queues"]) == (settings, ())
+    queues_alone = [["network.model=links"]] if scenario.network.transport.kind == "none" else []
+    assert ([each.settings for each in varied["Queues"]], done["Queues"]) == ([settings, *queues_alone], ())
 
 
 @pytest.mark.validate

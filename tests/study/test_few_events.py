@@ -243,18 +243,18 @@ def test_a_change_without_events_has_a_small_effect_only_if_the_chain_cannot_for
     assert "at most" not in study.verdict
 
 
-def test_an_amount_that_no_run_saw_leaves_the_effect_of_a_change_unknown():
-    study = sensitivity_of("consensus.downtime.without_quorum_s", lambda name: NONE)
-    assert "which may reach an unknown amount" in study.verdict
-
-
 def sensitivity_of(metric, counts_of):
     plan = plan_study(Path("smoke"), {"sensitivity": True, "metric": metric})
     counts = {name: counts_of(name) for name in plan.design.variants}
     return plan.analyse(rows_of(metric, counts, more={"engine.virtual_s": 5.0}))
 
 
-def test_one_repetition_shows_no_effect_clearly():
+def test_an_amount_that_no_run_saw_leaves_the_effect_of_a_change_unknown():
+    study = sensitivity_of("consensus.downtime.without_quorum_s", lambda name: NONE)
+    assert "which may reach an unknown amount" in study.verdict
+
+
+def test_one_repetition_does_not_call_an_effect_clear():
     study = sensitivity_of(STALE, lambda name: [4 if "TCP" in name else 3])
     assert "move it by more than 10 %" in study.verdict
     assert "too few" not in study.verdict

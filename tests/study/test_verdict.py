@@ -58,7 +58,7 @@ def test_a_certain_but_negligible_difference_is_a_tie() -> None:
 def test_who_fails_more_often_is_never_ahead() -> None:
     steady = [100.0, 101.0, 102.0, 103.0, 104.0]
     first, second = rank_variants({"hasty": [50.0, 51.0, None, 52.0, 53.0], "steady": steady})
-    assert (first.name, first.estimate.count - second.estimate.count) == ("steady", 1)
+    assert (first.name, first.estimate.count, second.estimate.count) == ("steady", 5, 4)
     assert second.ratio == pytest.approx(51.5 / 102.0, rel=1e-3)
 
 
