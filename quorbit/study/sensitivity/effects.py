@@ -70,8 +70,7 @@ class _Analyst:
     def __init__(self, comparison: Comparison, changes: Sequence[Change]) -> None:
         self.comparison, self.design, self.writer = comparison, comparison.design, Writer(comparison)
         self.refused = [change for change in changes if change.refused]
-        design = self.design
-        factors = design.factors
+        design, factors = self.design, self.design.factors
         self.compared = sorted(design.others, key=lambda at: (factors[at].numeric, factors[at].key != PROTOCOL))[:1]
         """The factor whose values are ranked under each change; none if there is only one scenario."""
         self.further = [index for index in design.others if index not in self.compared]
@@ -146,7 +145,7 @@ class _Analyst:
         return Effect(change, "unsure" if is_unsure else "other_verdict", verdict + margin, names, ratios)
 
     def _compare_with_best(self, names: Sequence[str], claims: int = 1) -> list[Pair]:
-        """Return no pairs if the best mean cannot be compared, since the next one would then seem to be ahead."""
+        """Pair each variant with the best. If the best is not comparable, return none: the next would seem ahead."""
         comparison, comparable = self.comparison, find_comparable(self.comparison, names)
         means = {name: comparison.estimates[name].mean for name in names if comparison.estimates[name].count}
         best = (max if comparison.metric.more_is_better else min)(means, key=means.__getitem__, default="")
@@ -163,7 +162,7 @@ class _Analyst:
         pairs, metric = self._compare_with_best(names, claims), self.comparison.metric
         if not pairs:
             doubts = (each for each in self.comparison.caveats.found if each.is_doubt or each.kind == FAILED)
-            why = next((each.summary for each in doubts if {*each.variants} & {*names}), "too few sound results")
+            why = next((each.summary for each in doubts if {*each.variants} & {*names}), "too few comparable runs")
             return f"{_NO_RANKING} ({why})", ""
         who, rivals = self._name_leaders(names, pairs), [pair for pair in pairs if not pair.is_decided]
         if not rivals:

@@ -59,6 +59,7 @@ class Pair(NamedTuple):
 
     @property
     def is_large(self) -> bool:
+        """True if the pair is decided, and differs by more than a tenth."""
         ratio = self.found.ratio if self.by_difference else self.size.mean  # NaN if the reference is 0
         return self.is_decided and not abs(ratio - 1) <= UNSURE_FACTOR - 1
 
@@ -135,7 +136,7 @@ def judge_pair(
     *,
     is_exact: bool = False,
 ) -> Pair:
-    """Judge two variants that have values. Without the pairs that are `apart`, they are tested alone."""
+    """Judge two variants that have values. `apart` has the significant pairs; without it, they are tested alone."""
     apart = comparison.find_differences((name, reference)) if apart is None else apart
     found = comparison.against(name, reference)
     own, other = comparison.estimates[name], comparison.estimates[reference]
