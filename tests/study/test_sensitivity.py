@@ -196,6 +196,21 @@ def test_runs_without_a_value_under_a_change_put_no_variant_ahead(under_tcp, sum
     assert effect.summary.startswith(summary)
 
 
+@pytest.mark.parametrize(
+    ("outcome", "words"), [("stopped", "never starts"), ("undecided", "may have stopped in 3 of 3")]
+)
+def test_a_run_that_was_too_short_to_commit_is_not_called_a_stop(outcome, words):
+    def row(name, at):
+        numbers = {"engine.virtual_s": 5.0, "consensus.committed_blocks": 0.0, "outcome.needed_s": 33.0}
+        if name == "default TCP":
+            return Row(key="", variant=name, repetition=at, ok=False, outcome=outcome, numbers=numbers)
+        return Row(key="", variant=name, repetition=at, ok=True, numbers={"engine.virtual_s": 5.0, FINALITY: 100.0})
+
+    plan = planned("smoke")
+    study = plan.analyse([row(name, at) for name in plan.design.variants for at in range(3)])
+    assert f"with default TCP, the chain {words}" in study.verdict
+
+
 def test_a_stale_rate_comes_with_the_block_interval_as_written():
     plan, numbers = planned("orbit_forks"), {"consensus.stale_rate.value": 0.1, "engine.virtual_s": 5.0}
     rows = [

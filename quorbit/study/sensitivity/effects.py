@@ -30,6 +30,7 @@ WIDE: Final = 0.25
 MOST_LISTED: Final = 3
 """The largest number of changes that a clause names. The table has them all."""
 _ORDER: Final = ("stops", "other_verdict", "large", "unsure", "small", "same_verdict", "no_value", "refused")
+_BLOCKS: Final = "consensus.committed_blocks"
 _OPEN: Final = "there is no clear lead"
 _NO_RANKING: Final = "there is no ranking"
 _TIMEOUTS: Final = "Views time out, unlike as written; a larger consensus.delta_ms may help."
@@ -178,14 +179,12 @@ class _Analyst:
     def _describe_stop(self, name: str) -> str:
         """Say that a variant's chain stops, if it does so more often than as written. Otherwise return ""."""
         runs, written = self.comparison.runs, self.written[name]
+        decided = ([row for row in runs[each] if row.outcome != UNDECIDED] for each in (name, written))
         idle, idle_before = (
-            sum(row.outcome == STOPPED or row.numbers.get("consensus.committed_blocks") == 0 for row in runs[each])
-            for each in (name, written)
+            sum(row.outcome == STOPPED or row.numbers.get(_BLOCKS) == 0 for row in rows) for rows in decided
         )
         if idle > idle_before:
-            verb = (
-                "stops" if any(row.numbers.get("consensus.committed_blocks") for row in runs[name]) else "never starts"
-            )
+            verb = "stops" if any(row.numbers.get(_BLOCKS) for row in runs[name]) else "never starts"
             return verb if idle == len(runs[name]) else f"{verb} in {idle} of {len(runs[name])} runs"
         for kind, verb in ((SPLIT, "splits"), (UNDECIDED, "may have stopped")):
             count, before = (sum(row.outcome == kind for row in runs[each]) for each in (name, written))
