@@ -5,13 +5,11 @@ The keys of stored runs cannot show that, because they change with any edit of t
 
 from __future__ import annotations
 
-import tomllib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from quorbit.example_menu import Example, chain_names, shipped_study
-from quorbit.study.output.tables import as_markdown
+from quorbit.study.findings import Findings, Measure
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.run_key import digest_of
@@ -20,7 +18,7 @@ from quorbit.study.runs.workers import on_all_cores
 
 
 def stamp_of(study: str, options: Mapping[str, Any]) -> str:
-    """Hash a study's file, apart from its comments, and the results of each variant's first repetition.
+    """Hash the results of each variant's first repetition, and how the others are drawn. No wording is part of it.
 
     The runs are stored where the whole study finds them. Raises RuntimeError if the machine made one fail.
     """
@@ -39,13 +37,25 @@ def stamp_of(study: str, options: Mapping[str, Any]) -> str:
     plan = plan.with_trials(run)
     rows = run(plan.jobs(1))
     findings = plan.with_cross_checks(rows, run, forced=False).analyse(rows)  # a table has their footnotes
-    measures = filter(None, (findings, findings.x, *findings.columns.values()))
+    runs = [(row.digest, row.ok, row.outcome, sorted(each.kind for each in row.caveats)) for row in rows]
+    repetitions = (plan.study.repeat, plan.study.until, plan.study.over)
+    return digest_of([repetitions, runs, _figures_of(findings), _kinds_of_caveats(findings)])
+
+
+def _measures_of(findings: Findings) -> list[Measure]:
+    return [findings, *findings.columns.values(), *findings.losses.values(), *filter(None, [findings.x])]
+
+
+def _figures_of(findings: Findings) -> list[str]:
+    """Return the numbers of the table, the chart and the footnotes."""
+    figures = [measure.points[name].mean for measure in _measures_of(findings) for name in findings.design.variants]
+    figures += [rerun.factor for check in findings.cross_checks.values() for rerun in check.estimates]
+    figures += [capacity.gain for capacity in findings.capacities]
     # A chart shows more digits than a table, but the last ones may depend on the processor.
-    figures = [f"{point.mean:.6g}" for measure in measures for point in measure.variants if point.mean is not None]
-    runs = [(row.variant, row.digest, row.ok, row.outcome, [each.summary for each in row.caveats]) for row in rows]
-    return digest_of([_content_of(study), plan.study.repeat, runs, figures, as_markdown(findings)])
+    return ["" if figure is None else f"{figure:.6g}" for figure in figures]
 
 
-def _content_of(study: str) -> str:
-    file = Example(study).file if study in chain_names() else shipped_study(Path(study)) or Path(study)
-    return repr(tomllib.loads(file.read_text(encoding="utf-8")))
+def _kinds_of_caveats(findings: Findings) -> list[tuple[str, list[bool]]]:
+    """Return the kind of each caveat, and for each variant whether it has that caveat."""
+    caveats = (caveat for measure in _measures_of(findings) for caveat in measure.caveats)
+    return sorted((each.kind, [name in each.variants for name in findings.design.variants]) for each in caveats)

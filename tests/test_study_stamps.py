@@ -81,8 +81,25 @@ def test_edits_that_change_no_result_cost_one_repetition(repeats, monkeypatch):
     assert repeats("--all")
 
 
-def test_a_changed_file_is_repeated_once(repeats):
-    Path("small.toml").write_text(f'{STUDY}y_scale = "log"')
+def test_other_words_in_the_file_repeat_nothing(repeats):
+    study = STUDY.replace('vary = ["consensus.protocol=pbft,simplex"]\n', 'question = "Which?"\n')
+    variants = '[study.variants]\nOld = ["consensus.protocol=pbft"]\nNew = ["consensus.protocol=simplex"]'
+    Path("small.toml").write_text(study + variants)
+    assert not repeats()
+
+
+def test_a_reworded_caveat_repeats_nothing(repeats, monkeypatch):
+    for words, is_new in (("first", True), ("second", False)):
+        caveat = RunCaveat(kind="clustered", summary=words, detail=words, remedy=words)
+        monkeypatch.setattr(study_stamps, "on_all_cores", running(lambda row, caveat=caveat: {"caveats": [caveat]}))
+        assert repeats() == is_new
+
+
+@pytest.mark.parametrize(
+    "edit", ["repeat = 4", 'repeat = 3\nover = ["leader"]', 'repeat = 3\nmetric = "network.messages"']
+)
+def test_a_changed_study_is_repeated_once(edit, repeats):
+    Path("small.toml").write_text(STUDY.replace("repeat = 3", edit))
     assert repeats()
     assert not repeats()
 
