@@ -4,16 +4,16 @@
 PYTHON ?= python3
 BIN := .venv/bin
 
-.PHONY: demo test quick evidence tolerant validate specification mutants lint lowest docs benchmarks pictures studies clean
+.PHONY: demo test quick evidence tolerant validate specification mutants lint lowest docs benchmarks pictures studies release clean
 .DEFAULT_GOAL := demo
 
 demo: .venv/product
 	$(BIN)/quorbit demo
 
 # Tests start hundreds of Python processes, which would each compile everything where bytecode is not kept.
-test quick evidence tolerant validate mutants: export PYTHONDONTWRITEBYTECODE =
+test quick evidence tolerant validate mutants release: export PYTHONDONTWRITEBYTECODE =
 # Both cores run tests, and idle threads of OpenBLAS spin.
-test quick evidence tolerant validate mutants: export OPENBLAS_NUM_THREADS = 1
+test quick evidence tolerant validate mutants release: export OPENBLAS_NUM_THREADS = 1
 
 # Tests of real processes in real time run one after the other, without others beside them. Something else that the machine
 # does can still make one fail, so that it is tried again, and named in the summary.
@@ -80,7 +80,7 @@ docs: .venv/docs
 	$(BIN)/python -m pip install --quiet --no-compile --group docs
 	touch $@
 
-# Runs the last release, or BASELINE=COMMIT, and the working tree in turn. JOBS=quick takes a few minutes.
+# Runs the last release, or BASELINE=COMMIT, and the working tree in turn. JOBS=quick runs only some jobs.
 # WRITE=1 puts the figures into benchmarks/README.md.
 benchmarks: .venv/ready
 	$(BIN)/python -m benchmarks $(JOBS) $(if $(BASELINE),--baseline $(BASELINE)) $(if $(WRITE),--write)
@@ -116,10 +116,14 @@ RECENT := import sys; sys.exit(sys.version_info < (3, 11))
 pictures: .venv/ready
 	$(BIN)/python -m benchmarks.pictures
 
-# The tables and charts of studies in docs/, where their results have changed. STUDIES=--all repeats every study, in
-# about two hours on two cores, and STUDIES="power lasers" looks only at those.
+# The tables and charts of studies in docs/, where their results have changed. STUDIES=--all repeats every study,
+# STUDIES=--probe only names those that have changed, and STUDIES="power lasers" looks only at those.
 studies: .venv/ready
 	$(BIN)/python -m benchmarks.studies $(STUDIES)
+
+# The checks of a release, as CONTRIBUTING.md describes. STEPS="studies install" runs only those.
+release: .venv/ready build/specification/ready
+	$(BIN)/python -m tests.releases.check $(STEPS)
 
 clean:
 	rm -rf .venv build *.egg-info

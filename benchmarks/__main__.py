@@ -67,7 +67,8 @@ JOB_S: Final = 15.0
 class Compared(NamedTuple):
     key: str
     row: str
-    regressed: bool
+    regressed: bool | None
+    """None if the baseline lacks the figure."""
     values: list[float]
     """What the working tree has measured."""
 
@@ -96,7 +97,7 @@ def compare(job: Job, baseline: Tree, working: Tree = WORKING, job_s: float = JO
         if key in pairs:
             yield Compared(key, FIGURES[key].row(pairs[key]), FIGURES[key].regressed(pairs[key]), values)
         else:
-            yield Compared(key, FIGURES[key].row_without_baseline(values), False, values)
+            yield Compared(key, FIGURES[key].row_without_baseline(values), None, values)
 
 
 def _write(job: str, figures: Sequence[Compared]) -> None:
@@ -111,6 +112,13 @@ def _last_line(error: CalledProcessError) -> str:
     return (error.stderr or str(error)).strip().rpartition("\n")[2]
 
 
+def describe_ending(measured: Sequence[Compared], failed_jobs: Sequence[str]) -> str:
+    compared = [each for each in measured if each.regressed is not None]
+    regressed = ", ".join(each.key for each in compared if each.regressed) or "none"
+    failed = f"; jobs that failed: {', '.join(failed_jobs)}" if failed_jobs else ""
+    return f"{len(compared)} of {len(measured)} figures were compared with the baseline; regressed: {regressed}{failed}"
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
     parser.add_argument("jobs", nargs="*", metavar="JOB", help=f"any of {', '.join(GROUPS | JOBS)} [default: all]")
@@ -120,7 +128,7 @@ def main() -> int:
     names = [name for word in given.jobs for name in GROUPS.get(word, [word])] or list(JOBS)
     if unknown := [name for name in names if name not in JOBS]:
         parser.error(f"{unknown[0]}: must be one of {', '.join(GROUPS | JOBS)}")
-    code = 0
+    measured, failed = [], []
     with TemporaryDirectory() as folder:
         try:
             baseline = check_out(given.baseline or last_release(), Path(folder))
@@ -136,14 +144,15 @@ def main() -> int:
                 figures = list(compare(JOBS[name], baseline))
             except CalledProcessError as error:
                 print(f"the job {name} failed: {_last_line(error)}", file=sys.stderr)
-                code = 2
+                failed.append(name)
                 continue
             for each in figures:
                 print(each.row, flush=True)
-                code = max(code, int(each.regressed))
+            measured += figures
             if given.write:
                 _write(name, figures)
-    return code
+    print(f"\n{describe_ending(measured, failed)}")
+    return 2 if failed else int(any(each.regressed for each in measured))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,7 @@
-"""Benchmarks of a paper's size under the full model. They leave out start-up and the cross-check."""
+"""Benchmarks of a paper's size under the full model. They leave out start-up and the cross-check.
+
+Relative to 1.4.0, the targets are 0.25 for the orbit, 0.3 for the neighbours, 0.6 for HotStuff and 0.9 for the miners.
+"""
 
 from __future__ import annotations
 

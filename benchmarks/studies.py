@@ -12,7 +12,7 @@ import os
 import re
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -52,12 +52,14 @@ TOO_COSTLY: Final = ("orbit_miner", "silent_replicas")
 """The tables whose advice takes too long to follow. Their footnotes lose it, and their pages state the limit."""
 
 
-def main(arguments: Sequence[str]) -> None:
+def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.studies", description=__doc__)
     parser.add_argument("names", nargs="*", help="only these tables and charts")
-    parser.add_argument(
-        "--all", action="store_true", help="ignore the stamps, which miss rare events and changed analysis or drawing"
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument(
+        "--all", action="store_true", help="ignore the stamps, which miss rare events and changed wording or drawing"
     )
+    mode.add_argument("--probe", action="store_true", help="only name the stamps that have moved, and fail if any has")
     asked = parser.parse_args(arguments)
     pages = "".join(file.read_text(encoding="utf-8") for file in PAGES)
     charts = find_charts(pages)
@@ -65,20 +67,37 @@ def main(arguments: Sequence[str]) -> None:
     if unknown := set(asked.names) - commands.keys():
         parser.error(f"there is no table {min(unknown)}: use {', '.join(sorted(commands))}")
     stamps = json.loads(STAMPS.read_text(encoding="utf-8"))
-    for name in asked.names or sorted(commands):
+    chosen = {name: commands[name] for name in asked.names or sorted(commands)}
+    if asked.probe:
+        return probe(chosen, stamps)
+    for name, command in chosen.items():
         print(f"{name}: ", end="", flush=True)
-        found = stamps_of(commands[name])
+        found = stamps_of(command)
         if found == stamps.get(name) and not asked.all:
             print("unchanged", flush=True)
             continue
         print("running all repetitions", flush=True)
-        write_table(name, printed(commands[name]))
+        write_table(name, printed(command))
         if name in charts:
             printed(charts[name])  # the table may show another metric
             draw(name)
         # The stamp comes last, so that an interrupted study is continued by the next call.
         stamps[name] = found
         STAMPS.write_text(json.dumps(stamps, indent=1, sort_keys=True) + "\n", encoding="utf-8")
+    return 0
+
+
+def probe(commands: Mapping[str, str], stamps: Mapping[str, Mapping[str, str]]) -> int:
+    """Name the tables and charts whose stamps have moved, and return the exit code. No page changes."""
+    moved = []
+    for name, command in commands.items():
+        print(f"{name}: ", end="", flush=True)
+        if stamps_of(command) != stamps.get(name):
+            moved.append(name)
+        print("MOVED" if name in moved else "unchanged", flush=True)
+    remedy = f'; {len(moved)} moved, so run make studies STUDIES="{" ".join(moved)}"' if moved else ""
+    print(f"{len(commands) - len(moved)} of {len(commands)} tables and charts are unchanged{remedy}")
+    return int(bool(moved))
 
 
 def find_charts(pages: str) -> dict[str, str]:
@@ -134,6 +153,6 @@ def draw(study: str) -> None:
 if __name__ == "__main__":
     os.chdir(ROOT)
     try:
-        main(sys.argv[1:])
+        sys.exit(main(sys.argv[1:]))
     except KeyboardInterrupt:
         sys.exit("\nInterrupted. Call `make studies` again to continue.")

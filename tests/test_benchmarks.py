@@ -7,7 +7,7 @@ from subprocess import CalledProcessError
 
 import pytest
 
-from benchmarks.__main__ import MOST_PAIRS, compare
+from benchmarks.__main__ import MOST_PAIRS, Compared, compare, describe_ending
 from benchmarks.figures import FIGURES
 from benchmarks.published_table import BEGIN, END, with_figures
 from benchmarks.trees import ROOT, check_out, last_release
@@ -66,12 +66,16 @@ def test_a_job_that_only_the_baseline_cannot_run_is_shown_but_not_judged(capsys)
             raise CalledProcessError(2, "quorbit", stderr="no such key\n")
         return {"smoke": 1.5}
 
-    assert list(compare(job, "before", "now")) == [
-        ("smoke", FIGURES["smoke"].row_without_baseline([1.5]), False, [1.5])
-    ]
+    assert list(compare(job, "before", "now")) == [("smoke", FIGURES["smoke"].row_without_baseline([1.5]), None, [1.5])]
     assert "no such key" in capsys.readouterr().err
     with pytest.raises(CalledProcessError):
         list(compare(job, "now", "before"))
+
+
+def test_the_ending_counts_only_what_was_compared():
+    measured = [Compared(key, "", regressed, []) for key, regressed in (("a", False), ("b", True), ("new", None))]
+    assert describe_ending(measured[2:], []) == "0 of 1 figures were compared with the baseline; regressed: none"
+    assert describe_ending(measured, ["dag"]).endswith("baseline; regressed: b; jobs that failed: dag")
 
 
 @pytest.mark.validate

@@ -118,6 +118,17 @@ def test_a_changed_result_is_repeated(change, repeats, monkeypatch):
     assert repeats()
 
 
+def test_a_probe_names_what_has_moved_and_changes_nothing(repeats, capsys):
+    assert studies.main(["--probe"]) == 0
+    assert capsys.readouterr().out.endswith("\n1 of 1 tables and charts are unchanged\n")
+    stamps = Path("stamps.json").read_text()
+    Path("small.toml").write_text(STUDY.replace("repeat = 3", "repeat = 4"))
+    assert studies.main(["--probe"]) == 1
+    assert capsys.readouterr().out.endswith('unchanged; 1 moved, so run make studies STUDIES="small"\n')
+    assert not repeats("--probe")
+    assert Path("stamps.json").read_text() == stamps
+
+
 def test_an_interrupted_study_gets_no_stamp(checkout, monkeypatch):
     def interrupt(command):
         raise KeyboardInterrupt
