@@ -5,10 +5,12 @@ The keys of stored runs cannot show that, because they change with any edit of t
 
 from __future__ import annotations
 
+import tomllib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
+from quorbit.example_menu import Example, chain_names, shipped_study
 from quorbit.study.findings import Findings, Measure
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Job, Row
@@ -16,9 +18,12 @@ from quorbit.study.runs.run_key import digest_of
 from quorbit.study.runs.sweep import Rows, run_missing_jobs
 from quorbit.study.runs.workers import on_all_cores
 
+_WORDING: Final = ("question", "labels", "aliases", "x")
+"""The keys of a study's file that only give names."""
+
 
 def stamp_of(study: str, options: Mapping[str, Any]) -> str:
-    """Hash the results of each variant's first repetition, and how the others are drawn. No wording is part of it.
+    """Hash a study's settings, and the results of each variant's first repetition. No wording is part of it.
 
     The runs are stored where the whole study finds them. Raises RuntimeError if the machine made one fail.
     """
@@ -38,8 +43,20 @@ def stamp_of(study: str, options: Mapping[str, Any]) -> str:
     rows = run(plan.jobs(1))
     findings = plan.with_cross_checks(rows, run, forced=False).analyse(rows)  # a table has their footnotes
     runs = [(row.digest, row.ok, row.outcome, sorted(each.kind for each in row.caveats)) for row in rows]
-    repetitions = (plan.study.repeat, plan.study.until, plan.study.over)
-    return digest_of([repetitions, runs, _figures_of(findings), _kinds_of_caveats(findings)])
+    # The first repetition need not feel a setting, such as the number of hijacked satellites.
+    settings = (_settings_of(study), plan.study.repeat)
+    return digest_of([settings, runs, _figures_of(findings), _kinds_of_caveats(findings)])
+
+
+def _settings_of(study: str) -> dict[str, Any]:
+    """Return the table [study] of a file, without its wording. A chain's preset has none."""
+    file = Example(study).file if study in chain_names() else shipped_study(Path(study)) or Path(study)
+    table = tomllib.loads(file.read_text(encoding="utf-8")).get("study", {})
+    return {key: _without_names(value) for key, value in table.items() if key not in _WORDING}
+
+
+def _without_names(value: Any) -> Any:
+    return [*map(_without_names, value.values())] if isinstance(value, dict) else value
 
 
 def _measures_of(findings: Findings) -> list[Measure]:
@@ -48,11 +65,20 @@ def _measures_of(findings: Findings) -> list[Measure]:
 
 def _figures_of(findings: Findings) -> list[str]:
     """Return the numbers of the table, the chart and the footnotes."""
-    figures = [measure.points[name].mean for measure in _measures_of(findings) for name in findings.design.variants]
+    figures = []
+    for measure in _measures_of(findings):
+        for point in map(measure.points.get, findings.design.variants):
+            figures += (
+                point.mean,
+                point.predicted,
+                point.block_interval_ms,
+                point.messages_per_block,
+                point.kb_per_block,
+            )
     figures += [rerun.factor for check in findings.cross_checks.values() for rerun in check.estimates]
     figures += [capacity.gain for capacity in findings.capacities]
     # A chart shows more digits than a table, but the last ones may depend on the processor.
-    return ["" if figure is None else f"{figure:.6g}" for figure in figures]
+    return [f"{figure:.6g}" if isinstance(figure, int | float) else "" for figure in figures]
 
 
 def _kinds_of_caveats(findings: Findings) -> list[tuple[str, list[bool]]]:

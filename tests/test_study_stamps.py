@@ -82,10 +82,17 @@ def test_edits_that_change_no_result_cost_one_repetition(repeats, monkeypatch):
 
 
 def test_other_words_in_the_file_repeat_nothing(repeats):
-    study = STUDY.replace('vary = ["consensus.protocol=pbft,simplex"]\n', 'question = "Which?"\n')
-    variants = '[study.variants]\nOld = ["consensus.protocol=pbft"]\nNew = ["consensus.protocol=simplex"]'
-    Path("small.toml").write_text(study + variants)
-    assert not repeats()
+    for word, is_new in (("First", True), ("Second", False)):
+        named = f'columns.{word} = "network.messages"\nvariants.{word}.{word} = ["consensus.delta_ms=900"]'
+        Path("small.toml").write_text(f'{STUDY}question = "{word}?"\nlabels.pbft = "{word}"\n{named}')
+        assert repeats() == is_new
+
+
+def test_a_setting_that_the_first_repetition_does_not_feel_is_repeated(repeats):
+    Path("small.toml").write_text(STUDY.replace('"duration_s=1"', '"duration_s=1", "consensus.delta_ms=9000"'))
+    assert repeats()
+    Path("small.toml").write_text(STUDY.replace('"duration_s=1"', '"duration_s=1", "consensus.delta_ms=9001"'))
+    assert repeats()
 
 
 def test_a_reworded_caveat_repeats_nothing(repeats, monkeypatch):
@@ -109,6 +116,7 @@ CHANGES = {
     "outcome": lambda row: {"outcome": "stopped"},
     "caveat": lambda row: {"caveats": [RunCaveat(kind="clustered", summary="new", detail="", remedy="")]},
     "figure": lambda row: {"numbers": {key: 1.0001 * value for key, value in row.numbers.items()}},
+    "traffic": lambda row: {"numbers": {**row.numbers, "running.bytes_per_block": 1}},
 }
 
 
