@@ -8,6 +8,7 @@ import re
 import subprocess
 import sys
 import time
+from contextlib import suppress
 
 from benchmarks.trees import ROOT, WORKING
 
@@ -56,20 +57,19 @@ def main(arguments):
         parser.error("a release is a commit: run this in a clone of the repository")
     if " " in commit:
         parser.error("a release is a commit: commit your changes first")
-    lines, failed = [], False
-    for name in names:
-        print(f"\n== {name}: python {STEPS[name]}", flush=True)
-        began_s = time.monotonic()
-        passed, said = judge(*run_step(STEPS[name]))
-        minutes = (time.monotonic() - began_s) / 60
-        lines.append(f"{name:<10}  {'passed' if passed else 'FAILED'}  {minutes:4.1f} min  {said}")
-        failed |= not passed
-    print(f"\n== At {commit}", *lines, sep="\n")
-    return int(failed)
+    outcomes = dict.fromkeys(names, (False, "not finished"))
+    with suppress(KeyboardInterrupt):  # the steps before it still get their lines
+        for name in outcomes:
+            print(f"\n== {name}: python {STEPS[name]}", flush=True)
+            began_s = time.monotonic()
+            passed, said = judge(*run_step(STEPS[name]))
+            minutes = (time.monotonic() - began_s) / 60
+            outcomes[name] = passed, f"{'passed' if passed else 'FAILED'}  {minutes:4.1f} min  {said}"
+    print(f"\n== At {commit}")
+    for name, (_, line) in outcomes.items():
+        print(f"{name:<10}  {line}")
+    return int(not all(passed for passed, _ in outcomes.values()))
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main(sys.argv[1:]))
-    except KeyboardInterrupt:
-        sys.exit('\nInterrupted. `make release STEPS="..."` runs the steps that remain.')
+    sys.exit(main(sys.argv[1:]))

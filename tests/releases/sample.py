@@ -12,9 +12,11 @@ from tests import validate
 from tests.cases import FIXED_SEED
 from tests.resumption import SKIPPED, UNFINISHED
 
+LEFT_OUT = "full or drawn or seeded and validate"
+"""The full tier, and the random tests of which CI draws only a part."""
 PARTS = {
     "realtime": (0.2, ("--reruns", "1", "-rfEsR", "-m", "validate and realtime and not tolerant", "tests/realtime")),
-    "virtual": (1.0, (*validate.ON_TWO_CORES, "-rfEs", "-m", "full and not realtime", "tests")),
+    "virtual": (1.0, (*validate.ON_TWO_CORES, "-rfEs", "-m", f"({LEFT_OUT}) and not realtime", "tests")),
 }
 """The share of the time after which a part starts no case, and its options. Cases in real time need an idle machine."""
 
@@ -41,4 +43,7 @@ def main(arguments):
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    try:
+        sys.exit(main(sys.argv[1:]))
+    except KeyboardInterrupt:
+        sys.exit("\nInterrupted.")

@@ -48,6 +48,13 @@ def test_all_steps_run_and_each_gets_a_line(program, word, said, steps, capsys):
     assert second.split()[:2] == ["second", "passed"]
 
 
+def test_ctrl_c_keeps_the_lines_of_finished_steps(steps, capsys):
+    steps(first="print('2 figures')", second="import os; os.kill(os.getppid(), 2)", third="print('3 commands')")
+    assert check.main([]) == 1
+    ending = [line.split()[:2] for line in capsys.readouterr().out.splitlines()[-3:]]
+    assert ending == [["first", "passed"], ["second", "not"], ["third", "not"]]
+
+
 def test_one_step_runs_alone(steps, capsys):
     steps(first="exit(1)", second="print('2 figures')")
     assert check.main(["second"]) == 0
