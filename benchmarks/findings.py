@@ -57,7 +57,7 @@ def compare(study: str) -> dict[str, Comparison]:
 
 def chains() -> str:
     """Tabulate the figures of each real chain on the ground and on both models of Starlink."""
-    rows = []
+    rows, notes = [], []
     for chain, labels in FIGURES.items():
         stored = _compare_worlds(chain)
         (table,) = make_tables(stored)
@@ -65,7 +65,10 @@ def chains() -> str:
         for column, measure in enumerate(stored.shown.values(), start=1):
             if measure.metric in labels:
                 rows.append([labels[measure.metric], *(cells[world][column] for world in (ON_GROUND, FILED, FLOWN))])
-    return markdown_table(["Figure", ON_GROUND.capitalize(), FILED, FLOWN], rows)
+        # Each study has its own symbols, so a footnote names its chain.
+        name = labels[stored.metric].partition(":")[0]
+        notes += (f"{mark} {name}: {text}" for text, mark in stored.marks.items())
+    return markdown_table(["Figure", ON_GROUND.capitalize(), FILED, FLOWN], rows, notes=notes)
 
 
 def chains_relayed() -> str:

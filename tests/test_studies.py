@@ -132,7 +132,8 @@ def test_the_table_of_chains_keeps_each_world_in_its_column(tmp_path, monkeypatc
         """
     )
     monkeypatch.setattr(findings, "FIGURES", {"far": {"consensus.finality_ms.p50": "Finality"}})
-    _, _, row = findings.chains().splitlines()
+    _, _, row, *notes = filter(None, findings.chains().splitlines())
+    assert {note.partition(":")[0] for note in notes} == {f"{mark} Finality" for mark in "†‡" if mark in row} != set()
     ground, filed, flown = (float(cell.split()[0].replace(",", "")) for cell in row.split("|")[2:-1])
     assert ground == pytest.approx(3000, rel=0.01)  # three phases of one second
     assert filed < flown < 1000
