@@ -70,9 +70,13 @@ WORKING: Final = Tree(ROOT)
 
 
 def last_release() -> str:
-    """Return the latest commit that has a folder in `tests/releases/`."""
-    commits = [file.parent.name for file in (ROOT / "tests/releases").glob("*/surface.txt")]
-    return _git(ROOT, "log", "--no-walk=sorted", "--format=%H", *commits, "--").split()[0]
+    """Return the commit that added the newest folder of `tests/releases/`. Unlike its tag, every full clone has it.
+
+    Raises CalledProcessError if the history does not reach it.
+    """
+    # The oldest commit of a shallow clone has no parents, and so seems to add every file.
+    adding = ("--diff-filter=A", "--min-parents=1", "--", "tests/releases/*/surface.txt")
+    return _git(ROOT, "rev-parse", "--verify", _git(ROOT, "log", "-1", "--format=%H", *adding))
 
 
 def check_out(commit: str, folder: Path) -> Tree:

@@ -7,10 +7,12 @@ from subprocess import CalledProcessError
 
 import pytest
 
+from benchmarks import trees
 from benchmarks.__main__ import MOST_PAIRS, Compared, compare, describe_ending
 from benchmarks.figures import FIGURES
 from benchmarks.published_table import BEGIN, END, with_figures
 from benchmarks.trees import ROOT, check_out, last_release
+from tests.validate import git
 
 
 @pytest.mark.quick_cases(1)
@@ -89,6 +91,26 @@ def test_the_baseline_runs_its_own_code(tmp_path):
     assert printed.startswith(str(tree.root))
     assert release.startswith(tree.commit)
     assert cpu_s > 0
+
+
+@pytest.mark.validate
+def test_the_last_release_is_the_commit_that_added_its_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    git("init")
+    author, commits = ("-c", "user.name=test", "-c", "user.email=test@example.org"), []
+    for number, version in enumerate(["1.8.0", "1.9.0", "1.10.0", "1.10.0"]):
+        surface = tmp_path / f"tests/releases/{version}/surface.txt"
+        surface.parent.mkdir(parents=True, exist_ok=True)
+        surface.write_text(str(number))
+        git("add", ".")
+        git(*author, "commit", "--no-gpg-sign", "-m", "A change")
+        commits.append(git("rev-parse", "HEAD").decode().strip())
+    monkeypatch.setattr(trees, "ROOT", tmp_path)
+    assert last_release() == commits[2]
+    git("clone", "--depth=1", tmp_path.as_uri(), "shallow")
+    monkeypatch.setattr(trees, "ROOT", tmp_path / "shallow")
+    with pytest.raises(CalledProcessError):
+        last_release()
 
 
 def test_the_published_table_names_its_commit_and_machine_and_has_known_figures():

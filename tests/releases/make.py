@@ -21,11 +21,11 @@ from public_surface import listing, promises, surface
 
 RELEASES = Path(__file__).parent
 STORED = {
-    "window": "run scenarios/window_pbft.toml",
-    "run_with_crashed_leader": "run scenarios/leader_raft.toml --cross-check",
-    "run_with_values": "run nearest.toml",
+    "run_in_blocks": "run scenarios/blocks_pbft.toml",
+    "run_with_redial": "run scenarios/redial_raft.toml",
+    "run_with_slow_start": "run scenarios/slow_start_hotstuff.toml --cross-check",
     "study": "sweep study.toml --workers 1",
-    "emulation": "emulate scenarios/leader_raft.toml --set fault=[] duration_s=2 -- bash -c 'echo {number}; sleep 0.5'",
+    "emulation": "emulate scenarios/slow_start_hotstuff.toml --set duration_s=2 network.model=links -- true",
 }
 """Commands whose folders are kept, by name: the kinds of stored data that the newest release added or changed."""
 

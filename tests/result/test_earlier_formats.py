@@ -30,7 +30,7 @@ def format_numbers(file):
 
 def test_there_is_a_folder_of_each_earlier_format():
     assert format_numbers("result.json") >= set(range(1, FILES.format.number))
-    assert format_numbers("emulation.json") >= {1, 2, 3, 4, 5}
+    assert format_numbers("emulation.json") >= {1, 2, 3, 4, 5, 6}
 
 
 @pytest.mark.quick_cases(3)
