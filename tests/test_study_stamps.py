@@ -102,11 +102,9 @@ def test_a_reworded_caveat_repeats_nothing(repeats, monkeypatch):
         assert repeats() == is_new
 
 
-@pytest.mark.parametrize(
-    "edit", ["repeat = 4", 'repeat = 3\nover = ["leader"]', 'repeat = 3\nmetric = "network.messages"']
-)
+@pytest.mark.parametrize("edit", ["repeat = 4", 'over = ["leader"]', 'metric = "network.messages"', 'y_scale = "log"'])
 def test_a_changed_study_is_repeated_once(edit, repeats):
-    Path("small.toml").write_text(STUDY.replace("repeat = 3", edit))
+    Path("small.toml").write_text(STUDY.replace("repeat = 3", edit) if "repeat" in edit else STUDY + edit)
     assert repeats()
     assert not repeats()
 
