@@ -7,6 +7,7 @@ delay can stand for all delays. Outside these assumptions there is no prediction
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
@@ -15,13 +16,14 @@ from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.replica import Replica
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.result_structs import ReportPart
-from quorbit.network.arrays import SECOND_NS, FloatArray
+from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray
 from quorbit.network.delivery.faults import Duplicate
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario import Scenario
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.shared_parameters import has_own_parameters
 from quorbit.world.contact_waits import longest_wait_s
+from quorbit.world.gossip_peers import with_relays
 from quorbit.world.run_settings import protocol_parameters
 
 if TYPE_CHECKING:
@@ -100,6 +102,15 @@ def why_no_races(scenario: Scenario, protocol: type[Replica]) -> str:
 def _mines_like_longest_chain(protocol: type) -> bool:
     methods = (name for name, value in vars(LongestChain).items() if callable(value) and not isinstance(value, type))
     return all(getattr(protocol, name, None) is getattr(LongestChain, name) for name in methods)
+
+
+def find_cut_off_miners(world: World, power: FloatArray, times_ns: Iterable[int]) -> BoolArray:
+    """Mark the miners that at one of these times have no route to most of the power."""
+    found = np.zeros(len(power), dtype=np.bool_)
+    for at_ns in map(world.all_delays.acquired_ns, times_ns):
+        if world.delays.detour_ns(at_ns) is None:  # two searches usually show that all hosts are connected
+            found |= with_relays(world.scenario, world.delays.at(at_ns).reachable) @ power <= 0.5
+    return found & (power > 0)
 
 
 def why_routes_defy_theory(setup: Setup, interval_s: float) -> str:

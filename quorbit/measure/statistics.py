@@ -51,6 +51,9 @@ class Rate(ReportPart, frozen=True, kw_only=True):
     """Total number of items."""
     predicted: float | None = None
     """Share that theory predicts, if a theory applies."""
+    estimated: float | None = None
+    """Share that a long run would count, estimated from the delays of blocks; only for a longest chain's stale rates
+    and fork rate."""
 
 
 def percentile(ascending: FloatArray, share: float) -> float:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from copy import deepcopy
 from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
@@ -216,6 +217,18 @@ def _with_most_utilised_link(found: dict[str, Any]) -> dict[str, Any]:
     return {**found, "network": found["network"] | added}
 
 
+def _with_estimates(found: dict[str, Any]) -> dict[str, Any]:
+    """Copy the rates that sample blocks gave to `estimated`, which a result in format 11 or earlier lacks."""
+    consensus = deepcopy(found["consensus"])
+    groups = (consensus.get("by_committee") or {}).values()
+    sampled = [group["stale_rate"] for group in groups if "predicted" in group["stale_rate"]]
+    if not sampled:
+        return found
+    for rate in (*sampled, consensus["stale_rate"], consensus["fork_rate"]):
+        rate["estimated"] = rate["predicted"]
+    return {**found, "consensus": consensus}
+
+
 MIGRATIONS: Final[Mapping[int, Migration]] = {
     1: _from_first_format,
     2: _with_protocol,
@@ -227,5 +240,6 @@ MIGRATIONS: Final[Mapping[int, Migration]] = {
     8: _with_stale_blocks,
     9: lambda found: _with_most_utilised_link(found) | {"values": values_table({})},
     10: unchanged,
+    11: _with_estimates,
 }
 """Maps each earlier version of the result format to the function that upgrades it by one version."""

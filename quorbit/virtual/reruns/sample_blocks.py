@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from quorbit.bounds.fork_rates import why_no_races
+from quorbit.bounds.fork_rates import find_cut_off_miners, why_no_races
 from quorbit.bounds.stale_races import NEVER_S, Losses, MiningRules, Samples, predict_losses
 from quorbit.consensus.effects import Broadcast, Held, SetTimer
 from quorbit.consensus.messages import GENESIS, Message
@@ -28,7 +28,6 @@ from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.scenario.dishes import SLOT_S
 from quorbit.virtual.assemble import assemble
 from quorbit.world.fault_windows import episodes_of
-from quorbit.world.gossip_peers import with_relays
 from quorbit.world.host_rates import uplinks_gbps
 
 if TYPE_CHECKING:
@@ -189,12 +188,7 @@ def _times_ns(count: int, duration_ns: int, phase: float) -> list[int]:
 
 
 def _find_intermittent(world: World, power: FloatArray) -> BoolArray:
-    """Mark the miners that at some sampled time have no route to most of the power."""
-    found = np.zeros(len(power), dtype=np.bool_)
-    for at_ns in map(world.all_delays.acquired_ns, _times_ns(SAMPLES, world.network.duration_ns, 0.25)):
-        if world.delays.detour_ns(at_ns) is None:  # two searches usually show that all hosts are connected
-            found |= with_relays(world.scenario, world.delays.at(at_ns).reachable) @ power <= 0.5
-    return found & (power > 0)
+    return find_cut_off_miners(world, power, _times_ns(SAMPLES, world.network.duration_ns, 0.25))
 
 
 def _plan_samples(
@@ -303,12 +297,13 @@ def _with_losses(found: ConsensusMetrics, samples: Samples, losses: Losses, grou
             stale, held_up = (
                 float(np.average(each[own], weights=samples.power[own])) for each in (losses.stale, losses.held_up)
             )
-            rate = change(share.stale_rate, predicted=stale)
+            rate = change(share.stale_rate, predicted=stale, estimated=stale)
             shares[name] = change(share, stale_rate=rate, out_of_contact=held_up or None)
     stale = float(np.average(losses.stale, weights=samples.power))
+    forks = stale / (1 - stale)
     return change(
         found,
         by_committee=shares,
-        stale_rate=change(found.stale_rate, predicted=stale),
-        fork_rate=change(found.fork_rate, predicted=stale / (1 - stale)),
+        stale_rate=change(found.stale_rate, predicted=stale, estimated=stale),
+        fork_rate=change(found.fork_rate, predicted=forks, estimated=forks),
     )
