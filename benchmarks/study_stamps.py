@@ -60,7 +60,8 @@ def _without_names(value: Any) -> Any:
 
 
 def _measures_of(findings: Findings) -> list[Measure]:
-    return [findings, *findings.columns.values(), *findings.losses.values(), *filter(None, [findings.x])]
+    judged = findings.judged.measures if findings.judged else []
+    return [*findings.measures, *judged, *filter(None, [findings.x])]
 
 
 def _figures_of(findings: Findings) -> list[str]:

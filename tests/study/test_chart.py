@@ -142,7 +142,7 @@ def test_a_metric_can_be_the_x_axis():
         ["workload.transactions_per_s=1,2"], (100, 300), lambda value: {THROUGHPUT: 2 * value}, x=THROUGHPUT
     )
     (axes,) = chart(study).axes
-    assert axes.get_xlabel() == "Throughput (tx/s)"
+    assert axes.get_xlabel() == "Throughput including the run's end (tx/s)"
     assert list(axes.get_lines()[0].get_xdata()) == pytest.approx([200, 600])
 
 

@@ -40,7 +40,7 @@ def forks(theory):
         numbers = {FORKS: rate, "consensus.fork_rate.count": 1000 * rate, "consensus.fork_rate.of": 1000.0}
         numbers["bound.fork_rate.predicted"] = theory * rate
         rows += [Row(key="", variant=one.name, repetition=i, ok=True, mined=True, numbers=numbers) for i in range(3)]
-    return analyse(rows, FORKS, ("start",), design_of(variants))
+    return msgspec.structs.replace(analyse(rows, FORKS, ("start",), design_of(variants)), theory=True)
 
 
 def notes_in(figure):

@@ -18,7 +18,9 @@ LESS, MORE = Metric("consensus.finality_ms.p50"), Metric("consensus.transactions
 
 def rank_variants(values, *, higher_is_better=False):
     runs, caveats = dict.fromkeys(values, ()), Caveats([], {}, frozenset())
-    return Comparison(MORE if higher_is_better else LESS, (), Design.of_names(values), runs, values, caveats).standings
+    return Comparison(
+        MORE if higher_is_better else LESS, (), Design.of_names(values), runs, values, caveats, {}
+    ).standings
 
 
 def share_that_differs(seed: int, truth: float, spread: float, repetitions: int, variants: int = 2) -> float:

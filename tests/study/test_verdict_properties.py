@@ -263,12 +263,11 @@ def test_a_curve_over_an_orbit_names_its_extremes_although_they_are_not_confirme
     assert re.search(r"no clear change between its high after 75 min of flight and its low after 0 min", verdict)
 
 
-@pytest.mark.parametrize("predicted", ["consensus.stale_rate.predicted", ""])
-def test_too_few_stale_blocks_lead_to_their_prediction_if_the_runs_have_one(predicted):
+def test_too_few_stale_blocks_ask_for_more_repetitions():
     def row(name, at, hits):
         numbers = {f"consensus.stale_rate.{key}": n for key, n in (("value", hits / 9), ("count", hits), ("of", 9))}
-        return Row(key="", variant=name, repetition=at, ok=True, numbers=numbers | {predicted: 0.02})
+        return Row(key="", variant=name, repetition=at, ok=True, numbers=numbers)
 
     rows = [row(name, at, int(name == "Aa" and at == 0)) for name in ("Aa", "Bb") for at in range(4)]
     study = analyse(rows, "consensus.stale_rate.value", ())
-    assert (f"try --metric {predicted}," if predicted else "try --repeat 30") in study.describe_warnings()[0]
+    assert "try --repeat 30" in study.describe_warnings()[0]

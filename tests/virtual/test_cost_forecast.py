@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from quorbit import load_scenario, load_study, make_scenario, simulate
+from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.commands.forecasts import SHORTER, RunForecast, StudyForecast, advice_for_long_runs
 from quorbit.commands.progress import ProgressLine
@@ -219,29 +219,14 @@ def test_a_study_says_its_cost_before_its_first_run_ends():
 MINING = ("consensus.protocol=longest_chain", "consensus.parameters.block_interval_s=10")
 
 
-@pytest.mark.validate
-@pytest.mark.parametrize(
-    "length", [("duration_blocks=500",), ("duration_blocks=1000", "consensus.parameters.confirmations=30")]
-)
-def test_the_advice_for_a_long_study_shortens_its_runs_and_keeps_a_value(length, tmp_path, monkeypatch, capsys):
-    monkeypatch.chdir(tmp_path)
-    plan = plan_study(Path("smoke"), {"settings": (*MINING, *length)})
-    sentence, option = advice_for_long_runs(plan).split("\nadd ")
-    assert "predict the stale rate" in sentence
-    asked = ["sweep", "smoke", "--repeat", "2", "--workers", "1", "--format", "json"]
-    assert main([*asked, "--set", *MINING, *length, *option.split()]) == 0
-    assert all(each["mean"] > 0 for each in json.loads(capsys.readouterr().out)["variants"])
-    lengths_s = [row["engine.virtual_s"] for row in load_study("studies/smoke").runs.to_pylist()]
-    assert max(lengths_s) < max(each.run_s for each in plan.sweep.variants.values()) / 10
+def test_a_few_blocks_are_advised_only_where_no_forks_must_be_counted():
+    def advice(*settings, **given):
+        return advice_for_long_runs(plan_study(Path("smoke"), {"settings": (*MINING, *settings), **given}))
 
-
-@pytest.mark.parametrize(
-    "setting",
-    ["consensus.parameters.build_ms=100", "fault.0={kind='byzantine', behaviour='silent', target='replica/0'}"],
-)
-def test_a_stale_rate_that_theory_does_not_cover_gets_no_such_advice(setting):
-    settings = (*MINING, setting)
-    assert not advice_for_long_runs(plan_study(Path("smoke"), {"settings": settings}))
+    assert advice() == advice("duration_blocks=500") == SHORTER
+    assert not advice("duration_blocks=20")
+    assert not advice(metric="consensus.fork_rate.value")
+    assert not advice("fault.0={kind='byzantine', behaviour='silent', target='replica/0'}")
 
 
 @pytest.mark.validate

@@ -64,6 +64,8 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The varied key for the rows and the x axis, or a metric for the x axis. The default is a numeric key."""
     x_scale: AxisScale = "auto"
     y_scale: AxisScale = "auto"
+    theory: bool = False
+    """Show the counted stale rate or fork rate with the formula's value, instead of the estimate."""
 
     @property
     def named_variants(self) -> dict[str, dict[str, tuple[str, ...]]]:
@@ -85,7 +87,7 @@ _FORMS: Final = {
     "until": "a percentage above 0, without its sign",
     **dict.fromkeys(("question", "metric", "x"), "text in quotes"),
     **dict.fromkeys(("labels", "columns", "aliases"), "a table of texts"),
-    **dict.fromkeys(("saturate", "sensitivity", "worlds", "relay"), "true or false"),
+    **dict.fromkeys(("saturate", "sensitivity", "worlds", "relay", "theory"), "true or false"),
     **dict.fromkeys(("x_scale", "y_scale"), '"auto", "linear" or "log"'),
 }
 """The form that each key of `[study]` must have, for error messages."""

@@ -18,7 +18,7 @@ _NAMES: Final = {
     "consensus.finality_quorum_ms": "finality at a quorum",
     "consensus.finality_last_ms": "finality at the last replica",
     "consensus.chain_growth_per_s": "chain growth",
-    "consensus.transactions_per_s": "throughput",
+    "consensus.transactions_per_s": "throughput including the run's end",
     "consensus.longest_pause_ms": "longest stall",
     "consensus.chain_quality.k": "chain quality window",
     "consensus.chain_quality.whole": "chain quality",
@@ -123,6 +123,7 @@ _STATISTICS: Final = {
     "low": "lower limit of the {}",
     "high": "upper limit of the {}",
     "predicted": "predicted {}",
+    "estimated": "estimated {}",
     "count": "samples of {}",
     "of": "base of the {}",
 }
@@ -137,7 +138,8 @@ _MEASURED: Final = {
 }
 _SHARES: Final = re.compile(
     r"_share$|^success_rate$|utilisation(\.(p\d+|mean|max))?$"
-    r"|(_rate|_signatures|final_share|revenue_total)\.(value|low|high|predicted|se)$|chain_quality\.(min|mean|whole)$"
+    r"|(_rate|_signatures|final_share|revenue_total)\.(value|low|high|predicted|estimated|se)$"
+    r"|chain_quality\.(min|mean|whole)$"
 )
 _PLURAL: Final = re.compile(
     r"((?:median|mean|p\d+|maximum|minimum|predicted) )?"

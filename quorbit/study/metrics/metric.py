@@ -177,7 +177,8 @@ class Metric:
         """False if a run measures this before any block is final. Only a chain with a head then has a stale rate."""
         if _is_formula(self.key):
             return any(part.needs_finality for part in self._formula[1].values())
-        return not re.match(r"measured\.|propagation\.|consensus\.(.+\.)?(heads\.|(stale|fork)_rate\.value$)", self.key)
+        early = r"measured\.|propagation\.|consensus\.(.+\.)?(heads\.|(stale|fork)_rate\.(value|estimated)$)"
+        return not re.match(early, self.key)
 
     def value(self, numbers: Numbers, *, ok: bool) -> float | None:
         """Return a run's value, given its metrics. A run that failed a check counts only for the success rate."""
@@ -203,7 +204,7 @@ class Metric:
     @property
     def is_prediction(self) -> bool:
         """True for a value that a formula gives, and that no run counts."""
-        return self.key.startswith("bound.") or self.key.endswith(".predicted")
+        return self.key.startswith("bound.") or self.key.endswith((".predicted", ".estimated"))
 
     @property
     def is_plain_share(self) -> bool:
@@ -239,7 +240,13 @@ class Metric:
     @property
     def counts_forks(self) -> bool:
         """True for a fork rate or a stale rate, which depend on the block interval."""
-        return self._definition.type is Rate and bool(re.search(r"(fork|stale)_rate\.(value|predicted)$", self.key))
+        is_named_so = re.search(r"(fork|stale)_rate\.(value|predicted|estimated)$", self.key)
+        return self._definition.type is Rate and bool(is_named_so)
+
+    @property
+    def is_counted_fork_rate(self) -> bool:
+        """True for a fork rate or a stale rate that is counted, and so needs many blocks."""
+        return self.counts_forks and self.is_share
 
     @property
     def needs_forks(self) -> bool:
@@ -249,7 +256,8 @@ class Metric:
     @property
     def is_steady(self) -> bool:
         """True if the metric does not depend on the length of a run in a steady state: a typical time, or a share."""
-        return self.is_share or (self.label.unit == "ms" and self.key.endswith((".p50", ".mean")))
+        is_typical_time = self.label.unit == "ms" and self.key.endswith((".p50", ".mean"))
+        return is_typical_time or self.is_share or (self.counts_forks and self.key.endswith(".estimated"))
 
     @property
     def suits_counted_runs(self) -> bool:

@@ -44,6 +44,7 @@ def chart_svg(findings: Findings, width_in: float = FULL_IN) -> str:
     The element ids depend on `width_in`, so that one page can embed the figure at several widths. The page has the
     footnotes itself.
     """
+    findings = findings.for_people()
     name = "study" if width_in == FULL_IN else f"study-{width_in * 100:.0f}"
     return themed_svg(chart(findings, width_in, footnotes=False), name, findings.title, findings.verdict)
 
@@ -61,6 +62,7 @@ def chart(
 
     `x_scale` and `y_scale` override the scales stored with the study.
     """
+    findings = findings.for_people()
     if findings.sensitivity:
         return draw_tornado(findings, width_in, x_scale or findings.x_scale, footnotes=footnotes)
     design, shown = findings.design, findings.shown

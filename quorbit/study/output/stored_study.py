@@ -113,7 +113,7 @@ def _with_lasting_caveats(found: dict[str, Any]) -> dict[str, Any]:
 
 STUDY: Final = StoredFormat(
     "study",
-    8,
+    9,
     {
         1: _with_ends,
         2: lambda found: {**found, "quorbit": "0.1.0", "asked": "", "runs": ""},
@@ -122,11 +122,12 @@ STUDY: Final = StoredFormat(
         5: unchanged,
         6: _with_lasting_caveats,
         7: unchanged,
+        8: lambda found: {**found, "theory": True},
     },
     unnamed=lambda found: 1 if any("half" in variant for variant in found["variants"]) else 2,
 )
 """The format of `study.json`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of 0.2.0, 4
-that of 0.3.0 and 1.0.0, 5 that of 1.1.0 and 1.2.0, 6 that of 1.3.0, and 7 that of 1.4.0."""
+that of 0.3.0 and 1.0.0, 5 that of 1.1.0 and 1.2.0, 6 that of 1.3.0, 7 that of 1.4.0, and 8 that of 1.5.0."""
 
 
 def read_stored_study(folder: Path) -> Findings | None:

@@ -15,6 +15,7 @@ from quorbit.study.output.tables import make_tables
 
 def study_page(findings: Findings, *, globe: str = "", on_nodes: str = "") -> str:
     """Render the page. The demo adds the HTML of a `globe`, and a sentence on its run `on_nodes`."""
+    findings = findings.for_people()
     drawable = is_drawable(findings)
     return page_template(Path(__file__).with_name("study.html")).render(
         study=findings,

@@ -28,7 +28,7 @@ _COSTS: Final = (
     ("messages_per_block", "Messages per block", ""),
     ("kb_per_block", "kB per block", ""),
 )
-_ADDED_COLUMNS: Final = ("better",)
+_ADDED_COLUMNS: Final = ("better", "judged_metric", "judged_mean", "judged_from", "judged_to")
 """The CSV columns that came after release 1.0.0, in the order of their arrival. They follow all others."""
 
 
@@ -76,6 +76,7 @@ def make_tables(findings: Findings) -> list[Table]:
 def _tabulate_effects(findings: Findings, found: Sensitivity) -> Table:
     design, compared = findings.design, len(found.labels) > 1
     heading, values = _format_values(findings, findings.label, findings)
+    beside = dict(_format_values(findings, name, measure) for name, measure in findings.beside.items())
     changes, rows = {change.name: change for change in findings.changes}, []
     for effect in (found.as_written, *found.effects):
         change = changes.get(effect.change)
@@ -84,9 +85,12 @@ def _tabulate_effects(findings: Findings, found: Sensitivity) -> Table:
         text, bracket, interval = effect.summary.partition(" (")
         summary = Cell(design.capitalise(text) if compared else text, bracket.strip() + interval, mark)
         settings = Cell(command_line(*change.settings) if change else "")
-        rows.append([Cell(design.capitalise(effect.change)), *cells, summary, settings])
+        cells.append(summary)
+        if not compared:
+            cells += [column[effect.variants[0]] if effect.variants else Cell("–") for column in beside.values()]
+        rows.append([Cell(design.capitalise(effect.change)), *cells, settings])
     if not compared:
-        return Table(["Change", heading, "Relative to as written", "--set"], rows, trailing=1)
+        return Table(["Change", heading, "Relative to as written", *beside, "--set"], rows, trailing=1)
     header = ["Change", *map(design.capitalise, found.labels), "Verdict", "--set"]
     return Table(header, rows, ", ".join(filter(None, (heading, found.subject))), trailing=2)
 
@@ -112,10 +116,11 @@ def _tabulate_variants(findings: Findings) -> list[Table]:
     design, shown = findings.design, findings.shown
     if findings.x is not None and all(each.metric != findings.x.metric for each in shown.values()):
         shown = {findings.x.label: findings.x, **shown}
+    measures = shown | findings.beside | findings.losses
     series = design.groups()
     dense = len(design.variants) >= DENSE * len(series) * len(design.axis.levels)
     if design.others and dense and len(shown) <= len(series) <= MOST_COLUMNS:
-        return [_tabulate_series(findings, name, measure) for name, measure in (shown | findings.losses).items()]
+        return [_tabulate_series(findings, name, measure) for name, measure in measures.items()]
     factors = [design.main, *design.others] if not design.axis.numeric else [*design.others, design.main]
     rows = findings.level_order
     if design.axis.numeric:
@@ -124,7 +129,7 @@ def _tabulate_variants(findings: Findings) -> list[Table]:
         names = sorted(
             design.variants, key=lambda name: (rows.index(design.variants[name][design.main]), design.variants[name])
         )
-    columns = dict(_format_values(findings, name, measure) for name, measure in (shown | findings.losses).items())
+    columns = dict(_format_values(findings, name, measure) for name, measure in measures.items())
     if len(shown) == 1 and not findings.shown_columns and not design.others:
         columns |= _format_details(findings)
     header = [*(design.factors[index].label.text for index in factors), *columns]
@@ -169,7 +174,8 @@ def _format_details(findings: Findings) -> dict[str, dict[str, Cell]]:
     elif len(findings.variants) > 1:
         heading = "Relative to best" if findings.better else "Relative to lowest"
         columns[heading] = {point.name: _format_ratio(point, findings) for point in findings.variants}
-    for field, text, name in _COSTS:
+    costs = _COSTS if len(findings.beside) < 2 else ()  # a terminal has no room for both
+    for field, text, name in costs:
         found = {point.name: getattr(point, field) for point in findings.variants}
         values = {variant: None if value is msgspec.UNSET else value for variant, value in found.items()}
         unit = DisplayUnit.of(name, filter(None, values.values()))
@@ -203,6 +209,7 @@ def _is_unsure(point: Point, measure: Measure) -> bool:
 
 def as_markdown(findings: Findings) -> str:
     """Format the verdict and the tables in Markdown, with their footnotes."""
+    findings = findings.for_people()
     tables = make_tables(findings)
     notes = [note for note in table_footnotes(findings, tables) if note not in findings.sentences]
     return f"{markdown_list(findings.headings, findings.sentences)}\n{_join_tables(tables, markdown_table, notes)}"
@@ -210,6 +217,7 @@ def as_markdown(findings: Findings) -> str:
 
 def as_latex(findings: Findings) -> str:
     """Format the tables in LaTeX for the package booktabs, with their footnotes and the meaning of the intervals."""
+    findings = findings.for_people()
     intervals = [findings.scope] if findings.scope.startswith(INTERVALS) else []
     tables, settings = zip(*(each.split_settings() for each in make_tables(findings)), strict=True)
     notes = [*table_footnotes(findings, tables), *intervals, *dict.fromkeys(chain.from_iterable(settings))]
@@ -245,7 +253,7 @@ def as_csv(findings: Findings) -> str:
     """Format the variants as CSV, with plain numbers in the metric's own unit, for each metric that is shown."""
     design, rows = findings.design, []
     for name, measure in findings.shown.items():
-        points = measure.points
+        points, judged = measure.points, _list_judged(findings, measure)
         order = [one for group in design.groups() for one in group] if design.axis.numeric else list(points)
         for variant in order:
             texts = (caveat.text for caveat in measure.caveats if variant in (caveat.variants or [variant]))
@@ -253,12 +261,28 @@ def as_csv(findings: Findings) -> str:
             values = {key: text.strip('"') for key, text in design.values.get(variant, {}).items()}
             shown = {"shown": name} if findings.shown_columns else {}
             about = {"caveats": caveats, "metric": measure.metric, "better": measure.better}
-            rows.append({**shown, **msgspec.to_builtins(points[variant]), **values, **about})
+            rows.append({**shown, **msgspec.to_builtins(points[variant]), **values, **about, **judged.get(variant, {})})
     # Programs read columns by position. A row that has further keys must not put them behind a later release's columns.
     keys = [*dict.fromkeys(key for row in rows for key in row if key not in _ADDED_COLUMNS), *_ADDED_COLUMNS]
     text = io.StringIO()
     write_csv(text, [keys, *([row.get(key) for key in keys] for row in rows)])
     return text.getvalue()
+
+
+def _list_judged(findings: Findings, measure: Measure) -> dict[str, dict[str, object]]:
+    """Return each variant's CSV fields for the substitute of `measure`, or {} if it has none."""
+    substitute = findings.find_substitute(measure.metric)
+    if substitute is None:
+        return {}
+    return {
+        point.name: {
+            "judged_metric": substitute.metric,
+            "judged_mean": point.mean,
+            "judged_from": point.start,
+            "judged_to": point.end,
+        }
+        for point in substitute.variants
+    }
 
 
 FORMATS: Final[Mapping[str, Callable[[Findings], str]]] = {"markdown": as_markdown, "latex": as_latex, "csv": as_csv}

@@ -39,7 +39,7 @@ _LENGTHS: Final = "The runs differ in length, which this metric depends on; give
 
 def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequence[Row]) -> Findings:
     """Return the findings of a study whose main factor are `changes`, with their effects as its answer."""
-    comparison = Comparison.of(rows, findings.metric, findings.over, findings.design)
+    comparison = Comparison.of(rows, findings.metric, findings.over, findings.design, findings.substitutes)
     analyst = _Analyst(comparison, changes)
     found = [analyst.analyse(grid) for grid in analyst.lay_out()]
     # Here it is an answer, and no mistake, that a change has no effect. Open comparisons are other ones.

@@ -85,7 +85,8 @@ def compare_other_keys(comparison: Comparison, names: Collection[str], setting: 
         return Answer([], [])
     levels = {name: [design.variants[name][index] for index in design.others] for name in names}
     others = Design([design.factors[index] for index in design.others], levels, design.values)
-    return compare_keys(Writer(Comparison.of(rows, comparison.metric.text, comparison.over, others), setting))
+    narrowed = Comparison.of(rows, comparison.metric.text, comparison.over, others, comparison.substitutes)
+    return compare_keys(Writer(narrowed, setting))
 
 
 def _write_trade_offs(comparison: Comparison, pairs: Sequence[Pair], *, is_exact: bool) -> list[Contrast]:
@@ -94,7 +95,7 @@ def _write_trade_offs(comparison: Comparison, pairs: Sequence[Pair], *, is_exact
     rows = [row for rows in comparison.runs.values() for row in rows]
     waits = [key for key in WAITS if ".finality_ms." in metric.key and any(key in row.numbers for row in rows)]
     for key in (*waits[:1], *loss_metrics(rows, metric.text)):
-        other = Comparison.of(rows, key, comparison.over, comparison.design)
+        other = Comparison.of(rows, comparison.substitutes.get(key, key), comparison.over, comparison.design)
         trade_offs = list(find_trade_offs(pairs, other, is_exact=is_exact))
         found += write_contrasts(Writer(other), trade_offs, are_trade_offs=True)
     return found

@@ -8,13 +8,13 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import combinations
 from statistics import fmean
+from types import MappingProxyType
 from typing import Any, Final
 
 import numpy as np
 
 from quorbit.study.design.factors import Design
 from quorbit.study.findings import Point
-from quorbit.study.metrics.defaults import COUNTED_STALE, PREDICTED_STALE
 from quorbit.study.metrics.estimates import bound_interval, estimate_rate
 from quorbit.study.metrics.metric import PREDICTED, Metric
 from quorbit.study.metrics.ranking import (
@@ -50,9 +50,18 @@ class Comparison:
     values: Mapping[str, Sequence[float | None]]
     """Each variant's value in each repetition; None if the run has none."""
     caveats: Caveats
+    substitutes: Mapping[str, str]
+    """The metrics that stand in for those which programs read."""
 
     @classmethod
-    def of(cls, rows: Sequence[Row], metric: str, over: Sequence[str], design: Design | None = None) -> Comparison:
+    def of(
+        cls,
+        rows: Sequence[Row],
+        metric: str,
+        over: Sequence[str],
+        design: Design | None = None,
+        substitutes: Mapping[str, str] = MappingProxyType({}),
+    ) -> Comparison:
         """Compare a study's variants by `metric`, given one summary per run in `rows`.
 
         `over` names the inputs that were randomised between repetitions. `design` says which settings distinguish the
@@ -66,7 +75,7 @@ class Comparison:
         chosen = Metric(metric)
         found = {(row.variant, row.repetition): row.value_of(chosen) for row in rows}
         values = {name: [found.get((name, repetition)) for repetition in repetitions] for name in runs}
-        return cls(chosen, over, design, runs, values, find_caveats(chosen, runs, design, over))
+        return cls(chosen, over, design, runs, values, find_caveats(chosen, runs, design, over), substitutes)
 
     @property
     def repetitions(self) -> int:
@@ -146,15 +155,13 @@ class Comparison:
         if self.metric.is_success:
             return advise_repetitions(self.repetitions)
         if any(each.has_few_events for each in unsettled):  # `--until` never reaches a share of a mean of 0
-            return f"they saw too few events, so try {self._option_for_rare_events()}"
+            return f"they saw too few events, so try --repeat {max(30, 4 * self.repetitions)}"
         return f"{self._advise_until(unsettled)} should settle that"
 
-    def _option_for_rare_events(self) -> str:
-        """Return the metric that predicts a counted stale rate from the same runs, or else more repetitions."""
-        rows = [row for runs in self.runs.values() for row in runs]
-        if self.metric.key == COUNTED_STALE and all(PREDICTED_STALE in row.numbers for row in rows):
-            return f"--metric {PREDICTED_STALE}, which needs no new runs"
-        return f"--repeat {max(30, 4 * self.repetitions)}"
+    def until_option(self, percent: float) -> str:
+        """Return the options that narrow this metric's intervals. `--until` follows a substitute only if told to."""
+        option = f"--until {percent:g}%"
+        return f"--metric {self.metric.key} {option}" if self.metric.key in self.substitutes.values() else option
 
     def _advise_until(self, unsettled: Iterable[Contender]) -> str:
         """Return the option, such as "--until 2%", under which the ratios of these variants become clear.
@@ -173,7 +180,7 @@ class Comparison:
             enough = max(off, math.log(UNSURE_FACTOR) - off)
             narrowing = min(narrowing, enough / (relative_half(each.ratio, each.low, each.high) or enough))
         percent = 100 * widest * narrowing / 2  # the estimate of the ratio is itself uncertain
-        return f"--until {next((step for step in _UNTIL_STEPS if step <= percent), _UNTIL_STEPS[-1]):g}%"
+        return self.until_option(next((step for step in _UNTIL_STEPS if step <= percent), _UNTIL_STEPS[-1]))
 
     def points(self) -> list[Point]:
         """Return each variant's result as a `Point` record for `study.json`, best variant first."""

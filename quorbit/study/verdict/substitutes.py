@@ -1,0 +1,107 @@
+"""Decides where a study's text and figure judge another metric than the one that programs read."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from scipy.special import bdtr
+
+from quorbit.study.design.names import as_line
+from quorbit.study.findings import Caveat, Findings
+from quorbit.study.metrics.defaults import COUNTED_STALE, PROPAGATION
+from quorbit.study.metrics.metric import Metric
+from quorbit.study.runs.row import Row
+
+SUBSTITUTES: Final = {
+    COUNTED_STALE: "consensus.stale_rate.estimated",
+    "consensus.fork_rate.value": "consensus.fork_rate.estimated",
+    "consensus.transactions_per_s": "running.transactions_per_s",
+}
+"""For each metric that short runs measure poorly, one that answers the same question better."""
+TOLERATED_FACTOR: Final = 1.25
+"""An estimate may be off by this factor. Its bias reaches 15 %, which enough blocks would always reveal."""
+FALSE_ALARMS: Final = 0.01
+"""The largest share of studies in which a count contradicts an estimate that is within `TOLERATED_FACTOR`."""
+
+
+class Substitution(NamedTuple):
+    substitutes: dict[str, str]
+    beside: list[str]
+    """The metrics that the table must have too."""
+    notes: list[Caveat]
+
+
+def names_count(metrics: Iterable[str]) -> bool:
+    """Return True if a counted stale rate or fork rate is among the metrics that a user has named."""
+    return any(Metric(key).is_counted_fork_rate for key in metrics if key)
+
+
+def choose_substitutes(findings: Findings, rows: Sequence[Row]) -> Substitution:
+    """Replace each metric whose substitute all runs have, unless it is a count that was asked for or that disagrees."""
+    chosen = Substitution({}, [], [])
+    for key in _list_candidates(findings):
+        if not has_substitute(key, rows):
+            continue
+        is_count = Metric(key).is_counted_fork_rate
+        if is_count and findings.wants_count and (findings.theory or findings.shown_columns):
+            continue  # the user has laid out the table
+        doubts = _describe_contradictions(key, findings, rows) if is_count else []
+        chosen.notes.extend(doubts)
+        chosen.beside.extend((SUBSTITUTES[key], key))
+        if is_count and (doubts or findings.wants_count):
+            continue
+        chosen.substitutes[key] = SUBSTITUTES[key]
+        if is_count and key == findings.metric:
+            chosen.beside.append(PROPAGATION)
+    return chosen
+
+
+def has_substitute(key: str, rows: Sequence[Row]) -> bool:
+    """Return True if every run with a value of the metric `key` also has one of its substitute."""
+    if key not in SUBSTITUTES:
+        return False
+    metric, substitute = Metric(key), Metric(SUBSTITUTES[key])
+    values = [row.value_of(substitute) for row in rows if row.value_of(metric) is not None]
+    return bool(values) and None not in values
+
+
+def _list_candidates(findings: Findings) -> list[str]:
+    keys = [each.metric for each in (findings, *findings.shown.values())]
+    if not any(Metric(key).counts_forks for key in keys):  # a preset's predicted rate would stand there twice
+        keys += [each.metric for each in findings.losses.values()]
+    return list(dict.fromkeys(keys))
+
+
+def _describe_contradictions(key: str, findings: Findings, rows: Sequence[Row]) -> list[Caveat]:
+    names = find_contradictions(key, rows)
+    if not names:
+        return []
+    clause = f"the counted {Metric(key).label.noun} contradicts its estimate, so rely on the count"
+    text = as_line(findings.design, clause, names)
+    return [Caveat("contradicted", names, clause, text, marked=False, per_metric=True)]
+
+
+def find_contradictions(key: str, rows: Sequence[Row]) -> list[str]:
+    """Return the variants whose counted rate `key` is significantly beyond the tolerance of its estimate."""
+    metric = Metric(key)
+    runs: dict[str, list[Row]] = {}
+    for row in rows:
+        if row.value_of(metric) is not None:
+            runs.setdefault(row.variant, []).append(row)
+    return [name for name in runs if _p_value(key, runs[name]) < FALSE_ALARMS / len(runs)]
+
+
+def _p_value(key: str, rows: Sequence[Row]) -> float:
+    """Return the two-sided p-value of an exact binomial test of these runs' count against the nearest tolerated rate.
+
+    Each run's blocks are expected at that run's own estimate, so differences between repetitions are no evidence.
+    """
+    rate = key.removesuffix(".value")
+    count = round(sum(row.numbers[f"{rate}.count"] for row in rows))
+    total = round(sum(row.numbers[f"{rate}.of"] for row in rows))
+    expected = sum(row.numbers[f"{rate}.of"] * row.numbers[SUBSTITUTES[key]] for row in rows) / total
+    lowest, highest = expected / TOLERATED_FACTOR, min(1.0, expected * TOLERATED_FACTOR)
+    so_few = bdtr(count, total, lowest)
+    so_many = bdtr(total - count, total, 1 - highest)
+    return 2 * float(min(so_few, so_many))

@@ -1,0 +1,243 @@
+"""People see the estimated stale rate and the steady throughput, while programs keep the metrics that they read."""
+
+import csv
+import json
+from pathlib import Path
+
+import msgspec
+import numpy as np
+import pytest
+
+from quorbit import load_study
+from quorbit.cli import main
+from quorbit.study.analysis import reanalyse
+from quorbit.study.output.chart import chart
+from quorbit.study.output.stored_study import read_stored_study, write_study
+from quorbit.study.output.study_page import study_page
+from quorbit.study.output.tables import as_csv, as_latex, as_markdown, make_tables
+from quorbit.study.plan import plan_study
+from quorbit.study.runs.row import Row
+from quorbit.study.runs.run_table import tabulate_runs
+from quorbit.study.verdict.substitutes import FALSE_ALARMS, find_contradictions
+from tests.study.in_process import in_this_process
+from tests.study.verdicts import words_of
+
+COUNTED, ESTIMATED = "consensus.stale_rate.value", "consensus.stale_rate.estimated"
+WHOLE, STEADY = "consensus.transactions_per_s", "running.transactions_per_s"
+FINALITY, PROPAGATION = "consensus.finality_ms.p50", "propagation.pooled_ms.p50"
+MINING = ("consensus.protocol=longest_chain", "consensus.parameters.block_interval_s=1", "duration_blocks=20")
+SIZES = ("workload.block_bytes=1000,2000",)
+
+
+def rates(estimate, count, of):
+    numbers = {}
+    for rate in ("stale_rate", "fork_rate"):
+        parts = {"estimated": estimate, "value": count / of, "count": count, "of": of}
+        numbers |= {f"consensus.{rate}.{key}": value for key, value in parts.items()}
+        numbers[f"bound.{rate}.predicted"] = 0.07
+    return numbers
+
+
+class Invented:
+    """A study with invented runs. The first variant has an estimate of 1 %, and the others `factor` times that."""
+
+    def __init__(self, count=0, factor=(3, 3, 3), **given):
+        self.plan = plan_study(Path(given.pop("file", "smoke")), {"settings": MINING, "vary": SIZES} | given)
+        self.jobs = [job for number in (1, 2, 3) for job in self.plan.jobs(number)]
+        self.rows = []
+        for job in self.jobs:
+            is_first = job.variant == self.jobs[0].variant
+            numbers = rates(0.01, 0, 20) if is_first else rates(0.01 * factor[job.repetition - 1], count, 20)
+            numbers |= {FINALITY: 50.0, PROPAGATION: 9.0, STEADY: 300.0, WHOLE: 300.0 if is_first else 220.0}
+            self.rows.append(
+                Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True, mined=True, numbers=numbers)
+            )
+        self.findings = self.plan.analyse(self.rows)
+        self.seen = self.findings.for_people()
+        self.header = make_tables(self.seen)[0].header[1:]
+
+    def store(self, folder):
+        write_study(folder, self.findings, tabulate_runs(self.rows, self.jobs, self.plan.design), {})
+        return load_study(folder)
+
+
+@pytest.fixture(scope="module")
+def default():
+    return Invented()
+
+
+def test_the_estimate_leads_and_settles_what_the_count_leaves_open(default):
+    assert list(words_of(default.findings, COUNTED).values()) == ["unclear"]
+    assert list(words_of(default.seen, ESTIMATED).values()) == ["higher"]
+    assert default.header == ["Estimated stale rate (%)", "Counted stale rate (%)", "Median propagation time (ms)"]
+    assert default.findings.describe_warnings()
+    assert not default.seen.describe_warnings()
+
+
+@pytest.mark.validate
+def test_every_output_for_people_has_the_estimate(default, tmp_path):
+    stored = default.store(tmp_path)
+    for text in (stored.answer, stored.markdown(), stored.latex(), study_page(default.findings)):
+        assert "Estimated stale rate" in text
+        assert "Theory" not in text
+    assert [axes.get_ylabel() for axes in stored.plot().axes] == ["Estimated stale rate (%)"]
+    assert not stored.warnings
+
+
+def test_programs_keep_the_count_and_find_the_estimate_at_the_end(default, tmp_path):
+    table = default.store(tmp_path).table()
+    assert table.column_names[-4:] == ["judged_metric", "judged_mean", "judged_low", "judged_high"]
+    for rows in (table.to_pylist(), csv.DictReader(as_csv(default.findings).splitlines())):
+        found = [(row["metric"], float(row["mean"]), row["judged_metric"], float(row["judged_mean"])) for row in rows]
+        assert found == [(COUNTED, 0, ESTIMATED, 0.01), (COUNTED, 0, ESTIMATED, 0.03)]
+    written = json.loads((tmp_path / "study.json").read_text())
+    assert (written["metric"], written["judged"]["metric"]) == (COUNTED, ESTIMATED)
+    assert written["header"] == ["Block size", "Stale rate (%)", "Theory (%)"]
+
+
+def test_one_run_without_an_estimate_leaves_the_count_but_a_failed_run_does_not(default):
+    first, *others = default.rows
+    numbers = {key: value for key, value in first.numbers.items() if key != ESTIMATED}
+    assert default.plan.analyse([msgspec.structs.replace(first, numbers=numbers), *others]).judged is None
+    failed = msgspec.structs.replace(first, numbers={}, ok=False)
+    assert default.plan.analyse([failed, *others]).judged.metric == ESTIMATED
+
+
+@pytest.mark.parametrize("rate", ["stale", "fork"])
+def test_a_count_that_was_asked_for_leads_with_the_estimate_beside_it(rate, default):
+    key = f"consensus.{rate}_rate.value"
+    study = Invented(metric=key)
+    assert study.header == [f"{rate.capitalize()} rate (%)", f"Estimated {rate} rate (%)"]
+    assert study.findings.find_substitute(key) is None
+    assert as_markdown(reanalyse(default.findings, default.rows, [key])) == as_markdown(study.findings)
+
+
+def test_columns_with_a_count_stay_as_they_were_written():
+    study = Invented(columns={"Forks (%)": "consensus.fork_rate.value"})
+    assert (study.seen.metric, study.header) == (COUNTED, ["Forks (%)"])
+    assert not chart(study.findings).legends
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("given", [{}, {"metric": COUNTED}, {"theory": True}, {"count": 9}, {"metric": WHOLE}])
+def test_a_stored_study_shows_the_same_also_with_a_new_axis(given, tmp_path):
+    study = Invented(**given)
+    study.store(tmp_path)
+    stored = read_stored_study(tmp_path)
+    for each in (stored, reanalyse(stored, study.rows, x="workload.block_bytes")):
+        assert as_markdown(each) == as_markdown(study.findings)
+
+
+def test_the_formula_shows_where_a_file_asks_for_it_and_in_older_studies(default, tmp_path):
+    assert Invented(theory=True).header == ["Stale rate (%)", "Theory (%)"]
+    older = default.findings.to_dict() | {"schema": "quorbit/study/8"}
+    del older["judged"]
+    (tmp_path / "study.json").write_text(json.dumps(older))
+    assert "Theory" in as_latex(read_stored_study(tmp_path))
+
+
+def test_beside_a_time_the_estimate_finds_the_trade_off():
+    study = Invented(metric=FINALITY)
+    assert study.header == ["Median finality (ms)", "Estimated stale rate (%)", "Counted stale rate (%)"]
+    assert list(words_of(study.seen, ESTIMATED).values()) == ["higher"]
+    assert Invented(metrics=(FINALITY, "consensus.stale_rate.predicted")).findings.judged is None
+
+
+def test_advice_names_the_estimate_because_until_follows_the_count():
+    (warning,) = Invented(factor=(0.7, 1.1, 1.6)).seen.describe_warnings()
+    assert f"--metric {ESTIMATED} --until" in warning
+
+
+@pytest.mark.validate
+def test_a_sensitivity_study_judges_the_estimate():
+    study = Invented(vary=(), sensitivity=True)
+    for findings, outcome in ((study.findings, "unsure"), (study.seen, "large")):
+        assert {each.outcome for each in findings.sensitivity[0].effects} - {"refused"} == {outcome}
+    assert study.header[2:4] == ["Counted stale rate (%)", "Median propagation time (ms)"]
+
+
+@pytest.mark.validate
+def test_worlds_draw_the_estimate_in_place_of_the_count(tmp_path):
+    file = tmp_path / "ground.toml"
+    file.write_text('committee = [{ on = "terrestrial", cities = { Tokyo = 2, London = 2 } }]')
+    study = Invented(file=file, vary=(), worlds=True)
+    for findings, rate in ((study.findings, COUNTED), (study.seen, ESTIMATED)):
+        assert [each.metric for each in findings.shown.values()] == [PROPAGATION, rate, FINALITY]
+    assert study.header[3:] == ["Counted stale rate (%)"]
+
+
+def test_throughput_is_judged_without_the_end_of_the_run_and_keeps_its_key():
+    study = Invented(metrics=(WHOLE, FINALITY))
+    assert list(words_of(study.findings, WHOLE).values()) == ["lower"]
+    assert list(words_of(study.seen, STEADY).values()) == ["equal"]
+    assert study.header[::2] == ["Steady throughput (tx/s)", "Throughput including the run's end (tx/s)"]
+    assert study.findings.to_dict()["columns"]["Throughput (tx/s)"]["metric"] == WHOLE
+
+
+def test_a_users_heading_stays_with_its_metric():
+    assert Invented(metric=WHOLE, columns={"Load": WHOLE}).header == ["Steady throughput (tx/s)", "Load"]
+    assert Invented(metric=WHOLE, columns={"Load": WHOLE, "Steady": STEADY}).header == ["Load", "Steady"]
+
+
+def test_a_count_that_contradicts_the_estimate_leads_and_says_so():
+    study = Invented(count=9)
+    assert study.header == ["Stale rate (%)", "Estimated stale rate (%)"]
+    (caveat,) = (each for each in study.seen.caveats if each.kind == "contradicted")
+    assert caveat.variants == ["block_bytes 2000"]
+    assert caveat.text in study.seen.remarks()
+
+
+def test_a_count_that_is_unlikely_alone_is_expected_among_many_variants():
+    rows = [
+        Row(key="", variant=str(at), repetition=1, ok=True, numbers=rates(0.02, count, 100))
+        for at, count in enumerate([9, *[2] * 49])
+    ]
+    assert find_contradictions(COUNTED, rows[:1]) == ["0"]
+    assert not find_contradictions(COUNTED, rows)
+
+
+def share_of_contradictions(variants, blocks, estimate, true_rate):
+    found = []
+    for counts in np.random.default_rng(1).binomial(blocks, true_rate, (300, variants)):
+        rows = [
+            Row(key="", variant=str(at), repetition=1, ok=True, numbers=rates(estimate, count, blocks))
+            for at, count in enumerate(counts.tolist())
+        ]
+        found.append(bool(find_contradictions(COUNTED, rows)))
+    return np.mean(found)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("variants", "blocks"), [(2, 100), (30, 100), (10, 3000), (10, 10**7)])
+def test_neither_chance_nor_the_known_bias_contradicts_an_estimate(variants, blocks):
+    for true_rate in (0.002, 0.05, 0.5):
+        for bias in (0.85, 1.15):
+            assert share_of_contradictions(variants, blocks, bias * true_rate, true_rate) <= FALSE_ALARMS
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("blocks", "estimate", "true_rate"), [(100, 0.02, 0.16), (300, 0.086, 0.011), (2000, 0.05, 0.1)]
+)
+def test_a_wrong_estimate_is_contradicted(blocks, estimate, true_rate):
+    assert share_of_contradictions(3, blocks, estimate, true_rate) > 0.95
+
+
+@pytest.mark.validate
+def test_commands_lead_with_the_estimate_unless_asked_and_until_follows_the_count(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
+
+    def printed(*words):
+        assert main(list(words)) == 0
+        return capsys.readouterr()
+
+    frequent = (*MINING, "consensus.parameters.block_interval_s=0.1")
+    for name, settings in (("a", MINING), ("b", frequent)):
+        printed("run", "smoke", "--out", name, "--set", *settings)
+    for what in (["a", "b"], ["a/scenario.toml", "smoke", "--repeat", "2", "--set", *MINING]):
+        assert printed("compare", *what).out.startswith("Estimated stale rate")
+        assert printed("compare", *what, "--metric", COUNTED).out.startswith("Stale rate")
+    out, err = printed("sweep", "smoke", "--repeat", "3", "--until", "50%", "--format", "json", "--set", *frequent)
+    assert json.loads(out)["repetitions"] > 3
+    assert f"--metric {ESTIMATED}" in " ".join(err.split())
