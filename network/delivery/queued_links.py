@@ -18,6 +18,7 @@ travel separately and interleave with other traffic. A relay that needs the enti
 over one link at a time (`hop`).
 
 The `full` model leaves out the events at links that cannot queue (`link_skipping`), and does not time the messages.
+While all links are empty, it also postpones their changes. The next message then needs only the latest one.
 
 Access to a ground link can add a random wait. The link opens at random instants, and all waiting messages leave then.
 Messages thus stay in order, and those sent together wait together. Each wait is still exponentially distributed, as in
@@ -49,6 +50,7 @@ from quorbit.network.delivery.link_skipping import LinkSkipping
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.traffic import Loads, window_ns
+from quorbit.network.routes.handover import Handover
 from quorbit.network.routes.mesh import LinkClass, MeshSource
 
 
@@ -71,12 +73,14 @@ class Fabric:
         lost: Callable[[object, str, int], None] = ignore_drop,
         blackholes: Sequence[Callable[[str | tuple[str, str], int], bool]] = (),
         hazards: Hazards | None = None,
+        handover: Handover | None = None,
     ) -> None:
         """Set up the simulated links. `delays` says which links exist at each time until `until_ns`.
 
         `vanished` says what happens to messages on a link that disappears. The callback `lost(message, reason, time)`
         is told of every message that is dropped in flight. Each of `blackholes` is a `Blackhole.drops`. With
         `hazards`, routed messages skip the links that cannot queue them, and the counters have no times.
+        `handover` is told of each postponed change, so that the result still counts its new links.
         """
         # After `until_ns`, the links stop changing.
         self._lost = lost
@@ -86,6 +90,7 @@ class Fabric:
         self.skipping = None if hazards is None else LinkSkipping(self.wiring, mtu_bytes, hazards, self._horizon_ns)
         self._free_ns = self.wiring.free_ns
         self._meter = meter
+        self._handover = handover
         self._clock = clock
         self.mtu_bytes = mtu_bytes
         # This part of each link's delay is reported as processing.
@@ -94,6 +99,8 @@ class Fabric:
         # `rng` draws the random waits for access to ground links.
         self._exponential = (rng or random.Random(0)).expovariate
         self._changes_ns = iter(delays.changes_ns(until_ns))
+        self._postponed_ns: int | None = None
+        """The time of the latest change, if `wiring` does not have it yet."""
         self._schedule_link_change()
         self.link_loads = LinkLoads(clock, self.wiring, until_ns, window_ns(expected_ns or until_ns))
         self.aside = 0
@@ -147,6 +154,7 @@ class Fabric:
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> None:
         """Route a message between two endpoints. On arrival, call `actions[target]` with `parcel` and the time."""
+        self.apply_postponed_change()
         self.counters.entered += 1
         node = self.wiring.senders[source]
         flight = MessageInFlight(
@@ -366,19 +374,42 @@ class Fabric:
 
     # Link changes
 
+    def apply_postponed_change(self) -> None:
+        """Bring `wiring` up to date. Under the `full` model, call this before you read its links or routes."""
+        if self._postponed_ns is not None:
+            self._change(self._postponed_ns)
+            self._postponed_ns = None
+
     def _schedule_link_change(self) -> None:
         self._change_ns = next(self._changes_ns, NEVER_NS)
         if self._change_ns != NEVER_NS:
-            self._clock.before(self._change_ns, self._change)
+            self._clock.before(self._change_ns, self._change_or_postpone)
 
     def _horizon_ns(self, now_ns: int) -> int:
         return min(self._change_ns, self.link_loads.window_end_ns(now_ns))
 
-    def _change(self, _: object, now_ns: int) -> None:
+    def _change_or_postpone(self, _: object, now_ns: int) -> None:
+        self._schedule_link_change()
+        if self.skipping is None or not self._is_idle(now_ns):
+            self._change(now_ns)
+            return
+        self._postponed_ns = now_ns
+        if self._handover is not None:
+            self._handover.count_if_reconfigured(now_ns)
+
+    def _is_idle(self, now_ns: int) -> bool:
+        """Return True if no copy is in flight, and all queues are empty."""
+        if self._postponed_ns is not None:
+            return True  # nothing was sent since the last change
+        if self.counters.missing(under_way=0):
+            return False
+        # Light messages fill the queues too, but the counters do not have them.
+        return bool(np.frombuffer(self._free_ns).max(initial=0) <= now_ns)
+
+    def _change(self, now_ns: int) -> None:
         """Switch to the links and delays of `now_ns`, and reroute or drop the copies on vanished links."""
         ways = self.wiring.mesh.ways
         vanished = self.wiring.change(now_ns)
-        self._schedule_link_change()
         if self.skipping is not None and self.wiring.mesh.ways is not ways:
             self.skipping.reroute()
         if vanished:

@@ -212,6 +212,11 @@ class Handover:
             self._record_counts(chosen_ns, self._gsl(self.choices.last_ns(chosen_ns - 1)), self._gsl(chosen_ns))
         return self._turns[chosen_ns]
 
+    def count_if_reconfigured(self, now_ns: int) -> None:
+        """Record the counts of a reconfiguration at `now_ns`, if there is one, so that it is no longer `unseen`."""
+        if self.choices.last_ns(now_ns) == now_ns:
+            self.counts(now_ns)
+
     def vectorised_counts(self, times_ns: Sequence[int]) -> list[ReconfigurationCounts] | None:
         """Count the handovers and links at each reconfiguration in `times_ns`, with fast array operations.
 

@@ -102,6 +102,7 @@ class ShortcutTransport(LinkTransport):
     def _send_many(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
+        self.fabric.apply_postponed_change()
         leaves_ns = self._leaves_ns(source, targets, size_bytes, now_ns)
         held_up = self._held_up(source, targets, now_ns)
         if leaves_ns is None or len(held_up) == len(targets):
@@ -123,6 +124,7 @@ class ShortcutTransport(LinkTransport):
     def _send_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
+        self.fabric.apply_postponed_change()
         heavy, leaves_ns = set(targets), self._leaves_ns(source, targets, size_bytes, now_ns)
         if leaves_ns is not None:
             heavy = {targets[index] for index in self._held_up(source, targets, now_ns)}

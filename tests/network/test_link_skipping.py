@@ -119,3 +119,20 @@ def test_hazards_are_the_links_that_vanish_within_the_time():
     assert hazards.between(0, 99) == hazards.between(100, 299) == frozenset()
     assert hazards.between(0, 100) == hazards.between(99, 299) == {(1, 2), (2, 1)}
     assert hazards.between(0, 300) == short.keys()
+
+
+def test_idle_links_get_only_the_latest_change_before_a_message():
+    detour = LONG | both_ways((0, 5, 1000, 1.0))
+    plan = HandMade(11, LONG, (S, detour), (2 * S, line(*[(3000, 1.0)] * 10)))
+    exact, fast = both(plan, [(0, 0, 10, 100), (2 * S + 1, 0, 10, 100)])
+    assert fast.times_ns == exact.times_ns == [11_000, 2 * S + 31_001]
+    assert len(exact.fabric.wiring.links) == len(detour)
+    assert len(fast.fabric.wiring.links) == len(LONG)
+
+
+def test_a_link_that_vanishes_for_a_while_loses_its_queue_of_light_messages():
+    plan = HandMade(11, LONG, (100, {}), (200, LONG))
+    net = Net(plan, until_ns=S, hazards=Hazards(plan, [100, 200], ()))
+    net.link(0, 1).free_ns = 5000
+    net.send(300, 0, 1, 100)
+    assert net.run(S) == [(1400, 1, None)]
