@@ -2,7 +2,7 @@
 
 A light copy (`light_messages`) takes one step through `TransportChannel`. Its arrival time is known at once, so votes
 can be batched. Any other copy travels in the bursts of `LinkTransport`, as does everything behind it on its connection.
-Those skip the links that cannot queue (`delivery.link_skipping`).
+Those skip the links that cannot queue (`delivery.link_skipping`), and are larger for a large message on fast links.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import math
 import random
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from typing import Final
 
 import numpy as np
 
@@ -24,8 +25,16 @@ from quorbit.network.delivery.traffic import Traffic
 from quorbit.network.transport.channel import ARRAYS_FROM, TransportChannel
 from quorbit.network.transport.connections import Connections
 from quorbit.network.transport.light_messages import LightMessages
-from quorbit.network.transport.over_links import LinkTransport, Lost, Stream
+from quorbit.network.transport.over_links import BURST_BYTES, LinkTransport, Lost, Stream
 from quorbit.network.transport.uplinks import HostLimits, RouteRates
+
+# A burst may exceed `BURST_BYTES` while it stays within all three of these shares.
+BURST_MESSAGE_SHARE: Final = 1 / 32
+"""Messages on one link still take turns. Those of up to 2 MiB have the same bursts as under `links`."""
+BURST_ROUND_TRIP_SHARE: Final = 0.02
+"""Other traffic waits little behind one burst."""
+BURST_BUFFER_SHARE: Final = 0.002
+"""The smallest buffer holds the simultaneous bursts of 500 connections."""
 
 
 class ShortcutTransport(LinkTransport):
@@ -164,6 +173,14 @@ class ShortcutTransport(LinkTransport):
             for index, target in enumerate(targets.tolist() if isinstance(targets, np.ndarray) else targets)
             if target in bursting or target in cut_off or (target in crashing and connections.is_down(target, now_ns))
         ]
+
+    def _wanted_burst_bytes(self, message_bytes: int, round_trip_bytes: float) -> float:
+        allowed_bytes = min(
+            BURST_MESSAGE_SHARE * message_bytes,
+            BURST_ROUND_TRIP_SHARE * round_trip_bytes,
+            BURST_BUFFER_SHARE * self._buffer_bytes,
+        )
+        return max(BURST_BYTES, allowed_bytes)
 
     def _stream(self, source: int, target: int, now_ns: int) -> Stream:
         """Also take the connection over from the channel, until its messages have arrived."""

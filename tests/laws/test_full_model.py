@@ -128,6 +128,17 @@ def draw_large(seed):
     return tables
 
 
+def draw_heavy(seed):
+    """Blocks are so large, and links so fast, that `full` sends larger bursts than `links`."""
+    rng = random.Random(seed)
+    tables = draw_network(rng, 7, [1000, 3000, 10_000], ["pbft", "hotstuff", "jolteon", "longest_chain"])
+    tables["duration_s"] = max(tables["duration_s"], 20)
+    tables["workload"]["block_bytes"] = rng.choice([4_000_000, 10_000_000])
+    if (feature := [None, gossip, uplinks, faults][seed % 4]) is not None:
+        feature(rng, tables)
+    return tables
+
+
 def error(tables):
     """Return the largest share by which a median of `full` differs from that of `links`."""
     full, exact = (simulate(make_scenario(tables, [f"network.model={each}"])) for each in ("full", "links"))
@@ -150,6 +161,12 @@ def check(scenarios, misses):
 @pytest.mark.parametrize("seed", [1, 2, 8, 9, 16, 33, 44], ids=lambda seed: f"small{seed}")
 def test_a_sample_of_small_scenarios_agrees(seed):
     check([draw_small(seed)], misses=0)
+
+
+@pytest.mark.parametrize("seed", range(16), ids=lambda seed: f"heavy{seed}")
+@pytest.mark.ci_cases("heavy0")
+def test_large_blocks_on_fast_links_agree(seed):
+    check([draw_heavy(seed)], misses=0)
 
 
 @pytest.mark.full
