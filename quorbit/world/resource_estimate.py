@@ -57,7 +57,7 @@ _SEAT_BYTES, _SEAT_S = 8_000, 2e-3
 _FAULT_BYTES = 2
 """Memory per network fault for each replica or client."""
 _CONNECTION_BYTES, _SPARSE_CONNECTION_BYTES, _CONNECTION_OVER_LINKS_BYTES = 570, 32, 1_500
-"""Memory for one connection of a transport: in general, if it carries only broadcast votes, and with queues."""
+"""Memory for one connection of a transport: in general, if it carries only broadcast votes, and under `links`."""
 _NODE_BYTES = 40_000_000
 """Private memory of one node process."""
 _FIBRE_BYTES = 100
@@ -421,7 +421,8 @@ def _connection_needs(scenario: Scenario, facts: ProtocolFacts, replicas: int) -
             count *= min(gossip.peers, gossip.push + gossip.lazy, replicas - 1)
     elif isinstance(facts.shape, AllToAll | TwoPaths | Lockstep):
         count, each_bytes = replicas * (replicas - 1), _SPARSE_CONNECTION_BYTES
-    if MODELS[network.model].queues:
+    model = MODELS[network.model]
+    if model.queues and not model.shortcuts:
         each_bytes = _CONNECTION_OVER_LINKS_BYTES
     what = f"{count:,} connections between {replicas:,} replicas"
     key, value = (

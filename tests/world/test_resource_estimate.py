@@ -311,10 +311,11 @@ def test_real_nodes_may_not_take_years_because_of_their_time_scale():
         (LABORATORY, "consensus.protocol=hotstuff", 20, 11_400),
         (GOSSIP, "network.gossip.peers=4", 80, 45_600),
         (ORBIT + '[consensus]\nprotocol = "pbft"', "network.model=links", 380, 570_000),
+        (ORBIT + '[consensus]\nprotocol = "pbft"', "network.model=full", 380, 12_160),
     ],
 )
 def test_the_connections_of_a_transport_need_memory(text, setting, connections, memory_bytes):
     tables = tomllib.loads(text.replace("count = 4", "count = 20"))
     scenario = make_scenario(tables, [setting, "network.transport.kind=tcp"])
-    (need,) = (need for need in needs_of(scenario) if "transport" in need.path)
+    (need,) = (need for need in needs_of(scenario) if "connections" in need.what)
     assert (need.what, need.memory_bytes) == (f"{connections} connections between 20 replicas", memory_bytes)
