@@ -72,7 +72,7 @@ class Entered(msgspec.Struct, frozen=True):
     timed_out: bool = False
 
 
-class Proposed(msgspec.Struct, frozen=True):
+class Proposed(msgspec.Struct, frozen=True, repr_omit_defaults=True):
     """A report that the replica has created a new block, which it has not sent yet.
 
     Most protocols do not need it, because sending a proposal reports the block too. Emit it if the replica reports the
@@ -80,6 +80,8 @@ class Proposed(msgspec.Struct, frozen=True):
     """
 
     block: Block
+    age_ns: int = 0
+    """How long ago the block was found, if it had to wait for a busy CPU. Its times count from then."""
 
 
 class Held(msgspec.Struct, frozen=True):

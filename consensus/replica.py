@@ -139,6 +139,8 @@ class Seat:
     route_bytes_per_s: RouteRate = without_queues
     """`route_bytes_per_s(peer)` is the rate of the slowest link on the present route to `peer`. It is None without a
     route, or if links have no queues in which old data could delay votes."""
+    skewed_clock: bool = False
+    """True if the replica's clock may jump, so that it cannot tell how late a timer has fired."""
 
 
 class Term(NamedTuple):

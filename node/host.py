@@ -507,7 +507,9 @@ class Host:
         self._trace.entered(self._now_ns, self.me, fact.view, fact.timed_out)
 
     def _record_proposed(self, fact: Proposed) -> None:
-        self._trace.proposed(self._now_ns, self.me, fact.block, UnsentProposal(fact.block))
+        if type(fact.age_ns) is not int or not 0 <= fact.age_ns <= self._now_ns:
+            raise BreachError(f"reports a block of age_ns {fact.age_ns!r}, which must be an int from 0 to now_ns")
+        self._trace.proposed(self._now_ns - fact.age_ns, self.me, fact.block, UnsentProposal(fact.block))
 
     def _record_held(self, fact: Held) -> None:
         self._trace.held(self._now_ns, self.me, fact.block)

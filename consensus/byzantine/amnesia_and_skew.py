@@ -66,7 +66,7 @@ class ClockSkew(Byzantine):
             # Use the true time: the replica cannot propose transactions that have not arrived.
             return honest(self.now_ns, max_bytes, parent)
 
-        super().__init__(part._replace(seat=replace(part.seat, payloads=payloads)))
+        super().__init__(part._replace(seat=replace(part.seat, payloads=payloads, skewed_clock=True)))
         self._skew_ns = self.view_timeout_ns if part.adversary.delay_ns is None else part.adversary.delay_ns
         self._shown_ns = 0
 

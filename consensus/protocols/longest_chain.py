@@ -8,6 +8,8 @@ Deviations:
 - A block counts among its own confirmations, as in today's wallets; section 11 counts only the z blocks after it.
 - Mining is sampled, not computed: each miner's mining times are a Poisson process of rate share / `block_interval_s`,
   drawn ahead and independent of what it mines on (hash power does not depend on the tip).
+- Mining needs no CPU. A block extends the tip that its miner had checked when it was found, and then waits for the CPU
+  to be signed.
 - There is no difficulty: the longest chain is the one with the most blocks.
 - A miner keeps only the highest few thousand blocks of rival branches (`consensus/rival_branches.py`).
 - `tie_break = "uniform"` chooses at random at each tie instead of keeping the first seen (Eyal and Sirer, 2014,
@@ -34,6 +36,7 @@ from quorbit.consensus.effects import Adopted, Broadcast, Committed, Proposed, R
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.key_roles import PROTOCOL_RULE, Varied
 from quorbit.consensus.messages import GENESIS, Ancestors, AnyPayload, Block, Fetch, Message, PeerTip
+from quorbit.consensus.mining_work import MiningWork
 from quorbit.consensus.replica import Lottery, ProtocolFacts, Recovered, Seat
 from quorbit.consensus.rival_branches import RivalTree, rival_quota
 from quorbit.consensus.types import Height, ReplicaId, View
@@ -126,6 +129,7 @@ class LongestChain(ChainReplica):
         # Ties use a separate generator, so that mining times do not depend on the tip.
         self._tie_rng = random.Random(seat.random.getrandbits(64))
         self._rivals = 1
+        self._work = MiningWork()
         self.tip = GENESIS
         self._unconfirmed: deque[Block] = deque(maxlen=self.parameters.confirmations)
         """The last `confirmations` blocks up to the tip. When the queue is full, its first block is confirmed."""
@@ -187,10 +191,13 @@ class LongestChain(ChainReplica):
             latest.extendleft(self.tree.ancestors(tip, max(0, tip.height - self.parameters.confirmations)))
         else:
             latest.append(tip)
+        self._work.note_replaced_tip(self.tip, self.now_ns)
         self.tip = tip
 
     def _on_mined(self, sender: ReplicaId, message: Mined) -> None:
         block = message.block
+        if sender == self.me:
+            self._work.note_signed(block, self.now_ns)
         if block.proposer != sender or block.height < 1:
             self.reject(sender, Reason.WRONG_LEADER)
         elif self.holds_or_waits(block.parent, block.height - 1, sender, message):
@@ -203,6 +210,8 @@ class LongestChain(ChainReplica):
             return
         while self._instant_ns <= after_ns:
             self.draw_instant()
+        if not self._seat.skewed_clock:
+            self._work.instant_ns = self._instant_ns
         self.emit(SetTimer(_MINE, max(0, self._instant_ns - self.now_ns)))
 
     def draw_instant(self) -> int | None:
@@ -215,17 +224,30 @@ class LongestChain(ChainReplica):
         return self._instant_ns
 
     def _mine(self) -> None:
-        parent = self.tip
+        found_ns = self._work.found_ns(self.now_ns)
+        parent = self._work.parent_at(found_ns, self.tip)
         if self._building and (own := self._building[-1][1].block).height >= parent.height:
             parent = own
-        message = mined(parent, self.me, self._instants, self.payload_for(parent))
+        message = mined(parent, self.me, self._instants, self._payload_at(found_ns, parent))
+        age_ns = self.now_ns - found_ns
         if not self._build_ns:
+            self._work.note_mined(message.block, found_ns, self.now_ns)
+            if age_ns:
+                self.emit(Proposed(message.block, age_ns))
             self.emit(Broadcast(message))
             return
         if self._slot_ns:
-            self.emit(Proposed(message.block))
-        self._building.append((self.now_ns + self._build_ns, message))
+            self.emit(Proposed(message.block, age_ns))
+        self._building.append((found_ns + self._build_ns, message))
         self._await_publication()
+
+    def _payload_at(self, found_ns: int, parent: Block) -> AnyPayload:
+        """Call `payload_for`, which a variant may override, as of the time at which the block was found."""
+        now_ns = self.now_ns
+        self.now_ns = found_ns
+        payload = self.payload_for(parent)
+        self.now_ns = now_ns
+        return payload
 
     def _await_publication(self) -> None:
         if self._building:
@@ -241,8 +263,8 @@ class LongestChain(ChainReplica):
         self._rivals += 1
         if self.parameters.tie_break == "uniform":
             return self._tie_rng.random() * self._rivals < 1
-        # The miner has known its own block since before the rival arrived.
-        return self._build_ns > 0 and block.proposer == self.me
+        # The miner has known its own block since before it had checked the rival.
+        return block.proposer == self.me and (self._build_ns > 0 or self._work.has_waited(block))
 
     def _draw_of(self, block: Block) -> int:
         return self.committee.coin(f"draw of {block.proposer}", block.view)

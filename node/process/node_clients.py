@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from quorbit.consensus.messages import AnyPayload, Block, LanePayload
+from quorbit.consensus.messages import AnyPayload, Block
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Clock
@@ -64,7 +64,6 @@ class ReplicatedLanes(Lanes):
         self._complete_from = Counter[int]()
         """For each copied lane, the number of the first transaction from which the copy has no gap."""
         self._published = Counter[int]()
-        self._proposing_ns = 0
 
     def submit(self, now_ns: int) -> None:
         """Do nothing. In a real-time run, the coordinating process counts the submitted transactions afterwards."""
@@ -148,18 +147,9 @@ class ReplicatedLanes(Lanes):
         is_copied = self._complete_from[batch.lane] <= first and batch.end <= len(self.lanes[batch.lane])
         return first < batch.end and not is_copied
 
-    def _payload(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
-        self._proposing_ns = now_ns
-        return super()._payload(me, now_ns, max_bytes, parent)
-
     def _oldest(self, ready: Ready, max_bytes: int) -> dict[int, int]:
         """Choose the oldest transactions in `ready` that fit, skipping those whose sizes have not arrived here."""
-        copied = {}
-        for number, (first, end) in ready.items():
-            # A message that is delivered late can trigger a proposal that is dated before the newest transactions.
-            entered = self.lanes[number].entered_by(self._proposing_ns) if number in self.lanes else 0
-            if self._complete_from[number] <= first < entered:
-                copied[number] = first, min(end, entered)
+        copied = {lane: (first, end) for lane, (first, end) in ready.items() if self._complete_from[lane] <= first}
         return super()._oldest(copied, max_bytes)
 
 

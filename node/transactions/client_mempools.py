@@ -330,13 +330,21 @@ class Lanes(Observer):
             first = begins.get(lane, 0)
             known.add(0, first)
             ready[lane] = (first, self._known_end(me, lane, first))
-        ends = self._oldest({lane: (first, end) for lane, (first, end) in ready.items() if first < end}, max_bytes)
+        ends = self._oldest(self._entered_part(ready, now_ns), max_bytes)
         spans: list[Span] = []
         for lane in sorted(begins.keys() | ends.keys()):
             first = begins.get(lane, 0)
             spans.append((lane, first, ends.get(lane, first) - first))
         count = sum(count for _, _, count in spans)
         return LanePayload(parent.payload.end, count, self._size(spans), tuple(spans))
+
+    def _entered_part(self, ready: Ready, now_ns: int) -> Ready:
+        """Cut the ranges off at `now_ns`. A busy miner or a late node dates its block before the newest entries."""
+        entered = {}
+        for lane, (first, end) in ready.items():
+            if first < end and lane in self.lanes and first < (count := self.lanes[lane].entered_by(now_ns)):
+                entered[lane] = first, min(end, count)
+        return entered
 
     def _oldest(self, ready: Ready, max_bytes: int) -> dict[int, int]:
         """Choose the transactions for a block: the oldest ones that together fit into `max_bytes`.

@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 
 MAX_ERROR_OF_MEAN: Final = 0.1
 """Share by which the mean delay may overstate the probability of a rival block, which each delay gives by itself."""
+NOTABLE_CPU_SHARE: Final = 0.05
+"""CPU time counts as delay once a block's takes more than this share of the routes' mean delay."""
 
 
 class Prediction(ReportPart, frozen=True, kw_only=True):
@@ -153,11 +155,25 @@ def _mean_delay_of_run_s(setup: Setup, metrics: BlockMetrics) -> float | None:
     indirect = network.queues or DISSEMINATIONS[setup.scenario.network.dissemination].relayed
     sized = conditions.transport is not None or (conditions.transmission and metrics.payload_bytes > 0)
     if not (indirect or sized or conditions.loss):
-        return mean_delay_s(setup.world, np.array(setup.committee.weights), metrics.duration_ns)
-    if not (indirect or network.has_mean_delay(setup.committee.n, metrics.duration_ns)):
+        routes_s = mean_delay_s(setup.world, np.array(setup.committee.weights), metrics.duration_ns)
+        rows = metrics.chain.rows
+        size_bytes = metrics.bytes_of(rows) // max(1, len(rows))
+        transactions = metrics.transactions_of(rows) // max(1, len(rows))
+        if routes_s is None or not has_slow_cpus(setup, routes_s, size_bytes, transactions):
+            return routes_s
+    elif not (indirect or network.has_mean_delay(setup.committee.n, metrics.duration_ns)):
         return None
     found = metrics.propagation()
     return None if found.t100_ms is None or found.mean_weighted_ms is None else found.mean_weighted_ms / 1e3
+
+
+def has_slow_cpus(setup: Setup, routes_s: float, size_bytes: int = 0, transactions: int = 0) -> bool:
+    """Return True if some miner's CPU time for such a block is notable beside the mean delay `routes_s`."""
+    for cpu in {setup.config.cpu_of(miner) for miner in range(setup.committee.n)}:
+        cost_ns = cpu.sign_ns + cpu.verify_ns + 2 * cpu.hashing_ns(size_bytes) + transactions * cpu.execute_ns
+        if cost_ns > NOTABLE_CPU_SHARE * routes_s * SECOND_NS:
+            return True
+    return False
 
 
 def _mean_fits_run(setup: Setup, metrics: BlockMetrics, interval_s: float) -> bool:

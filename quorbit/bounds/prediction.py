@@ -11,7 +11,13 @@ from msgspec.structs import replace
 
 from quorbit.bounds.dag import DagRounds
 from quorbit.bounds.earliest_arrival import earliest_arrivals
-from quorbit.bounds.fork_rates import mean_delay_s, predicted_forks, why_no_theory, why_routes_defy_theory
+from quorbit.bounds.fork_rates import (
+    has_slow_cpus,
+    mean_delay_s,
+    predicted_forks,
+    why_no_theory,
+    why_routes_defy_theory,
+)
 from quorbit.bounds.leaders import sampled_leaders
 from quorbit.bounds.run_setup import setup_of
 from quorbit.bounds.zero_load import FAR, Arrive, Proposals, block_bounds, first_views, rank, turns_needed
@@ -203,7 +209,8 @@ def _add_fork_rates(found: ScenarioBound, setup: Setup, interval_s: float | None
         return replace(found, warnings=(*found.warnings, f"no fork rate is predicted: {why}"))
     forks, stale = predicted_forks(found.mean_delay_ms / 1e3, interval_s, 0, 0)
     loaded = scenario.workload.block_bytes or scenario.workload.transactions_per_s or scenario.client
-    if loaded or scenario.network.transport.rules or scenario.network.loss:
+    slow_cpus = has_slow_cpus(setup, found.mean_delay_ms / 1e3)
+    if loaded or slow_cpus or scenario.network.transport.rules or scenario.network.loss:
         text = "these rates follow from propagation delay only; a run predicts them from its blocks' own delay"
         found = replace(found, warnings=(*found.warnings, text))
     return replace(found, fork_rate=forks.predicted, stale_rate=stale.predicted)

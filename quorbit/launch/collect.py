@@ -11,7 +11,7 @@ import msgspec
 import numpy as np
 from msgspec.structs import replace
 
-from quorbit.consensus.messages import Message
+from quorbit.consensus.messages import Message, UnsentProposal
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_log import BlockLog
 from quorbit.network.bus import Directions
@@ -92,6 +92,11 @@ class ReportAssembler:
         for record in map(decode, self.node_report.records):
             if isinstance(record, CarriedRecord | CopiesRecord | ReceivedRecord | SharedRecord | TransactionRecord):
                 # Gossip and mempools work outside the replica, so a late node may record them ahead of its events.
+                records.append(record)
+                continue
+            if isinstance(record, ProposedRecord) and isinstance(record.message, UnsentProposal):
+                # A miner whose CPU was busy reports a block with the earlier time at which it was found.
+                latest_ns = max(latest_ns, record.now_ns)
                 records.append(record)
                 continue
             if not isinstance(record, DeliveredRecord):

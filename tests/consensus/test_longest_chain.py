@@ -60,8 +60,8 @@ def test_nodes_extend_the_longest_chain() -> None:
     (one, two), _ = grow(replica, GENESIS, 1, 2)
     grow(replica, GENESIS, 2, 1)
     assert replica.tip == two
-    effects = list(replica.fire("mine", 10**12))
-    assert effects[0].message.block.parent == two.id
+    (sent,) = (effect for effect in replica.fire("mine", 10**12) if type(effect) is Broadcast)
+    assert sent.message.block.parent == two.id
     assert one.height == 1
 
 

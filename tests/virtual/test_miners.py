@@ -483,3 +483,18 @@ def test_a_run_that_is_stopped_before_it_turns_out_to_need_events_does_not_begin
     stopped = simulate(scenario_of(FIXED))
     assert stopped.partial
     assert len(stopped.blocks) == 0
+
+
+def draw_slow_checks(rng):
+    tables = rng.choice((draw, draw_realistic))(rng)
+    interval_us = 1e6 * tables["consensus"]["parameters"]["block_interval_s"]
+    tables["compute"]["verify_us"] = min(1e6, rng.choice((0.05, 0.3, 0.7)) * interval_us)
+    tables["compute"]["sign_us"] = rng.choice((0, 50, tables["compute"]["verify_us"] / 2))
+    return tables
+
+
+@pytest.mark.validate
+@pytest.mark.seeded
+@pytest.mark.parametrize("number", range(sized(6, 80)))
+def test_blocks_that_are_found_during_a_check_are_the_same(number, runs):
+    assert_same_until_batched(draw_slow_checks, SEED + number, runs)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from typing import Final
 
 import numpy as np
@@ -95,21 +96,25 @@ class ArrivalTable:
         for each in again:
             self.add(*each)
 
-    def tip(self, miner: int, now_ns: int) -> int:
+    def tip(self, miner: int, now_ns: int, unchecked: Container[int] = ()) -> int:
         """Return the table row of the block on which `miner` is mining at `now_ns`, or -1 for the genesis block.
 
-        A miner mines on the longest chain that it has received in full. In a tie, the first one received wins.
+        A miner mines on the longest chain that it has received in full, without the rows that are still `unchecked`.
+        In a tie its own block wins, and otherwise the first one received.
         """
         best, height = -1, GENESIS.height
         for row in range(len(self.blocks) - 1, -1, -1):
             if self._highest[row] < height:
                 break
             higher = self.blocks[row].height - height
-            if higher < 0 or self.joined_ns[row][miner] > now_ns:
+            if higher < 0 or self.joined_ns[row][miner] > now_ns or self.by[row][miner] in unchecked:
                 continue
-            if higher or (best >= 0 and self.order(row, miner) < self.order(best, miner)):
+            if higher or (best >= 0 and self._rank(row, miner) < self._rank(best, miner)):
                 best, height = row, self.blocks[row].height
         return best
+
+    def _rank(self, row: int, miner: int) -> tuple[int, ...]:
+        return self.blocks[row].proposer != miner, *self.order(row, miner)
 
     def order(self, row: int, miner: int) -> tuple[int, ...]:
         """Return a key that sorts blocks of equal height by when `miner` accepts them. `row` selects the block."""

@@ -9,7 +9,7 @@ order, as in an event-by-event simulation. There are two shortcuts:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -21,7 +21,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.digest import pack_block_events
 from quorbit.measure.message_recorder import ListeningRecorder
-from quorbit.network.arrays import FAR_NS, IntArray
+from quorbit.network.arrays import FAR_NS, BoolArray, IntArray
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
@@ -63,6 +63,8 @@ class Replay:
         self._place[self._row, self._replica] = np.arange(len(cells))
         self._ids = np.frombuffer(b"".join(block.id for block in known.blocks), "V32")
         self._adopted = self._adopt()
+        self._kept = self._prefer_own_blocks()
+        """Like `_adopted`, but each miner's last head at each height."""
         self._commits, self._undone = self._commit()
 
     def _in_order(self, cells: IntArray, joined_ns: IntArray, by: IntArray) -> tuple[IntArray, IntArray]:
@@ -92,7 +94,7 @@ class Replay:
                 row[places] = sorted(row[places].tolist(), key=lambda each: self._known.order(each, miner))
 
     def _adopt(self) -> IntArray:
-        """Return which block each miner takes as its chain head at each height, as a matrix indexed [height, miner].
+        """Return which block each miner first takes as its chain head at each height, indexed [height, miner].
 
         Blocks are numbered in mining order. An entry is -1 if the miner's head was never at that height.
         """
@@ -103,6 +105,29 @@ class Replay:
             adopted[height] = np.where(places.min(axis=0) < FAR_NS, rows[places.argmin(axis=0)], -1)
         return adopted
 
+    def _prefer_own_blocks(self) -> IntArray:
+        """Return `_adopted` after miners have switched to blocks that they found while they were checking a rival."""
+        kept = self._adopted.copy()
+        for row, block in enumerate(self._known.blocks):
+            miner = block.proposer
+            above = self._adopted[block.height + 1, miner] if block.height + 1 < len(kept) else -1
+            if above < 0 or self._place[row, miner] < self._place[above, miner]:
+                kept[block.height, miner] = row
+        return kept
+
+    def _new_heads(self, lowest: int) -> Iterator[IntArray]:
+        """Yield the miners' successive heads from the height `lowest` on, with -1 for a miner that keeps its head."""
+        for first, last in zip(self._adopted[lowest:], self._kept[lowest:], strict=True):
+            yield first
+            if (first != last).any():
+                yield np.where(first != last, last, -1)
+
+    def _adopts(self, row: IntArray, replica: IntArray) -> BoolArray:
+        """Return for each of these arrivals whether its block becomes the miner's head."""
+        height = self._height[row]
+        adopts: BoolArray = (self._adopted[height, replica] == row) | (self._kept[height, replica] == row)
+        return adopts
+
     def _commit(self) -> tuple[Commits, set[int]]:
         """Return all commits, and the set of replicas that reversed a commit."""
         deep = np.arange(len(self._parent))
@@ -111,13 +136,13 @@ class Replay:
         final, replicas = np.full(self._n, -1), np.arange(self._n)
         found: list[tuple[IntArray, IntArray, IntArray]] = []
         undone: set[int] = set()
-        for tips in self._adopted[self._confirmations :]:
+        for tips in self._new_heads(self._confirmations):
             ready = replicas[tips >= 0]
             fresh, by = deep[tips[ready]], self._place[tips[ready], ready]
             straight = self._parent[fresh] == final[ready]
             for replica, row, place in zip(*(each[~straight].tolist() for each in (ready, fresh, by)), strict=True):
                 path = self._path(row, int(final[replica]))
-                found.append((np.full(len(path), place), np.array(path), np.full(len(path), replica)))
+                found.append((np.full(len(path), place), np.array(path, np.int64), np.full(len(path), replica)))
                 undone.add(replica)
             found.append((by[straight], fresh[straight], ready[straight]))
             final[ready] = fresh
@@ -152,10 +177,10 @@ class Replay:
         np.minimum.at(committed_ns, (commits.row, commits.replica), at_ns)
         held_ns = self.held_ns.copy()
         for row, mined_block in enumerate(mined_blocks):  # a proposer has a block before it has signed it
-            held_ns[row, mined_block.envelope.sender] = mined_block.proposed_ns
+            held_ns[row, mined_block.envelope.sender] = mined_block.found_ns
         watch.block_log.set_all_times(*(np.where(each < FAR_NS, each, NOT_YET) for each in (held_ns, committed_ns)))
         self._report_to_checks(watch)
-        heads = self._adopted[(self._adopted >= 0).sum(axis=0), np.arange(self._n)].tolist()
+        heads = self._kept[(self._adopted >= 0).sum(axis=0), np.arange(self._n)].tolist()
         watch.block_log.tips = [GENESIS if row < 0 else self._known.blocks[row] for row in heads]
         if isinstance(watch.recorder, ListeningRecorder):
             for came_ns, mined_block in zip(self._known.came_ns, mined_blocks, strict=True):
@@ -189,7 +214,7 @@ class Replay:
         row, replica, commits = self._row[begin:end], self._replica[begin:end], self._commits
         some = slice(*np.searchsorted(commits.by, (begin, end)).tolist())
         by = commits.by[some] - begin
-        adopts = self._adopted[self._height[row], replica] == row
+        adopts = self._adopts(row, replica)
         count = 1 + adopts + np.bincount(by, minlength=len(row))
         first = np.cumsum(count) - count
         events = np.full(int(count.sum()), b"h")
@@ -204,20 +229,20 @@ class Replay:
         """Report replicas' changes of chain head and their commits to the safety checks.
 
         What a replica commits depends only on its old and its new head. For each such pair, the first replica that has
-        it is reported, with its whole history. So is every replica that reversed a commit.
+        it is reported, with its whole history. So is every replica that reversed a commit, or had two heads of one
+        height.
         """
-        steps = self._adopted[:-1] * (len(self._parent) + 1) + self._adopted[1:]
+        steps = self._kept[:-1] * (len(self._parent) + 1) + self._adopted[1:]
         height, other = np.nonzero(steps != steps[:, :1])
         _, ones = np.unique(steps[height, other], return_index=True)
-        shown = np.zeros(self._n, np.bool_)
+        shown = (self._kept != self._adopted).any(axis=0)
         shown[[0, *other[ones].tolist(), *self._undone]] = True
         places, commits = np.flatnonzero(shown[self._replica]), self._commits
+        places = places[self._adopts(self._row[places], self._replica[places])]
         first, last = (np.searchsorted(commits.by, places, side=side) for side in ("left", "right"))
         count = 0
         for place, begin, end in zip(places.tolist(), first.tolist(), last.tolist(), strict=True):
             row, replica = int(self._row[place]), ReplicaId(int(self._replica[place]))
-            if self._adopted[self._height[row], replica] != row:
-                continue
             at_ns = int(self.held_ns[row, replica])
             for observer in (watch.block_log, *watch.checks):
                 observer.adopted(at_ns, replica, self._known.blocks[row])

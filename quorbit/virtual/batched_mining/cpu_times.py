@@ -1,6 +1,6 @@
 """Computes the delays that miners' CPUs add in the array-based simulation of mining.
 
-A busy CPU postpones the mining of a block, and signing or verifying a block takes time.
+A busy CPU postpones the signing of a block, and a miner builds only on blocks that it has verified.
 """
 
 from __future__ import annotations
@@ -10,27 +10,35 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.node.cpu import Cpu
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
-from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
+from quorbit.virtual.batched_mining.mined_blocks import MinedBlock, MiningTimer
 
 _QUEUE: Final = 64
 """Assumed maximum length of a CPU's queue. A longer queue is detected later, and the run falls back to events."""
 
 
-def free_ns(cpu: Cpu, known: ArrivalTable, me: ReplicaId, due_ns: int) -> int:
-    """Return the first time at or after `due_ns` at which the CPU of miner `me` is free to mine a block.
+def find_parent(cpu: Cpu, known: ArrivalTable, timer: MiningTimer) -> tuple[int, int]:
+    """Return the row of the parent of the block of `timer`, and the time at which the CPU is free to sign the block."""
+    busy_ns, unchecked = 0, set()
+    for came_ns, _, row in _recent_jobs(cpu, known, timer.miner, timer.due_ns):
+        is_own = known.blocks[row].proposer == timer.miner
+        busy_ns = max(busy_ns, came_ns) + (cpu.sign_ns if is_own else cpu.verify_ns)
+        if busy_ns > timer.found_ns and not is_own:
+            unchecked.add(row)
+    return known.tip(timer.miner, timer.due_ns, unchecked), max(timer.due_ns, busy_ns)
+
+
+def _recent_jobs(cpu: Cpu, known: ArrivalTable, me: int, due_ns: int) -> list[tuple[int, int, int]]:
+    """List the blocks that may occupy the CPU of miner `me` at `due_ns`, in order, as (arrival, tie-breaker, row).
 
     Raises `NeedsEventsError` if another miner's block is mined or arrives exactly at `due_ns`. Only an event-by-event
     simulation can break that tie.
     """
-    # The CPU first signs or verifies the blocks that arrived earlier.
-    busy_ns = 0
     if not cpu.takes_time:
-        return due_ns
+        return []
     since_ns = due_ns - _QUEUE * (cpu.verify_ns + cpu.sign_ns)
     jobs = []
     for row in range(len(known.blocks) - 1, -1, -1):
@@ -40,10 +48,8 @@ def free_ns(cpu: Cpu, known: ArrivalTable, me: ReplicaId, due_ns: int) -> int:
         if miner != me and due_ns in (came_ns, known.came_ns[row][miner]):
             raise NeedsEventsError("two jobs reach a busy CPU in the same instant")
         if since_ns <= came_ns <= due_ns:
-            jobs.append((came_ns, row, cpu.sign_ns if miner == me else cpu.verify_ns))
-    for came_ns, _, takes_ns in sorted(jobs):
-        busy_ns = max(busy_ns, came_ns) + takes_ns
-    return max(due_ns, busy_ns)
+            jobs.append((came_ns, int(known.turns[row][me]), row))
+    return sorted(jobs)
 
 
 def charge_cpus(machine: Machine, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> IntArray:

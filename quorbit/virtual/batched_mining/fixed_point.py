@@ -17,13 +17,12 @@ from typing import Final
 import numpy as np
 
 from quorbit.consensus.messages import GENESIS
-from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import BoolArray
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
 from quorbit.virtual.batched_mining.batch import BlockBatch, Spreading
-from quorbit.virtual.batched_mining.cpu_times import free_ns
-from quorbit.virtual.batched_mining.mined_blocks import MinedBlock, make_block
+from quorbit.virtual.batched_mining.cpu_times import find_parent
+from quorbit.virtual.batched_mining.mined_blocks import MinedBlock, MiningTimer, make_block
 
 ReportProgress = Callable[[int, int], None]
 """Progress callback. Its arguments are the virtual time reached in ns, and the number of blocks mined by then."""
@@ -41,14 +40,7 @@ class FixedPoint:
     It alternates between choosing the parents and simulating the blocks' propagation, until neither changes.
     """
 
-    def __init__(
-        self, machine: Machine, spreading: Spreading, timers: list[tuple[int, ReplicaId, int]], end_ns: int
-    ) -> None:
-        """Prepare to compute the parent and the arrival times of every block in a run.
-
-        `timers` has one tuple per block to mine: (time at which it is found, miner, number of random draws that the
-        miner has made).
-        """
+    def __init__(self, machine: Machine, spreading: Spreading, timers: list[MiningTimer], end_ns: int) -> None:
         # The due times assume that the miners' CPUs are idle.
         self._machine = machine
         self._spreading = spreading
@@ -56,8 +48,8 @@ class FixedPoint:
         self.end_ns = end_ns
         """End time of the run. It moves earlier if the run is interrupted."""
         count, n = len(timers), machine.setup.committee.n
-        self._at_ns = np.array([at_ns for at_ns, _, _ in timers], np.int64)
-        self._miner = np.array([me for _, me, _ in timers], np.int64)
+        self._at_ns = np.array([timer.due_ns for timer in timers], np.int64)
+        self._miner = np.array([timer.miner for timer in timers], np.int64)
         # The first guess: every block reaches every miner instantly.
         self._came_ns = np.repeat(self._at_ns[:, None], n, axis=1)
         self._turns = np.zeros((count, n), np.int64)
@@ -102,12 +94,12 @@ class FixedPoint:
         else:
             self.known = ArrivalTable(self._machine.setup.config.delta_ns, self.end_ns)
         cpu = self._machine.setup.config.cpu
-        for row, (at_ns, me, instant) in enumerate(self._timers[self._settled :], self._settled):
-            tip, now_ns = self.known.tip(me, at_ns), free_ns(cpu, self.known, me, at_ns)
+        for row, timer in enumerate(self._timers[self._settled :], self._settled):
+            tip, now_ns = find_parent(cpu, self.known, timer)
             parent = self.known.blocks[tip] if tip >= 0 else GENESIS
             mined_block = before[row] if row < len(before) else None
             if mined_block is None or mined_block.block.parent != parent.id or mined_block.proposed_ns != now_ns:
-                mined_block = make_block(self._machine, parent, me, instant, now_ns)
+                mined_block = make_block(self._machine, parent, timer, now_ns)
             self.mined_blocks.append(mined_block)
             self.known.add(mined_block.block, tip, self._came_ns[row], self._turns[row])
 
@@ -169,7 +161,7 @@ class FixedPoint:
         This fast simulation draws all mining times in advance and assumes idle CPUs, so it cannot handle that case.
         """
         sign_ns, reached_ns = self._machine.setup.config.cpu.sign_ns, dict[int, int]()
-        for (at_ns, me, _), mined_block in zip(self._timers, self.mined_blocks, strict=True):
+        for (at_ns, me, _, _), mined_block in zip(self._timers, self.mined_blocks, strict=True):
             if reached_ns.get(me, at_ns - sign_ns) > at_ns - sign_ns:
                 raise NeedsEventsError("a miner finds its next block while its CPU is busy")
             reached_ns[me] = mined_block.proposed_ns

@@ -16,7 +16,7 @@ from quorbit.network.arrays import FAR_NS
 from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
-from quorbit.virtual.batched_mining.cpu_times import free_ns
+from quorbit.virtual.batched_mining.cpu_times import find_parent
 from quorbit.virtual.batched_mining.fixed_point import ReportProgress
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock, Timers, make_block
 
@@ -100,17 +100,16 @@ def mine_in_order(
     config, mined_blocks = machine.setup.config, list[MinedBlock]()
     arrivals = KnownArrivals(machine) if machine.setup.messaging.arrivals_known else GossipedArrivals(machine)
     known, last_sent_ns = arrivals.known, dict[int, int]()
-    while (timer := timers.next)[0] <= config.duration_ns:
-        due_ns, me, instant = timer
+    while (timer := timers.next).due_ns <= config.duration_ns:
+        due_ns, me = timer.due_ns, timer.miner
         reached_ns = arrivals.advance(due_ns - 1)
         if machine.clock.stopped:
             return known, mined_blocks, reached_ns
         # A timer that waited for the miner's previous block is not random, so it can tie with that block's messages.
         if due_ns == last_sent_ns.get(me) == machine.clock.next_ns:
             raise NeedsEventsError("a miner finds its next block while its CPU is busy")
-        now_ns = free_ns(config.cpu, known, me, due_ns)
-        tip = known.tip(me, due_ns)
-        mined_block = make_block(machine, known.blocks[tip] if tip >= 0 else GENESIS, me, instant, now_ns)
+        tip, now_ns = find_parent(config.cpu, known, timer)
+        mined_block = make_block(machine, known.blocks[tip] if tip >= 0 else GENESIS, timer, now_ns)
         mined_block.due_ns = machine.messaging.bus.broadcast(
             me, mined_block.envelope.size_bytes, mined_block.envelope, mined_block.sent_ns
         )

@@ -6,11 +6,12 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from heapq import heapify, heapreplace
+from typing import NamedTuple
 
 import msgspec
 import numpy as np
 
-from quorbit.consensus.messages import Block, Message
+from quorbit.consensus.messages import Block, Message, UnsentProposal
 from quorbit.consensus.protocols.longest_chain import LongestChain, mined
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
@@ -20,46 +21,54 @@ from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
 
 
+class MiningTimer(NamedTuple):
+    """The timer of one block."""
+
+    due_ns: int
+    miner: ReplicaId
+    found_ns: int
+    """When the block is found. That is before `due_ns` if the miner has not yet signed its previous block."""
+    serial: int
+    """The block's number among those of its miner, from 1."""
+
+
 class Timers:
     def __init__(self, machine: Machine) -> None:
         config = machine.setup.config
         self._sign_ns = config.cpu.sign_ns
         self._miners: list[LongestChain] = []
-        self._drawn = [1] * config.committee.n
-        self._due: list[tuple[int, int]] = []
+        self._due: list[MiningTimer] = []
         for me in map(ReplicaId, range(config.committee.n)):
             miner = config.spawner(LongestChain, me, machine.mempool.payloads(me), Counter())()
             assert isinstance(miner, LongestChain), "nobody is Byzantine"
             self._miners.append(miner)
             instant_ns = miner.draw_instant()
             if instant_ns is not None:
-                self._due.append((instant_ns, me))
+                self._due.append(MiningTimer(instant_ns, me, instant_ns, 1))
         heapify(self._due)
 
     @property
-    def next(self) -> tuple[int, ReplicaId, int]:
-        """The next block to be mined, as (time, miner, serial number among that miner's blocks)."""
-        due_ns, me = self._due[0]
-        return due_ns, ReplicaId(me), self._drawn[me]
+    def next(self) -> MiningTimer:
+        return self._due[0]
 
     def go_on(self, now_ns: int) -> None:
         """Schedule the next block of the miner that has just mined one at `now_ns`, at a random later time."""
-        _, me = self._due[0]
+        me = self.next.miner
         instant_ns = self._miners[me].draw_instant()
         assert instant_ns is not None, "who has mined has a share"
-        self._drawn[me] += 1
         # The new timer includes the time that the miner needs to sign its block.
-        heapreplace(self._due, (max(instant_ns, now_ns) + self._sign_ns, me))
+        due_ns = max(instant_ns, now_ns) + self._sign_ns
+        heapreplace(self._due, MiningTimer(due_ns, me, instant_ns + self._sign_ns, self.next.serial + 1))
 
-    def until(self, end_ns: int) -> list[tuple[int, ReplicaId, int]]:
-        """Advance mining to `end_ns`, and return (time, miner, serial number) for each block that is mined by then.
+    def until(self, end_ns: int) -> list[MiningTimer]:
+        """Advance mining to `end_ns`, and return the timer of each block that is mined by then.
 
         This assumes that a busy CPU never delays mining.
         """
         found = []
-        while self.next[0] <= end_ns:
+        while self.next.due_ns <= end_ns:
             found.append(self.next)
-            self.go_on(self.next[0])
+            self.go_on(self.next.due_ns)
         return found
 
 
@@ -68,8 +77,9 @@ class MinedBlock:
     """A mined block with its signed message and the times at which it was proposed and sent."""
 
     block: Block
+    found_ns: int
     proposed_ns: int
-    """Time at which the miner created the block and began to sign it."""
+    """Time at which the miner's CPU began to sign the block."""
     unsigned: Message
     envelope: Envelope
     sent_ns: int
@@ -78,22 +88,22 @@ class MinedBlock:
 
     def tell(self, observers: Sequence[Observer]) -> None:
         """Report the block's `proposed` and `sent` events to the observers."""
+        if self.found_ns < self.proposed_ns:
+            for observer in observers:
+                observer.proposed(self.found_ns, self.envelope.sender, self.block, UnsentProposal(self.block))
         for observer in observers:
             observer.proposed(self.proposed_ns, self.envelope.sender, self.block, self.unsigned)
         for observer in observers:
             observer.sent(self.sent_ns, self.envelope, self.due_ns, self.proposed_ns)
 
 
-def make_block(machine: Machine, parent: Block, me: ReplicaId, instant: int, now_ns: int) -> MinedBlock:
-    """Build and sign the block that the miner `me` mines on `parent` at `now_ns`.
-
-    `instant` is the block's serial number among this miner's blocks.
-    """
-    config = machine.setup.config
-    payload = machine.mempool.payloads(me)(now_ns, config.block_max_bytes, parent)
-    message = mined(parent, me, instant, payload)
+def make_block(machine: Machine, parent: Block, timer: MiningTimer, now_ns: int) -> MinedBlock:
+    """Build and sign the block of `timer`, which fires at `now_ns`."""
+    config, me = machine.setup.config, timer.miner
+    payload = machine.mempool.payloads(me)(timer.found_ns, config.block_max_bytes, parent)
+    message = mined(parent, me, timer.serial, payload)
     signed = msgspec.structs.replace(message, signature=machine.notary.sign(me, message))
     aggregated = config.committee.n if config.cpu.verification == "aggregate" else 0
     envelope = Envelope(me, signed, aggregated=aggregated)
     unknown_ns = np.full(config.committee.n - 1, UNDER_WAY, np.int64)
-    return MinedBlock(message.block, now_ns, message, envelope, now_ns + config.cpu.sign_ns, unknown_ns)
+    return MinedBlock(message.block, timer.found_ns, now_ns, message, envelope, now_ns + config.cpu.sign_ns, unknown_ns)
