@@ -26,6 +26,7 @@ from __future__ import annotations
 
 import math
 import random
+import reprlib
 from collections import deque
 from typing import Annotated, ClassVar, Literal
 
@@ -130,7 +131,8 @@ class LongestChain(ChainReplica):
         self._tie_rng = random.Random(seat.random.getrandbits(64))
         self._rivals = 1
         self._work = MiningWork()
-        self.tip = GENESIS
+        self.tip: Block = GENESIS
+        """The block that this miner extends."""
         self._unconfirmed: deque[Block] = deque(maxlen=self.parameters.confirmations)
         """The last `confirmations` blocks up to the tip. When the queue is full, its first block is confirmed."""
         self._building: deque[tuple[int, Mined]] = deque()
@@ -138,11 +140,19 @@ class LongestChain(ChainReplica):
 
     def on_start(self, recovered: Recovered) -> None:
         self.recover_tree(recovered)
-        # Among equally high blocks, the one persisted first was seen first.
-        held = (block for block in blocks_in(recovered) if self.tree.get(block.id, block.height))
-        self._follow(max(held, key=lambda block: block.height, default=GENESIS))
+        self._recover_tip([block for block in blocks_in(recovered) if self.tree.get(block.id, block.height)])
         # Mining times that passed while the miner was down are lost.
         self._await_instant(self.now_ns)
+
+    def _recover_tip(self, blocks: list[Block]) -> None:
+        """Choose among the persisted `blocks`. Of equally high ones, the one persisted first was seen first."""
+        if type(self).choose_tip is LongestChain.choose_tip:  # it needs no history, and must not draw old ties again
+            self._follow(max(blocks, key=lambda block: block.height, default=GENESIS))
+            return
+        for block in sorted(blocks, key=lambda block: block.height):
+            self._follow_choice(block)
+        if blocks:
+            self.emit(Adopted(self.tip))  # in this order, a tie may have gone the other way
 
     def on_message(self, sender: ReplicaId, message: Message) -> None:
         if type(message) is Mined:
@@ -173,15 +183,34 @@ class LongestChain(ChainReplica):
         weights = self.committee.weights
         return rival_quota(weights[miner] / self._total_power) if 0 <= miner < len(weights) else 0
 
-    def on_held(self, block: Block) -> None:
-        """Mine on `block` if its chain is the longest or wins a tie, and commit any confirmed blocks."""
+    def choose_tip(self, block: Block) -> Block:
+        """Return the block of `self.tree` to mine on, now that `block` has joined it. This is the fork choice.
+
+        It is called once for each block, parents first, and after a restart for all stored blocks again. Return
+        `self.tip` to stay. By default the highest block wins, and `tie_break` or a slot's draw decides a tie.
+        """
         if block.height > self.tip.height:
             self._rivals = 1
-        elif block.height < self.tip.height or not self._wins_tie(block):
-            return
-        self._follow(block)
-        self.emit(Adopted(block))
-        self._confirm()
+            return block
+        if block.height == self.tip.height and self._wins_tie(block):
+            return block
+        return self.tip
+
+    def on_held(self, block: Block) -> None:
+        if self._follow_choice(block):
+            self.emit(Adopted(self.tip))
+            self._confirm()
+
+    def _follow_choice(self, block: Block) -> bool:
+        """Apply the fork choice to a new block, and return True if the tip has changed."""
+        tip = self.choose_tip(block)
+        if tip is not block:
+            if not isinstance(tip, Block) or self.tree.get(tip.id, tip.height) is None:
+                raise TypeError(f"choose_tip must return a block of self.tree, not {reprlib.repr(tip)}")
+            if tip.id == self.tip.id:
+                return False
+        self._follow(tip)
+        return True
 
     def _follow(self, tip: Block) -> None:
         """Make `tip` the block to mine on, and update the queue of unconfirmed blocks."""

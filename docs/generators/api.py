@@ -13,6 +13,7 @@ import quorbit
 from docs.generators.docstrings import definition, format_code, format_members, format_text, members
 from quorbit import application, protocol
 from quorbit.consensus.blocktree import BlockTree
+from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.protocols.raft import Raft
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.node.wire import Envelope
@@ -88,6 +89,8 @@ def protocols_markdown() -> str:
     rows = [f"| `{name}` | `from {base.__module__} import {base.__name__}` |" for name, base in bases.items()]
     of_raft = format_members([members(Raft)[name] for name in ("leads", "transfer_leadership")])
     variants = ["\n".join([_VARIANTS, *rows]), "A variant of Raft may also rely on these members:", of_raft]
+    of_miner = format_members([members(LongestChain)[name] for name in ("tip", "choose_tip")])
+    variants += ["A variant of the longest chain may also rely on `tree`, and on these members:", of_miner]
     return _join([_PROTOCOLS, "\n".join(overview), *sections, *tree, *variants])
 
 

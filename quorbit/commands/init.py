@@ -31,6 +31,8 @@ VARIANT_FILES = {
     "test_my_variant.py": "what it promises",
 }
 """The same for `--from`. These files are in the subfolder `variant`, and are written for HotStuff."""
+FORK_CHOICE_FILES = VARIANT_FILES | {"my_variant.py": "the variant: GHOST, which follows the heaviest subtree"}
+"""The same for `--from longest_chain`, which has no leaders. These files are in the subfolder `fork_choice`."""
 _FOR_RAFT = {"my_variant.py": "raft_variant.py", "test_my_variant.py": "test_raft_variant.py"}
 """The sources that differ for Raft, whose leaders are elected, so that `choose_leaders` decides only the first."""
 _LONGER_RUNS = {
@@ -84,7 +86,8 @@ def init(
     starter, names, page = files("quorbit.starter"), LANGUAGES[language], "writing-a-protocol"
     test = command_line("pytest", folder)
     if base is not None:
-        starter, names, page = starter / "variant", VARIANT_FILES, "variants"
+        subfolder, names = ("fork_choice", FORK_CHOICE_FILES) if base == "longest_chain" else ("variant", VARIANT_FILES)
+        starter, page = starter / subfolder, "variants"
         test += f", {command_line('quorbit', 'sweep', folder / 'study.toml')}"
     elif application:
         starter, names, page = starter / "application", APPLICATION_FILES, "applications"
@@ -113,11 +116,9 @@ def _changes_for(base: str) -> dict[str, str]:
     """Return the replacements that turn the variant of HotStuff into one of the built-in protocol `base`."""
     from quorbit.node.protocol_registry import BUILT_IN
 
-    # The variant chooses leaders, and miners have none.
-    led = [name for name in BUILT_IN if name != "longest_chain"]
-    if base not in led:
-        why = "has no leaders to choose" if base in BUILT_IN else "is not a built-in protocol"
-        raise typer.BadParameter(f"{base} {why}; use one of {', '.join(led)}", param_hint="--from")
+    if base not in BUILT_IN:
+        text = f"{base} is not a built-in protocol; use one of {', '.join(BUILT_IN)}"
+        raise typer.BadParameter(text, param_hint="--from")
     module, _, name = BUILT_IN[base].partition(":")
     changes = {"HotStuff": name, "quorbit.consensus.protocols.hotstuff": module, "=hotstuff,": f"={base},"}
     return changes | {"RaftVariant": "MyVariant"} | _LONGER_RUNS.get(base, {})

@@ -62,7 +62,7 @@ def variant_of(tmp_path):
     sys.modules.pop("my_variant", None)
 
 
-@pytest.mark.parametrize("base", [name for name in BUILT_IN if name != "longest_chain"])
+@pytest.mark.parametrize("base", BUILT_IN)
 def test_a_variant_derives_from_the_chosen_protocol(variant_of, base):
     folder = variant_of(base)
     assert sorted(path.name for path in folder.iterdir()) == sorted(VARIANT_FILES)
@@ -71,13 +71,15 @@ def test_a_variant_derives_from_the_chosen_protocol(variant_of, base):
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("base", ["hotstuff", "raft"])
+@pytest.mark.parametrize("base", ["hotstuff", "raft", "longest_chain"])
 def test_a_variant_passes_its_tests_and_its_study_runs(variant_of, base):
     folder = variant_of(base)
     tests = [test for name, test in runpy.run_path(folder / "test_my_variant.py").items() if name.startswith("test_")]
     assert [test() for test in tests] == [None, None]
     study = run_study(folder / "study.toml", set={"duration_s": 2}, repeat=2, out=folder / "out")
-    assert [mean is not None for mean in study.table()["mean"].to_pylist()] == [True, True]
+    assert [mean is not None for mean in study.table()["mean"].to_pylist()] == [True, True] * (
+        2 if base == "longest_chain" else 1
+    )
 
 
 @pytest.mark.validate
@@ -92,7 +94,7 @@ def test_a_variant_of_a_slow_protocol_runs_for_long_enough(variant_of, base):
 
 @pytest.mark.parametrize(
     ("options", "why"),
-    [("hotstuf", "is not a built-in"), ("longest_chain", "has no leaders"), ("pbft --language go", "leave out")],
+    [("hotstuf", "is not a built-in"), ("pbft --language go", "leave out")],
 )
 def test_a_variant_that_cannot_be_written(tmp_path, capsys, options, why):
     assert main(["init", str(tmp_path), "--from", *options.split()]) == 2

@@ -142,6 +142,19 @@ def test_protocols_with_a_restart(protocol):
     assert assert_same_on_nodes(*at_full_length(tables)).engine.node_deaths == 1
 
 
+def test_a_fork_choice_with_slow_checks_and_a_restart():
+    ghost = "quorbit.starter.fork_choice.my_variant:MyVariant"
+    tables = {
+        "duration_s": 3,
+        "consensus": {"protocol": ghost, "delta_ms": 100, "parameters": {"block_interval_s": 0.05}},
+        "committee": [{"on": "laboratory", "count": 3}],
+        "network": {"model": "fixed", "delay_ms": 60},
+        "compute": {"verify_us": 20_000},
+        "fault": [{"kind": "crash", "target": "replica/1", "window_s": [1.3, 2]}],
+    }
+    assert assert_same_on_nodes(*at_full_length(tables)).consensus.stale_blocks
+
+
 def test_a_restarted_node_stores_what_its_next_restart_needs():
     tables = {
         "duration_s": 3,

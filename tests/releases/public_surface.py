@@ -293,6 +293,11 @@ def replicas():
         yield from (("a Raft", line) for line in signature(".transfer_leadership", raft.transfer_leadership, skip=1))
         made = raft(dataclasses.replace(seat, parameters=raft.Parameters()))
         yield from (("a Raft", f"self.{name}") for name in vars(made) if name == "leads")
+    miner = load_protocol("longest_chain")
+    if hasattr(miner, "choose_tip"):  # earlier releases lack it
+        yield from (("a LongestChain", line) for line in signature(".choose_tip", miner.choose_tip, skip=1))
+        made = miner(dataclasses.replace(seat, parameters=miner.Parameters()))
+        yield from (("a LongestChain", f"self.{name}") for name in vars(made) if name == "tip")
 
 
 # -- around it --------------------------------------------------------------------------------------------------------
