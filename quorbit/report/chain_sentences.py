@@ -11,6 +11,7 @@ from quorbit.report.number_format import (
     counted,
     describe_interval,
     describe_pace,
+    format_estimate,
     format_percent,
     rate_parts,
 )
@@ -28,30 +29,49 @@ NOTABLY_MORE: Final = 0.02
 MOST_CHANGES: Final = 3
 FEWEST_COUNTED, ADVISED_COUNTED = 20, 40
 """A table's stale rate is given from the first number of its own blocks, and the advised run aims at the second."""
+ENOUGH_STALE: Final = 30
+"""A count of fewer stale blocks is uncertain by more than a third."""
+ESTIMATE_FACTOR: Final = 1.25
+"""The usual error of one run's estimate. A count contradicts it from three standard deviations beyond that."""
 
 
-def has_predicted_losses(consensus: ConsensusMetrics) -> bool:
-    return any(share.stale_rate.predicted is not None for share in (consensus.by_committee or {}).values())
+def has_sampled_losses(consensus: ConsensusMetrics) -> bool:
+    """Return True if sample blocks have given each host group's stale rate."""
+    return any(share.stale_rate.estimated is not None for share in (consensus.by_committee or {}).values())
 
 
-def describe_predicted_losses(consensus: ConsensusMetrics) -> list[tuple[str, str, str]]:
-    """Return sentences on the predicted stale rates, each as (beginning, figure, end).
+def leads_with_estimate(consensus: ConsensusMetrics) -> bool:
+    """Return True if some estimated stale rate is too rare to count, and no count speaks against its estimate."""
+    rates = [consensus.stale_rate, *(share.stale_rate for share in (consensus.by_committee or {}).values())]
+    rates = [rate for rate in rates if rate.estimated is not None]
+    return any(rate.count < ENOUGH_STALE for rate in rates) and not any(map(_contradicts_estimate, rates))
+
+
+def _contradicts_estimate(rate: Rate) -> bool:
+    """Compare square roots, because that of a Poisson count has a standard deviation of 0.5."""
+    expected = rate.of * (rate.estimated or 0.0)
+    lower, higher = sorted((expected, rate.count))
+    return math.sqrt(higher) - math.sqrt(ESTIMATE_FACTOR * lower) > 3 * 0.5
+
+
+def describe_estimated_losses(consensus: ConsensusMetrics) -> list[tuple[str, str, str]]:
+    """Return sentences on the estimated stale rates, each as (beginning, figure, end).
 
     If several tables mine, those of `_named_tables` are compared with the others.
     """
     mining = {name: share for name, share in (consensus.by_committee or {}).items() if share.power_share}
-    if len(mining) == 1:
-        rate = _format_rate(consensus.stale_rate.predicted or 0.0)
-        return [("A predicted ", rate, f" of the blocks go stale{describe_interval(consensus)}.")]
+    if len(mining) == 1 or not has_sampled_losses(consensus):
+        rate = format_estimate(consensus.stale_rate.estimated or 0.0)
+        return [("About ", rate, f" of the blocks go stale{describe_interval(consensus)}.")]
     sentences: list[tuple[str, str, str]] = []
-    for name in _named_tables(mining, lambda rate: rate.predicted):
-        others = _format_rate(_mean_rate([share for other, share in mining.items() if other != name]))
+    for name in _named_tables(mining, lambda rate: rate.estimated):
+        others = format_estimate(_mean_rate([share for other, share in mining.items() if other != name]))
         interval = "" if sentences else describe_interval(consensus)
-        own, contact = _format_rate(mining[name].stale_rate.predicted or 0.0), mining[name].out_of_contact
+        own, contact = format_estimate(mining[name].stale_rate.estimated or 0.0), mining[name].out_of_contact
         waits = "" if contact is None else f" {format_percent(round(contact, 2))} of its blocks wait for a contact."
         sentences.append(
             (
-                f'Host group "{name}" loses a predicted ',
+                f'Host group "{name}" loses an estimated ',
                 own,
                 f" of its blocks, and the others {others}{interval}.{waits}",
             )
@@ -90,11 +110,10 @@ def describe_counted_losses(result: Result) -> Iterator[tuple[str, str, str]]:
             blocks = math.ceil(ADVISED_COUNTED / power) + (result.running.depth or 1)
             own = counted(rate.of, "block")
             seen = f"lost {rate.count} of its {own}" if rate.count else f"has {own} to count"
-            why = f"there is no prediction, and it {seen}"
             advice = f"--set duration_blocks={blocks} gives it about {ADVISED_COUNTED}"
             if any(fault.end_s is not None and not fault.recurs for fault in result.scenario.active_faults):
                 advice += ", but a fault that ends weighs less in a longer run, unless its every_s repeats it"
-            yield "This run is ", "too short to tell", f' what host group "{name}" loses: {why}; {advice}.'
+            yield "This run is ", "too short to tell", f' what host group "{name}" loses: it {seen}; {advice}.'
         elif rate.of:
             figure, *evidence = rate_parts(rate, "blocks")
             yield f'Host group "{name}" lost ', figure, f" of its blocks ({'; '.join(filter(None, evidence))})."
@@ -103,13 +122,8 @@ def describe_counted_losses(result: Result) -> Iterator[tuple[str, str, str]]:
 
 
 def _mean_rate(shares: list[CommitteeShare]) -> float:
-    lost = sum(share.power_share * (share.stale_rate.predicted or 0.0) for share in shares)
+    lost = sum(share.power_share * (share.stale_rate.estimated or 0.0) for share in shares)
     return lost / sum(share.power_share for share in shares)
-
-
-def _format_rate(share: float) -> str:
-    """Format a predicted rate with two digits, which is as much as its sample blocks give."""
-    return f"{float(f'{100 * share:.2g}'):g} %"
 
 
 def describe_real_chain(result: Result) -> Iterator[str]:

@@ -8,7 +8,7 @@ from rich.table import Table
 from rich.text import Text
 
 from quorbit.measure.statistics import Rate, proportion
-from quorbit.report.number_format import counted, format_percent, interval_text, number
+from quorbit.report.number_format import counted, format_estimate, format_percent, interval_text, number
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
@@ -26,11 +26,14 @@ def committee_table(consensus: ConsensusMetrics, *, verbose: bool = False) -> Ta
     if len(shares) < 2:
         return table
     losses = {name: _losses(share, consensus) for name, share in shares.items()}
-    worst = sorted(shares, key=lambda name: max(rate.low or 0.0 for rate in losses[name].values()), reverse=True)
+    worst = sorted(
+        shares, key=lambda name: max(rate.estimated or rate.low or 0.0 for rate in losses[name].values()), reverse=True
+    )
     shown = [name for name in shares if verbose or name in worst[:MOST_ROWS]]
     rows = [
         {
             weight_heading(consensus): format_percent(shares[name].power_share),
+            "Estimated stale rate": _estimate(shares[name].stale_rate),
             **{heading: _counts(rate) for heading, rate in losses[name].items()},
             **(_details(shares[name]) if verbose else {}),
         }
@@ -93,6 +96,10 @@ def _losses(share: CommitteeShare, consensus: ConsensusMetrics) -> dict[str, Rat
         "Wrong votes": wrong,
         "Missed signatures": share.missed_signatures or empty,
     }
+
+
+def _estimate(rate: Rate) -> str:
+    return _NOTHING if rate.estimated is None else format_estimate(rate.estimated)
 
 
 def _counts(rate: Rate) -> str:

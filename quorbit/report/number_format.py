@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
+from decimal import Decimal
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
@@ -131,16 +132,25 @@ def format_percent(value: float | None) -> str:
     return "–" if value is None else f"{100 * value:.3g} %"
 
 
-def describe_rate(found: Rate, of: str) -> str:
+def describe_rate(found: Rate, of: str, *, with_theory: bool = True) -> str:
     """Format the measured rate `found`, such as "4.5 % (45 of 1,000 blocks; 95 % interval 3.4 to 6.0 %)".
 
-    `of` is the noun for the counted things, here "blocks". A predicted rate is appended if there is one.
+    `of` is the noun for the counted things, here "blocks". An estimate comes first, and a prediction last.
     """
     figure, counts, interval = rate_parts(found, of)
     if not counts:
         return figure
-    theory = "" if found.predicted is None else f"; predicted {_format_prediction(found.predicted)}"
-    return f"{figure} ({'; '.join(filter(None, (counts, interval)))}){theory}"
+    text = f"{figure} ({'; '.join(filter(None, (counts, interval)))})"
+    if found.estimated is not None:
+        text = f"estimated {format_estimate(found.estimated)}; counted {text}"
+    if with_theory and found.predicted not in (None, found.estimated):  # sample blocks give both
+        text += f"; predicted {_format_prediction(found.predicted or 0.0)}"
+    return text
+
+
+def format_estimate(share: float) -> str:
+    """Format an estimated rate with two digits, which is as much as a few blocks give."""
+    return f"{Decimal(f'{100 * share:#.2g}'):f} %" if share else "0 %"
 
 
 def rate_parts(found: Rate, of: str) -> tuple[str, str, str]:

@@ -274,6 +274,13 @@ def _recovery(found: FaultRecovery, hosts: str) -> Iterator[str]:
         yield f"{format_precise_time(found.level_ms)} after it, a new block was final at all {hosts}"
 
 
+def fork_rows(consensus: ConsensusMetrics, *, with_theory: bool) -> Iterator[tuple[str, str]]:
+    """Yield (heading, text) for a longest chain's two rates."""
+    yield "Stale rate", describe_rate(consensus.stale_rate, "blocks", with_theory=with_theory)
+    forks = describe_rate(consensus.fork_rate, "heights", with_theory=with_theory)
+    yield "Fork rate", forks + describe_interval(consensus)
+
+
 def _add_blocks(table: Table, result: Result) -> None:
     consensus = result.consensus
     unsent = int(unsent_blocks(result.blocks, consensus.main_chain).sum())
@@ -288,8 +295,8 @@ def _add_blocks(table: Table, result: Result) -> None:
     for name, text in leader_rows(result):
         table.add_row(name, text)
     if consensus.reversals is not None or result.bound.fork_rate is not None:  # a longest chain
-        table.add_row("Fork rate", describe_rate(consensus.fork_rate, "heights") + describe_interval(consensus))
-        table.add_row("Stale rate", describe_rate(consensus.stale_rate, "blocks"))
+        for name, text in fork_rows(consensus, with_theory=True):
+            table.add_row(name, text)
     _add_reversals(table, consensus)
     if consensus.heads is not None:
         table.add_row("Heads", head_row(consensus.stale_rate, consensus.heads))

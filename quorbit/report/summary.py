@@ -22,7 +22,7 @@ from quorbit.report.answer import (
 from quorbit.report.committee_table import committee_table
 from quorbit.report.cross_check_sentences import full_run_options, summarise_cross_check
 from quorbit.report.membership_rows import membership_rows
-from quorbit.report.number_format import counted, describe_interval, describe_rate, time_text
+from quorbit.report.number_format import counted, time_text
 from quorbit.report.run_tables import (
     BAD,
     add_faults,
@@ -33,6 +33,7 @@ from quorbit.report.run_tables import (
     describe_throughput,
     describe_traffic,
     facts_table,
+    fork_rows,
     is_overloaded,
     lead_in_rows,
     leader_rows,
@@ -95,7 +96,7 @@ def _measurements(result: Result) -> Iterator[tuple[str, str]]:
     if consensus.reversals is None:
         yield "Stale blocks", f"{consensus.stale_blocks:,} of {consensus.stale_rate.of:,}"
     elif consensus.fork_rate.value is not None:
-        yield "Fork rate", describe_rate(consensus.fork_rate, "heights") + describe_interval(consensus)
+        yield from fork_rows(consensus, with_theory=False)
     if result.running.transactions_per_s:
         overloaded = ", overloaded" if is_overloaded(result) else ""
         yield "Throughput", describe_throughput(result) + overloaded
