@@ -3,6 +3,7 @@
 Two blocks are rivals if neither miner knew the other's block when it chose its parent. So the time in which a rival can
 appear is the rival's delay to the miner plus the block's delay to the rival, each with its `build_ms`. The miner of the
 next block decides the race. Rivals appear as a Poisson process, and races of three or more blocks are approximated.
+Where those are frequent, `simulated_races.py` takes over.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from quorbit.bounds.simulated_races import simulate_races
 from quorbit.measure.stale_shares import MOST_STALE
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 
@@ -18,6 +20,10 @@ HELD_UP: Final = 10
 """A block has waited for a contact if it took this many times the median delay, and more than a second."""
 NEVER_S: Final = 1e9
 """The delay of a block that never arrives."""
+LEAST_RACING_POWER: Final = 0.03
+"""Miners that lose often are counted as if they had at least this power together, so that they find enough blocks."""
+FORMULA_BLOCKS: Final = 100
+"""The formula is about as precise as a count of this many stale blocks, and gets that weight against a count."""
 
 
 class Samples(NamedTuple):
@@ -43,6 +49,7 @@ class MiningRules(NamedTuple):
     """The wait before a miner asks for the missing parent of a block."""
     first_seen: bool
     """True if a miner keeps the block that it saw first; False if every block of a tie is as likely to win."""
+    seed: int = 0
 
 
 class Losses(NamedTuple):
@@ -50,8 +57,8 @@ class Losses(NamedTuple):
 
     stale: FloatArray
     held_up: BoolArray
-    in_range: bool
-    """False if some miner's races are too frequent for the formula."""
+    forks_per_stale_block: float
+    """Less than 1 if heights have several stale blocks."""
 
 
 def predict_losses(samples: Samples, rules: MiningRules, intermittent: BoolArray) -> Losses:
@@ -79,13 +86,38 @@ def predict_losses(samples: Samples, rules: MiningRules, intermittent: BoolArray
                 stale[sample] = -ceiling * np.expm1(-winners / ceiling) if winners else 0.0
             else:
                 stale[sample] = _lose_by_draw(before_s, after_s, per_s, rules.slot_s)
-    in_contact = samples.miner[~held_up]
-    in_range = (np.bincount(in_contact, stale[~held_up]) <= MOST_STALE * np.bincount(in_contact)).all()
+    stale, forks_per_stale_block = _with_frequent_races(stale, samples, known_s, ~held_up, rules)
     for miner in np.flatnonzero(intermittent):
         own = samples.miner == miner
         lost = np.median(delay_s[own][:, ~intermittent], axis=1) >= NEVER_S
         stale[own] += (1 - stale[own]) * _still_behind(samples.sent_s[own], lost, rules)
-    return Losses(stale, held_up, bool(in_range))
+    return Losses(stale, held_up, forks_per_stale_block)
+
+
+def _with_frequent_races(
+    stale: FloatArray, samples: Samples, known_s: FloatArray, in_contact: BoolArray, rules: MiningRules
+) -> tuple[FloatArray, float]:
+    """Correct the formula's values if some miner is beyond its range. Also return the forks per stale block."""
+    rows = np.flatnonzero(in_contact)
+    miners = samples.miner[rows]
+    is_frequent = (np.bincount(miners, stale[rows]) > MOST_STALE * np.bincount(miners))[miners]
+    if not is_frequent.any():
+        return stale, 1.0
+    power = samples.power[rows]
+    races = simulate_races(miners, known_s[rows], power, rules)
+    forks_per_stale_block = max(1, races.forked_heights) / max(1, int(races.stale.sum()))
+
+    # The other miners lose too rarely to count each, so only their total is corrected.
+    stale, rare = stale.copy(), rows[~is_frequent]
+    expected = (stale[rare] * races.mined[~is_frequent]).sum()
+    stale[rare] *= (races.stale[~is_frequent].sum() + FORMULA_BLOCKS) / (expected + FORMULA_BLOCKS)
+
+    least_power = is_frequent * LEAST_RACING_POWER / is_frequent.sum()
+    if (power < least_power).any():
+        races = simulate_races(miners, known_s[rows], np.maximum(power, least_power), rules)
+    counted = is_frequent & (races.mined > 0)
+    stale[rows[counted]] = races.stale[counted] / races.mined[counted]
+    return stale, forks_per_stale_block
 
 
 def _still_behind(sent_s: FloatArray, lost: BoolArray, rules: MiningRules) -> FloatArray:

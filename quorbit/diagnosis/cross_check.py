@@ -76,7 +76,7 @@ class ScaledLoss(ReportPart, frozen=True, kw_only=True):
     ratio: float
     """Its rate under the fuller model, divided by that under the scenario's own, from a few sample blocks."""
     estimate: float
-    """The run's predicted rate, multiplied by `ratio`. Above 0.1, both are beyond the formula's range."""
+    """The run's predicted rate, multiplied by `ratio`. Above 0.1, that product is too rough to quote."""
 
     @property
     def in_range(self) -> bool:

@@ -15,8 +15,8 @@ from quorbit.measure.statistics import Rate, proportion
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 
 MOST_STALE: Final = 0.1
-"""The highest stale rate of any miner in contact that is predicted. The relative error can be as large as the rate
-itself, and twice that with two miners."""
+"""The stale rate up to which the formula of two rivals holds, and losses are in proportion to delays. The formula's
+relative error can be as large as the rate itself, and twice that with two miners."""
 UNEVEN_FACTOR: Final = 3
 """Losses are uneven if some replicas' stale rate is at least this many times that of the other honest replicas."""
 FALSE_ALARM: Final = 0.001

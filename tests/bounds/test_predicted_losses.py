@@ -10,6 +10,7 @@ from quorbit.bounds.stale_races import MiningRules, Samples, predict_losses
 from quorbit.report.answer import answer
 from tests.cases import sample
 from tests.laboratory import ZERO_LOAD
+from tests.simulation import test_busy_miners as busy
 
 
 def miners(tmp_path, blocks, up_ms, down_ms, own=None, **parameters):
@@ -50,7 +51,7 @@ def test_a_miner_that_found_no_block_has_the_rate_of_the_closed_form(tmp_path):
     window_s = 0.85 * (1.1 + 0.5 - 0.15) + (0.35**2 + 0.25**2 + 0.15**2 + 0.1**2) / 0.85 * 0.15
     expected = -math.expm1(-0.85 * window_s / 15)
     assert result.consensus.by_committee["mine"].stale_rate.predicted == pytest.approx(expected, rel=0.01)
-    assert answer(result).headline.startswith('Host group "mine" loses a predicted 6.9 % of its blocks, and the oth')
+    assert answer(result).headline.startswith('Host group "mine" loses an estimated 6.9 % of its blocks, and the oth')
 
 
 def test_a_delay_within_the_slot_costs_nothing(tmp_path):
@@ -62,17 +63,71 @@ def test_a_delay_within_the_slot_costs_nothing(tmp_path):
     assert late == pytest.approx(3 * near, rel=0.03), "the slots before and after its own"
 
 
-def test_frequent_forks_are_not_predicted(tmp_path):
-    result = miners(tmp_path, 60, 50, 50, build_ms=8000)
-    assert result.consensus.stale_rate.predicted is None
-    assert any("forks are too frequent" in warning for warning in result.warnings)
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    "case",
+    [
+        {"up_ms": 50, "down_ms": 50, "build_ms": 8000},
+        {"up_ms": 50, "down_ms": 50, "own": {"build_ms": 5000}},
+        {"up_ms": 4000, "down_ms": 4000, "tie_break": "uniform"},
+        {"up_ms": 4100, "down_ms": 4100, "slot_ms": 2000},
+        {"up_ms": 4000, "down_ms": 4000, "block_interval_s": 3},
+    ],
+    ids=["all_slow", "one_slow", "random_ties", "slots", "beyond_the_interval"],
+)
+@pytest.mark.ci_cases("all_slow", "slots")
+def test_frequent_losses_are_estimated_as_long_runs_count_them(tmp_path, case):
+    result = miners(tmp_path, sample(2000, 8000), **case)
+    assert result.consensus.by_committee["mine"].stale_rate.estimated > 0.15
+    assert_counted_as_predicted(result, slack=0.005)
+    assert result.consensus.fork_rate.estimated == pytest.approx(result.consensus.fork_rate.value, abs=0.035)
 
 
-def test_one_miner_outside_the_range_is_enough_to_withhold_the_prediction(tmp_path):
-    """The mean of all miners is about 5 %."""
-    result = miners(tmp_path, 12, 50, 50, own={"build_ms": 5000})
-    assert result.consensus.by_committee["mine"].stale_rate.predicted is None
-    assert any("a miner loses over 10 %" in warning for warning in result.warnings)
+@pytest.mark.validate
+def test_a_tiny_miner_loses_every_race_and_costs_the_others_nothing():
+    """It is a quarter of an interval away, so that any block within half an interval beats its own."""
+    power = np.array([1 - 1e-7, 1e-7])
+    samples = Samples(np.arange(2), np.arange(2.0), 0.25 * (1 - np.eye(2)), power)
+    rules = MiningRules(power, np.zeros(2), interval_s=1, slot_s=0, fetch_s=1, first_seen=True)
+    large, tiny = predict_losses(samples, rules, np.zeros(2, dtype=bool)).stale
+    assert tiny == pytest.approx(-math.expm1(-0.5), rel=0.1)
+    assert large < 1e-6
+
+
+@pytest.mark.validate
+def test_a_far_minority_loses_what_2500_blocks_counted():
+    near, far = ["02/02", "02/03", "03/02"], ["00/07", "01/09", "03/08", "04/06", "05/10"]
+    tables = {
+        "constellation": "iridium",
+        "duration_blocks": 20,
+        "network": {"model": "full"},
+        "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 5}},
+        "workload": {"block_bytes": 400_000},
+        "committee": [
+            {"name": "large", "on": "orbit", "select": [f"sat/s1/{each}" for each in near], "weight": 5},
+            {"name": "small", "on": "orbit", "select": [f"sat/s1/{each}" for each in far]},
+        ],
+    }
+    shares = simulate(make_scenario(tables)).consensus.by_committee
+    assert [each.stale_rate.estimated for each in shares.values()] == pytest.approx([0.023, 0.144], rel=0.2)
+
+
+def named_miners(settings):
+    groups = [{"name": f"pool{number}", "on": "laboratory", "count": 1} for number in range(8)]
+    return simulate(busy.miners(20, settings | {"committee": groups}))
+
+
+def test_the_samples_of_many_host_groups_do_not_queue_behind_one_another():
+    behind_s = 0.21 * 7 / 8
+    for share in named_miners(busy.CHECKING).consensus.by_committee.values():
+        assert share.stale_rate.estimated == pytest.approx(behind_s / (2 + behind_s), rel=0.03)
+
+
+def test_samples_do_not_stand_for_blocks_that_wait_for_executions():
+    result = named_miners(busy.EXECUTING)
+    assert result.consensus.by_committee["pool0"].stale_rate.estimated is None
+    assert result.consensus.stale_rate.estimated > 0.006, "the delay alone gives 0.44 %"
+    assert any("earlier ones are executed" in warning for warning in result.warnings)
 
 
 @pytest.mark.parametrize("count", [2, 4, 30])

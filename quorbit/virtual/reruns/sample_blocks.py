@@ -23,7 +23,6 @@ from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChain
 from quorbit.consensus.replica import Recovered, Replica
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_log import NOT_YET
-from quorbit.measure.stale_shares import MOST_STALE
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.scenario.dishes import SLOT_S
 from quorbit.virtual.assemble import assemble
@@ -51,6 +50,8 @@ MOST_INTERMITTENT_POWER: Final = 0.25
 """With more power than this out of contact, the other miners' chain no longer wins almost always."""
 MOST_SAMPLING_ERROR: Final = 0.25
 """The largest standard error, as a share of a table's rate, with which that rate is still predicted."""
+MOST_EXECUTION_WAIT: Final = 0.1
+"""The share of a block's mean delay that it may wait for the execution of others. Sample blocks are not executed."""
 
 
 class _Planned(NamedTuple):
@@ -70,7 +71,9 @@ def with_predicted_losses(result: Result, setup: Setup) -> Result:
     rules, groups = _rules_of(setup), np.array(setup.world.groups)
     if rules is None:
         return _without_prediction(result, "the miners break ties in different ways")
-    world = _sampled_world(setup.world, result, rules.interval_s * SAMPLES)
+    if _waits_for_execution(result, setup, rules):
+        return _without_prediction(result, "blocks wait while earlier ones are executed; count it in a longer run")
+    world = _sampled_world(setup.world, result, _sampling_time_s(result, rules, groups))
     intermittent = _find_intermittent(world, rules.power)
     if intermittent.any():
         world = _sampled_world(setup.world, result, INTERMITTENT_S, INTERMITTENT_S)
@@ -89,9 +92,6 @@ def with_predicted_losses(result: Result, setup: Setup) -> Result:
     if _rests_on_few_samples(losses.stale[steady], groups[samples.miner[steady]]):
         why = "it would rest on a few sample blocks, such as those that met an outage; count it in a longer run"
         return _without_prediction(result, why)
-    if not losses.in_range:
-        why = f"forks are too frequent for the formula, since a miner loses over {100 * MOST_STALE:g} % of its blocks"
-        return _without_prediction(result, f"{why}; count them in a longer run")
     return msgspec.structs.replace(result, consensus=_with_losses(result.consensus, samples, losses, groups))
 
 
@@ -144,7 +144,7 @@ def _asks_for_prediction(setup: Setup) -> bool:
 
 def _without_prediction(result: Result, why: str) -> Result:
     return msgspec.structs.replace(
-        result, warnings=[*result.warnings, f"no host group's stale rate is predicted: {why}"]
+        result, warnings=[*result.warnings, f"no host group's stale rate is estimated: {why}"]
     )
 
 
@@ -161,7 +161,28 @@ def _rules_of(setup: Setup) -> MiningRules | None:
         slot_s=shared.slot_ms / 1e3,
         fetch_s=setup.config.delta_ns / SECOND_NS,
         first_seen=shared.tie_break == "first_seen" and not shared.slot_ms,
+        seed=setup.scenario.seed,
     )
+
+
+def _waits_for_execution(result: Result, setup: Setup, rules: MiningRules) -> bool:
+    transactions = np.mean(result.blocks["transactions"].to_numpy())
+    each_ns = np.array([setup.config.cpu_of(host).execute_ns for host in range(setup.hosts)])
+    execution_s = transactions * each_ns[rules.power > 0].max() / SECOND_NS
+    # A block finds a CPU busy for this share of the time, and then waits for half an execution, at either end.
+    wait_s = execution_s / rules.interval_s * execution_s
+    delay_s = (result.propagation.mean_weighted_ms or 0.0) / 1e3 + rules.build_s.mean()
+    return bool(wait_s > MOST_EXECUTION_WAIT * delay_s)
+
+
+def _sampling_time_s(result: Result, rules: MiningRules, groups: IntArray) -> float:
+    """Return the time in which to send the samples, so that they queue behind one another no more than blocks do."""
+    tables, spread_ms = len(np.unique(groups[rules.power > 0])), result.propagation.t90_ms
+    if tables == 1 or spread_ms is None:
+        return SAMPLES * rules.interval_s
+    gap_s = min(spread_ms.p50 / 1e3, rules.interval_s)
+    round_s = 2 * tables * gap_s / SAMPLED_SHARE  # all tables send within half a round
+    return SAMPLES * max(rules.interval_s, round_s)
 
 
 def _sampled_world(world: World, result: Result, least_s: float, most_s: float = np.inf) -> World:
@@ -172,9 +193,8 @@ def _sampled_world(world: World, result: Result, least_s: float, most_s: float =
         sizes = {"block_bytes": size_bytes, "block_max_bytes": size_bytes} if size_bytes else {}
         workload = workload.model_copy(update={"transactions_per_s": 0.0, "block_bytes_of": None, **sizes})
     # Faults and listed contacts or delays belong to the run's own period.
-    timed = (
-        any(not fault.of_dish for fault in scenario.active_faults) or scenario.network.file or scenario.network.bookings
-    )
+    listed = (scenario.network.file and not world.delays.constant) or scenario.network.bookings
+    timed = listed or any(not fault.of_dish for fault in scenario.active_faults)
     duration_s = scenario.duration_s if timed else min(max(scenario.duration_s, least_s), most_s)
     changed = {"workload": workload, "client": (), "duration_s": duration_s}
     scenario = scenario.model_copy(update=changed)
@@ -300,7 +320,7 @@ def _with_losses(found: ConsensusMetrics, samples: Samples, losses: Losses, grou
             rate = change(share.stale_rate, predicted=stale, estimated=stale)
             shares[name] = change(share, stale_rate=rate, out_of_contact=held_up or None)
     stale = float(np.average(losses.stale, weights=samples.power))
-    forks = stale / (1 - stale)
+    forks = min(1.0, losses.forks_per_stale_block * stale / (1 - stale))
     return change(
         found,
         by_committee=shares,
