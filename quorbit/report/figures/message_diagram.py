@@ -8,24 +8,20 @@ import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.report.figures.canvas import (
-    DIM,
     FINAL,
     FULL_IN,
     HELD,
     INK,
     LOST,
     OTHER,
-    RULE,
     VOTE,
     add_legend,
-    new_figure,
     segments,
     set_axes_title,
-    shorten_labels,
     styled,
 )  # fmt: skip
+from quorbit.report.figures.lanes import MOST_NAMED, dot_size, new_lanes, set_time_axis
 from quorbit.report.figures.message_log import MessageLog, ends_on_receipt, message_log
-from quorbit.report.figures.scales import format_axis_ticks
 from quorbit.report.number_format import time_text
 from quorbit.time_units import TimeUnit, clock_unit, unit_of
 
@@ -35,8 +31,6 @@ if TYPE_CHECKING:
 
     from quorbit.result.model import Result
 
-MOST_NAMED: Final = 16
-"""Lanes are labelled with their replica's endpoint only if there are at most this many."""
 KIND_COLOURS: Final = (HELD, VOTE, OTHER, INK)
 """Colours of the message kinds, in order of first appearance. All further kinds share the last colour."""
 STUB: Final = 0.3
@@ -53,29 +47,14 @@ def messages(result: Result, width_in: float = FULL_IN, block: int | None = None
     log = message_log(result)
     chosen = default_block(result, log) if block is None else _find_recorded_block(result, log, block)
     lanes = len(log.replicas)
-    named = lanes <= MOST_NAMED
-    height_in = min(1.1 + 0.3 * lanes, 0.55 * width_in) if width_in > 5 else min(1.1 + 0.22 * lanes, 3.4)
-    endpoints, names_in = shorten_labels(result.replicas["endpoint"].take(log.replicas).to_pylist(), width_in)
-    figure, axes = new_figure(width_in, height_in, left_in=0.12 + named * names_in)
     place, unit = lane_order(log, chosen), unit_of(log.end_ms[chosen])
-    axes.hlines(range(lanes), 0, 1, color=RULE, lw=0.5, transform=axes.get_yaxis_transform(), gid="lanes")
+    endpoints = result.replicas["endpoint"].take(log.replicas).to_pylist()
+    names = dict(zip(place[:-1].tolist(), endpoints, strict=True))
+    figure, axes = new_lanes(width_in, lanes, names if lanes <= MOST_NAMED else {})
     _draw_messages(axes, log, chosen, place, unit)
-    _draw_states(axes, log, chosen, place, unit, size=3.6 if lanes < 12 * height_in else 2.4)
-    if named:
-        for slot, name in enumerate(endpoints):
-            axes.text(
-                -0.008, place[slot], name, transform=axes.get_yaxis_transform(), ha="right", va="center",
-                color=DIM, gid=f"lane{place[slot]}",
-            )  # fmt: skip
-    axes.grid(visible=True, axis="x")
-    axes.set_yticks([])
-    axes.set_ylim(lanes - 0.3, -0.7)
-    end = log.end_ms[chosen] / unit.ms
-    axes.set_xlim(-0.01 * end, 1.02 * end)
-    axes.xaxis.set_gid("time")
-    format_axis_ticks(axes.xaxis, unit)
+    _draw_states(axes, log, chosen, place, unit, dot_size(figure, lanes))
+    set_time_axis(axes, log.end_ms[chosen], "proposal")
     set_axes_title(axes, block_title(result, log, chosen), from_edge=True, gid="title")
-    axes.set_xlabel(f"Time since proposal ({unit.name})")
     _legend(axes, log)
     return figure
 
