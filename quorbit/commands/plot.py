@@ -62,7 +62,8 @@ def plot(
     block: Annotated[
         str | None,
         typer.Option(
-            metavar="BLOCK", help="With the figure `messages`: height of a block, or the first digits of its hash."
+            metavar="BLOCK",
+            help="With the figure `messages` or `race`: height of a block, the first digits of its hash, or `stale`.",
         ),
     ] = None,
     value_name: ValueName = None,
@@ -107,8 +108,8 @@ def plot(
 
 
 def _check_options_of(figure: str, block: str | None, value_name: str | None) -> None:
-    if block is not None and figure != "messages":
-        raise typer.BadParameter("goes with the figure messages", param_hint="--block")
+    if block is not None and figure not in ("messages", "race"):
+        raise typer.BadParameter("goes with the figure messages or race", param_hint="--block")
     if value_name is not None and figure != "values":
         raise typer.BadParameter("goes with the figure values", param_hint="--name")
 

@@ -1,6 +1,7 @@
 """`quorbit trace`: prints the messages and actions of replicas in a run as readable lines."""
 
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -16,11 +17,14 @@ from quorbit.time_units import parse_seconds
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
+    from quorbit.report.races import Race
     from quorbit.report.trace.excerpts import Excerpt
     from quorbit.result.model import Result
 
 MOST_LINES: Final = 200
 """Maximum number of lines printed as text. `--json` prints all of them."""
+MOST_REPLICAS: Final = 20
+"""Size of the sample of replicas whose receptions are printed for a race, besides its miners."""
 
 
 def _seconds(written: str | float) -> float:
@@ -41,7 +45,11 @@ def trace(
         ),
     ] = LATEST_RUN,
     block: Annotated[
-        str | None, typer.Option(metavar="B", help="Show one block, by its height or the first digits of its hash.")
+        str | None,
+        typer.Option(
+            metavar="B",
+            help="Show one block, by its height or the first digits of its hash, or `stale` for a typical fork.",
+        ),
     ] = None,
     replica: Annotated[
         list[int] | None, typer.Option(metavar="N …", min=0, help="Show the events and messages of these replicas.")
@@ -66,23 +74,45 @@ def trace(
     if between and (len(between) != 2 or between[0] > between[1]):
         raise typer.BadParameter("needs two times, the earlier one first", param_hint="--between")
     window_s = (between[0], between[1]) if between else None
+    replicas = frozenset(replica or ())
     if is_script(run):
         found, _ = play_script(run, block=block, replica=replica, between=between)
-    else:
-        with ProgressLine("reading the run") as line:
-            result = _result(run, line)
-        load_run_protocol(result.scenario)
-        with ProgressLine("reading the run") as line:
-            found = _excerpt(result, block, frozenset(replica or ()), window_s, around is not None, line)
+        _print_trace(found, None, replicas, as_json)
+        return DONE
+    with ProgressLine("reading the run") as line:
+        result = _result(run, line)
+    load_run_protocol(result.scenario)
+    with ProgressLine("reading the run") as line:
+        found, race = _excerpt(result, block, replicas, window_s, around is not None, line)
+    _print_trace(found, race, replicas, as_json)
+    if not as_json:
+        _point_to_races(result)
+    return DONE
+
+
+def _print_trace(found: "Excerpt", race: "Race | None", replicas: frozenset[int], as_json: bool) -> None:
+    from quorbit.report.race_tables import race_as_json
+
     warn([found.doubt] if found.doubt else [])
     if as_json:
         events = [{"at_s": each.at_s, "replicas": each.replicas, "text": each.text} for each in found.lines]
-        print_json({"about": found.about or None, "doubt": found.doubt or None, "events": events})
-        return DONE
+        rivals = None if race is None else race_as_json(race)
+        print_json({"about": found.about or None, "doubt": found.doubt or None, "events": events, "race": rivals})
+        return
+    if race is not None:
+        print_table(_race_tables(race, replicas))
     print_table(_table(found))
     if (more := len(found.lines) - MOST_LINES) > 0:
         print(f"{more:,} more lines; --between, --block and --replica show less, --json all", file=sys.stderr)
-    return DONE
+
+
+def _point_to_races(result: "Result") -> None:
+    from quorbit.report.race_tables import list_heights
+    from quorbit.report.races import Races
+
+    races = Races(result)
+    if races.heights:
+        print(f"{list_heights(races)}; --block shows each", file=sys.stderr)
 
 
 def _result(run: Path, line: ProgressLine) -> "Result":
@@ -108,14 +138,14 @@ def _excerpt(
     window_s: tuple[float, float] | None,
     around: bool,
     line: ProgressLine,
-) -> "Excerpt":
-    """Return the events of a run that the options of `quorbit trace` select.
+) -> "tuple[Excerpt, Race | None]":
+    """Return the events of a run that the options of `quorbit trace` select, and the race of `block`, if any.
 
     If no option is set, return the events that led to the run's failure. If the run did not fail, return the events of
     its first final block.
     """
     from quorbit.report.replay import RunReplayer
-    from quorbit.report.trace.excerpts import Selection, around_failure, excerpt, find_blocks, first_final
+    from quorbit.report.trace.excerpts import Selection, around_failure, excerpt, find_blocks, find_race, first_final
 
     chosen = block is not None or bool(replicas) or window_s is not None
     if around and chosen:
@@ -125,7 +155,7 @@ def _excerpt(
     if window_s is not None and window_s[0] > (end_s := result.engine.virtual_s):
         raise typer.BadParameter(f"{window_s[0]:g}: the run ends after {end_s:g} s", param_hint="--between")
     if not chosen and (found := around_failure(result, progress=line)) is not None:
-        return found
+        return found, None
     if around:
         raise typer.BadParameter(_explain_missing_violation(result), param_hint="--around")
     about = ""
@@ -135,13 +165,44 @@ def _excerpt(
         blocks = frozenset[str]() if block is None else find_blocks(result, block)
     except LookupError as error:
         raise typer.BadParameter(str(error.args[0]), param_hint="--block") from None
-    return excerpt(RunReplayer(result, progress=line), Selection(blocks, replicas, window_s), about)
+    race = find_race(result, blocks) if chosen else None
+    if race is not None:
+        blocks = frozenset(rival.block for rival in race.rivals)
+    return excerpt(RunReplayer(result, progress=line), Selection(blocks, replicas, window_s), about), race
 
 
 def _explain_missing_violation(result: "Result") -> str:
     if result.ok:
         return "nothing failed in this run"
     return f"no single event made this run fail: {'; '.join(result.safety.violations)}"
+
+
+def _race_tables(race: "Race", replicas: frozenset[int]) -> "RenderableType":
+    """Build the tables of a race's blocks, and of their receptions by `replicas`, or else by a sample."""
+    from rich.console import Group
+    from rich.text import Text
+
+    from quorbit.report.race_tables import RIVAL_COLUMNS, describe_race, receipt_rows, rival_rows
+
+    shown = sorted(replicas) or race.sample_replicas(MOST_REPLICAS).tolist()
+    blocks = _headed_table(RIVAL_COLUMNS, rival_rows(race))
+    receipts = _headed_table(("Replica", "Received, after the first proposal"), receipt_rows(race, shown))
+    parts: list[RenderableType] = [Text(describe_race(race), "bold"), "", blocks, "", receipts]
+    committee_size = race.held_ms.shape[1]
+    if not replicas and len(shown) < committee_size:
+        parts.append(f"{len(shown)} of {committee_size:,} replicas; --replica shows others, --json all")
+    return Group(*parts, "")
+
+
+def _headed_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> "RenderableType":
+    from rich.table import Table
+
+    table = Table(box=None, pad_edge=False)
+    for name in head:
+        table.add_column(name, overflow="fold")
+    for row in rows:
+        table.add_row(*row)
+    return table
 
 
 def _table(found: "Excerpt") -> "RenderableType":

@@ -80,6 +80,21 @@ def test_a_picked_block_is_drawn_as_matplotlib_draws_it(run: Result, page: Page)
     assert len(longer) > 1, "the axis had to change for a long block"
 
 
+def test_the_slider_shows_no_block_without_its_rivals(open_page: OpenPage) -> None:
+    mined = simulate(load_scenario("iridium_forks", ["duration_s=5", "consensus.parameters.block_interval_s=0.15"]))
+    heights = mined.blocks["height"].to_pylist()
+    alone = [height for height in heights if heights.count(height) == 1]
+    assert 2 < len(alone) < len(heights)
+    opened = open_page(f"<meta charset=utf-8>{figure_svg(mined, 'messages')}{message_picker(mined)}").page
+    opened.locator("#messages-picker").wait_for()
+    slider, title = opened.locator("#messages-picker input"), opened.locator("#messages-title")
+    assert title.text_content().startswith(f"Block {alone[int(slider.input_value())]} ")
+    assert slider.get_attribute("max") == str(len(alone) - 1)
+    for position, height in enumerate(alone):
+        opened.evaluate(PICK, position)
+        assert title.text_content().startswith(f"Block {height} ")
+
+
 def test_there_is_no_slider_on_paper(run: Result, open_page: OpenPage) -> None:
     opened = open_page(f"<style>{report_style()}</style>{figure_svg(run, 'messages')}{message_picker(run)}").page
     opened.locator("#messages-picker").wait_for()

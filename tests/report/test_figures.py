@@ -59,7 +59,7 @@ RUNS = {
 }
 HAS = {
     "demo": ["finality", "propagation", "blocks", "messages", "lasers"],
-    "forks": ["finality", "propagation", "blocks", "forks", "messages", "lasers"],
+    "forks": ["race", "finality", "propagation", "blocks", "forks", "messages", "lasers"],
     "smoke": ["finality", "propagation", "blocks", "messages", "lasers"],
     "laboratory": ["finality", "propagation", "blocks", "messages"],
     "crash": ["finality", "propagation", "blocks", "messages"],
@@ -392,7 +392,7 @@ def test_notebooks_show_the_answer_a_table_and_a_figure() -> None:
 def test_a_figure_that_a_run_has_not_is_one_sentence() -> None:
     with pytest.raises(ValueError, match="this run has no figure 'forks', only finality, propagation"):
         run_of("demo").plot.forks()
-    with pytest.raises(AttributeError, match="there is no figure 'final', only timeline, finality"):
+    with pytest.raises(AttributeError, match="there is no figure 'final', only timeline, race, finality"):
         run_of("demo").plot.final()
 
 

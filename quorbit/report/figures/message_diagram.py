@@ -22,7 +22,9 @@ from quorbit.report.figures.canvas import (
 )  # fmt: skip
 from quorbit.report.figures.lanes import MOST_NAMED, dot_size, new_lanes, set_time_axis
 from quorbit.report.figures.message_log import MessageLog, ends_on_receipt, message_log
+from quorbit.report.figures.race_diagram import race, race_summary
 from quorbit.report.number_format import time_text
+from quorbit.report.races import Races
 from quorbit.time_units import TimeUnit, clock_unit, unit_of
 
 if TYPE_CHECKING:
@@ -41,10 +43,14 @@ STUB: Final = 0.3
 def messages(result: Result, width_in: float = FULL_IN, block: int | None = None) -> Figure:
     """Draw a space-time diagram of the messages that replicas exchanged for one block.
 
-    `block` is a row number in `result.blocks`. By default a representative block is chosen. Raises ValueError if the
-    block's messages were not recorded.
+    `block` is a row number in `result.blocks`. By default a representative block is chosen. A mined block with rivals
+    is drawn with them, as a race. Raises ValueError if the messages of any other block were not recorded.
     """
+    if block is not None and Races(result).has_rival[block]:
+        return race(result, width_in, block)
     log = message_log(result)
+    if block is None and not len(log.unrivalled):
+        return race(result, width_in)
     chosen = default_block(result, log) if block is None else _find_recorded_block(result, log, block)
     lanes = len(log.replicas)
     place, unit = lane_order(log, chosen), unit_of(log.end_ms[chosen])
@@ -60,14 +66,16 @@ def messages(result: Result, width_in: float = FULL_IN, block: int | None = None
 
 
 def default_block(result: Result, log: MessageLog) -> int:
-    """Return the index in `log` of the block with the median latency, or of the slowest if the run failed."""
+    """Return the index in `log` of the unrivalled block with the median latency, or the slowest if the run failed."""
     took_ms = log.end_ms if ends_on_receipt(result) else _median_ms(log)
+    done = log.unrivalled[np.isfinite(took_ms[log.unrivalled])]
+    if not len(done):
+        return int(log.unrivalled[0])
     if not result.ok:
-        return int(np.where(np.isfinite(took_ms), took_ms, -1.0).argmax())
-    done = np.flatnonzero(np.isfinite(took_ms))
+        return int(done[took_ms[done].argmax()])
     after_lead_in = done[log.begin_ms[done] >= 1e3 * (result.engine.lead_in_s or 0.0)]
     done = after_lead_in if len(after_lead_in) else done
-    return int(done[np.argsort(took_ms[done], kind="stable")[(len(done) - 1) // 2]]) if len(done) else 0
+    return int(done[np.argsort(took_ms[done], kind="stable")[(len(done) - 1) // 2]])
 
 
 def _median_ms(log: MessageLog) -> FloatArray:
@@ -162,6 +170,8 @@ def _legend(axes: Axes, log: MessageLog) -> None:
 
 def messages_summary(result: Result) -> str:
     log = message_log(result)
+    if not len(log.unrivalled):
+        return race_summary(result)
     chosen = default_block(result, log)
     held_ms, final_ms = (each[chosen, :-1][np.isfinite(each[chosen, :-1])] for each in (log.held_ms, log.final_ms))
     title = block_title(result, log, chosen)

@@ -12,6 +12,7 @@ from quorbit.measure.statistics import MS
 from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.report.figures.block_times import block_times, is_mined
 from quorbit.report.figures.canvas import evenly_spaced_indices
+from quorbit.report.races import Races
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
@@ -38,6 +39,8 @@ class MessageLog:
     """The kinds for which only a sample of the senders is included."""
     rows: IntArray
     """Each block's row in the table `blocks`."""
+    unrivalled: IntArray
+    """The indices in `rows` of the blocks that are drawn alone, because they are in no race."""
     begin_ms: FloatArray
     """The time of each block's proposal."""
     end_ms: FloatArray
@@ -96,6 +99,7 @@ def message_log(result: Result) -> MessageLog:
         kinds,
         tuple(few),
         rows,
+        np.flatnonzero(~Races(result).has_rival[rows]),
         begin_ms,
         end_ms,
         held_ms,

@@ -52,7 +52,7 @@
 
   const slider = find("picker").querySelector("input");
   const say = () => slider.setAttribute("aria-valuetext", find("title").textContent);
-  slider.addEventListener("input", () => { draw(slider.valueAsNumber); say(); });
+  slider.addEventListener("input", () => { draw(log.unrivalled[slider.valueAsNumber]); say(); });
   say();
   find("picker").hidden = false;
 })();

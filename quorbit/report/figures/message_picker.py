@@ -28,20 +28,21 @@ def message_picker(result: Result) -> str:
     """Return the HTML of the slider that selects which block the message diagram shows.
 
     The HTML includes the data of all recorded blocks and the script that redraws the diagram. It is empty if fewer than
-    two blocks were recorded. Without JavaScript the slider stays hidden.
+    two blocks without a rival were recorded. Without JavaScript the slider stays hidden.
     """
     if not result.recorded.messages:
         return ""
     log = message_log(result)
-    if len(log.rows) < 2:
+    if len(log.unrivalled) < 2:
         return ""
     chosen = default_block(result, log)
+    position = log.unrivalled.tolist().index(chosen)
     data, packed = _data(result, log, chosen)
     about = json.dumps(data).replace("<", "\\u003c")  # so that it cannot close the script element
     script = "\n".join(file.read_text(encoding="utf-8") for file in _SCRIPTS)
     return (
         f'<p class="picker" id="messages-picker" hidden><label>Another block '
-        f'<input type="range" min="0" max="{len(log.rows) - 1}" value="{chosen}"></label></p>\n'
+        f'<input type="range" min="0" max="{len(log.unrivalled) - 1}" value="{position}"></label></p>\n'
         f'<script type="application/json" id="messages-data">{about}</script>\n'
         f'<script type="text/plain" id="messages-columns">{packed}</script>\n<script>{{{script}}}</script>'
     )
@@ -58,6 +59,7 @@ def _data(result: Result, log: MessageLog, chosen: int) -> tuple[dict[str, Any],
     proposer = result.blocks["proposer"].to_numpy()[log.rows]
     names, proposer = np.unique(endpoints[proposer], return_inverse=True)
     columns = PackedColumns()
+    columns.add_counts("unrivalled", log.unrivalled)
     columns.add_counts("height", result.blocks["height"].to_numpy()[log.rows])
     columns.add_counts("proposer", proposer)
     columns.add("begin", log.begin_ms)

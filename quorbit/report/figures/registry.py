@@ -15,9 +15,11 @@ from quorbit.report.figures.contact_timeline import timeline, timeline_summary
 from quorbit.report.figures.laser_map import has_busy_lasers, lasers, lasers_summary, links, links_summary
 from quorbit.report.figures.latency_curves import finality, finality_summary, propagation, propagation_summary
 from quorbit.report.figures.message_diagram import messages, messages_summary
+from quorbit.report.figures.race_diagram import race, race_summary
 from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.report.figures.timeline import block_durations, blocks, blocks_summary, forks, forks_summary
 from quorbit.report.figures.value_curves import values, values_summary
+from quorbit.report.races import Races
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -52,6 +54,14 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
         lambda result: result.network.storage is not None,
         timeline_summary,
         is_informative=lambda result: result.engine.virtual_s > SHORT_RUN_NS / 1e9,
+    ),
+    "race": FigureEntry(
+        "A fork: the blocks of one height",
+        "Each replica has a lane, grouped by the block that it received first. A line runs from a block's proposal to "
+        "its reception, whatever route it took. The block on the final chain has won.",
+        race,
+        lambda result: bool(Races(result).heights),
+        race_summary,
     ),
     "finality": FigureEntry(
         "Finality",
@@ -101,6 +111,7 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
         messages,
         lambda result: result.recorded.blocks > 0 and len(result.messages) > 0,
         messages_summary,
+        is_informative=lambda result: not Races(result).has_rival[result.blocks["recorded"].to_numpy()].all(),
     ),
     "lasers": FigureEntry(
         "Load of inter-satellite links",

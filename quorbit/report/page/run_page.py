@@ -32,6 +32,8 @@ from quorbit.report.globe.page import globe_page
 from quorbit.report.globe.scene import why_no_globe
 from quorbit.report.number_format import counted, number, time_text
 from quorbit.report.page.glossary import Glossary
+from quorbit.report.race_tables import RIVAL_COLUMNS, rival_rows
+from quorbit.report.races import Races
 from quorbit.report.run_tables import cells, facts_table, head, times_table
 from quorbit.report.stored_report_parts import failure_excerpt, finality_parts_ms
 from quorbit.report.summary import count_checks, describe_period, untold_invalidity
@@ -47,8 +49,10 @@ if TYPE_CHECKING:
 Part = TypeVar("Part")
 _HERE: Final = Path(__file__).parent
 _STYLES: Final = ("../figures/figures.css", "report.css")
-_OPENING: Final = "timeline"
-"""The figure that comes directly after the answer, if the run has it. Phones get a narrow version of it."""
+_OPENING: Final = ("timeline", "race")
+"""The figures that come directly after the answer, if the run has them. Phones get narrow versions of them."""
+_MOST_RACES: Final = 100
+"""Maximum number of races that the page lists."""
 _PHONE_IN: Final = 4.0
 
 _PARTS: Final = {
@@ -103,6 +107,7 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
         answer=answer(result).with_details(describe_propagation(result)),
         assumptions=_list_assumptions(result.scenario),
         glossary=Glossary(),
+        races=_list_races(result),
         lacking=list(lacking),
         **shown,
         **_header_context(result),
@@ -238,10 +243,18 @@ def _figure(result: Result, name: str) -> dict[str, Any]:
         "caption": entry.caption,
         "half": entry.width_in < FULL_IN,
         "svg": Markup(figure_svg(result, name)),
-        "narrow_svg": Markup(figure_svg(result, name, "-narrow", width_in=_PHONE_IN) if name == _OPENING else ""),
-        "opens": name == _OPENING,
+        "narrow_svg": Markup(figure_svg(result, name, "-narrow", width_in=_PHONE_IN) if name in _OPENING else ""),
+        "opens": name in _OPENING,
         "controls": Markup(message_picker(result) if name == "messages" else ""),
     }
+
+
+def _list_races(result: Result) -> dict[str, Any]:
+    """Return the template variables for the table of races: their number, and the rows of the first ones by height."""
+    races = Races(result)
+    listed = {height: rival_rows(races.at(height)) for height in races.heights[:_MOST_RACES]}
+    undecided = len(races.heights) - len(races.decided)
+    return {"count": len(races.heights), "undecided": undecided, "head": RIVAL_COLUMNS, "listed": listed}
 
 
 def _table_context(result: Result) -> dict[str, Any]:
@@ -265,6 +278,7 @@ def _command_context(result: Result, folder: Path) -> dict[str, Any]:
         "repeat": command_line("quorbit", "run", scenario),
         "sweep": command_line("quorbit", "sweep", scenario),
         "trace": command_line("quorbit", "trace", folder),
+        "plot": command_line("quorbit", "plot", folder),
         "version": result.quorbit,
         "digest": result.digest[:16],
     }

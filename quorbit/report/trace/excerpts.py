@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorbit.consensus.effects import Adopted, Held
 from quorbit.consensus.messages import Message
 from quorbit.measure.running_chain import final_after
+from quorbit.report.race_tables import list_heights
+from quorbit.report.races import Race, Races
 from quorbit.report.replay import RunReplayer
 from quorbit.report.trace.event_lines import Line, format_events
 from quorbit.report.trace.transcript import ReplicaEvent
@@ -88,8 +90,11 @@ def excerpt(witness: RunReplayer, choice: Selection, about: str) -> Excerpt:
 def find_blocks(result: Result, wanted: str) -> frozenset[str]:
     """Return the hashes of the blocks at the height `wanted`, or of the block whose hash starts with `wanted`.
 
-    Raises LookupError if no block matches or the prefix is ambiguous.
+    "stale" stands for a stale block of a typical race. Raises LookupError if no block matches or the prefix is
+    ambiguous.
     """
+    if wanted == "stale":
+        return frozenset({_typical_stale_block(result)})
     hashes, heights = result.blocks["block"].to_pylist(), result.blocks["height"].to_pylist()
     found = {name for name, height in zip(hashes, heights, strict=True) if str(height) == wanted}
     found = found or {name for name in hashes if name.startswith(wanted.lower())}
@@ -98,6 +103,23 @@ def find_blocks(result: Result, wanted: str) -> frozenset[str]:
     if len(found) > 1 and not wanted.isdecimal():
         raise LookupError(f"{wanted}: {len(found)} blocks have this hash prefix; give more digits")
     return frozenset(found)
+
+
+def _typical_stale_block(result: Result) -> str:
+    races = Races(result)
+    if not races.heights:
+        raise LookupError("stale: this run has no height with several mined blocks; give a height or a hash")
+    for rival in races.typical().rivals:
+        if rival.fate == "stale":
+            return rival.block
+    raise LookupError(f"stale: no fork was decided when the run ended; {list_heights(races)}")
+
+
+def find_race(result: Result, blocks: Collection[str]) -> Race | None:
+    """Return the race to which all the blocks with these hashes belong, or None if there is none."""
+    rows = [row for row, block in enumerate(result.blocks["block"].to_pylist()) if block in blocks]
+    heights = {result.blocks["height"][row].as_py() for row in rows}
+    return Races(result).of_block(rows[0]) if len(heights) == 1 else None
 
 
 def first_final(result: Result) -> str | None:
@@ -119,11 +141,16 @@ def _is_about(happening: ReplicaEvent, blocks: Collection[str]) -> bool:
 
 
 def _settled_ns(result: Result, blocks: Collection[str]) -> int:
-    """Return the time of the last commit of any of `blocks`, or the end of the run if none was committed."""
+    """Return the time of the last commit of any of `blocks`, or the end of the run if none was committed.
+
+    A race lasts at least until its last reception, since a stale block may arrive after the winner is committed.
+    """
     rows = {row for row, block in enumerate(result.blocks["block"].to_pylist()) if block in blocks}
     times_ns = [
         at_ns
         for row, at_ns in zip(*(result.arrivals[name].to_pylist() for name in ("row", "committed_ns")), strict=True)
         if row in rows and at_ns is not None
     ]
+    if times_ns and (race := find_race(result, blocks)) is not None:
+        times_ns.append(seconds(race.begin_s + race.last_held_ms / 1e3))
     return max(times_ns, default=round(result.engine.virtual_s * 1e9))
