@@ -102,7 +102,7 @@ def test_of_format_11_only_the_figures_of_sample_blocks_become_estimates(tmp_pat
     file = tmp_path / "result.json"
     stored = json.loads(file.read_text(), object_hook=lambda part: {k: v for k, v in part.items() if k != "estimated"})
     file.write_text(json.dumps(stored | {"schema": "quorbit/result/11"}))
-    loaded = Result.load(tmp_path).consensus
+    loaded = Result.read(tmp_path).consensus
     assert loaded.stale_rate.predicted
     assert loaded.stale_rate.estimated == (loaded.stale_rate.predicted if named else None)
     assert loaded.by_committee == result.consensus.by_committee
