@@ -62,7 +62,16 @@ def estimate_forks_of_run(setup: Setup, metrics: BlockMetrics) -> ForkEstimate |
     if find_cut_off_miners(setup.world, power, _slowest_times_ns(blocks, power)).any():
         return None
     interval_s = protocol_parameters(setup.scenario, setup.protocol).block_interval_s
-    return estimate_forks(blocks, power, interval_s, metrics.since_ns)
+    return estimate_forks(blocks, power, interval_s, _steady_since_ns(setup, metrics))
+
+
+def _steady_since_ns(setup: Setup, metrics: BlockMetrics) -> int:
+    """Return the time from which delays are typical. Before the first commit, no block waits for an execution."""
+    if not any(setup.config.cpu_of(miner).execute_ns for miner in range(setup.committee.n)):
+        return metrics.since_ns
+    committed_ns = metrics.block_log.committed_ns
+    first_ns = committed_ns.min(initial=metrics.duration_ns, where=committed_ns != NOT_YET)
+    return max(metrics.since_ns, int(first_ns))
 
 
 def estimate_forks(blocks: MinedBlocks, power: FloatArray, interval_s: float, since_ns: int = 0) -> ForkEstimate | None:
