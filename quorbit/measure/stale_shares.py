@@ -11,7 +11,7 @@ import numpy as np
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.measure.head_results import HeadMetrics
 from quorbit.measure.result_structs import LESS, MORE, NEITHER, ReportPart
-from quorbit.measure.statistics import Rate, proportion
+from quorbit.measure.statistics import Rate, proportion, wilson
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 
 MOST_STALE: Final = 0.1
@@ -21,6 +21,10 @@ UNEVEN_FACTOR: Final = 3
 """Losses are uneven if some replicas' stale rate is at least this many times that of the other honest replicas."""
 FALSE_ALARM: Final = 0.001
 """The probability that losses count as uneven although all blocks go stale alike, and independently."""
+TOLERATED_FACTOR: Final = 1.25
+"""An estimate may be off by this factor. Its bias reaches 15 %, which enough blocks would always reveal."""
+FALSE_CONTRADICTIONS: Final = 0.01
+"""The largest probability that some count contradicts an estimate that is within `TOLERATED_FACTOR`."""
 
 
 class CommitteeShare(ReportPart, frozen=True, kw_only=True):
@@ -99,6 +103,18 @@ def find_losers(counts: BlockCounts, honest: BoolArray, tables: Sequence[int]) -
         if stands_out(int(counts.stale[rest].sum()), int(counts.final[rest].sum())):
             losers |= hosts
     return losers
+
+
+def contradicts_estimate(count: int, of: int, estimated: float, tests: int) -> bool:
+    """Return True if an exact binomial test, as one of several `tests`, rejects every rate near the estimate."""
+    low, high = wilson(count, of) if of else (0.0, 1.0)
+    if low <= estimated <= high:
+        return False  # most runs end here, without the time for the import
+    from scipy.special import bdtr
+
+    so_few = bdtr(count, of, estimated / TOLERATED_FACTOR)
+    so_many = bdtr(of - count, of, 1 - min(1.0, estimated * TOLERATED_FACTOR))
+    return bool(2 * min(so_few, so_many) < FALSE_CONTRADICTIONS / tests)
 
 
 def _hosts_by_table(tables: Sequence[int], hosts: int) -> dict[int, BoolArray]:

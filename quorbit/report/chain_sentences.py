@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
+from quorbit.measure.stale_shares import contradicts_estimate
 from quorbit.report.number_format import (
     counted,
     describe_interval,
@@ -31,8 +32,6 @@ FEWEST_COUNTED, ADVISED_COUNTED = 20, 40
 """A table's stale rate is given from the first number of its own blocks, and the advised run aims at the second."""
 ENOUGH_STALE: Final = 30
 """A count of fewer stale blocks is uncertain by more than a third."""
-ESTIMATE_FACTOR: Final = 1.25
-"""The usual error of one run's estimate. A count contradicts it from three standard deviations beyond that."""
 
 
 def has_sampled_losses(consensus: ConsensusMetrics) -> bool:
@@ -44,14 +43,9 @@ def leads_with_estimate(consensus: ConsensusMetrics) -> bool:
     """Return True if some estimated stale rate is too rare to count, and no count speaks against its estimate."""
     rates = [consensus.stale_rate, *(share.stale_rate for share in (consensus.by_committee or {}).values())]
     rates = [rate for rate in rates if rate.estimated is not None]
-    return any(rate.count < ENOUGH_STALE for rate in rates) and not any(map(_contradicts_estimate, rates))
-
-
-def _contradicts_estimate(rate: Rate) -> bool:
-    """Compare square roots, because that of a Poisson count has a standard deviation of 0.5."""
-    expected = rate.of * (rate.estimated or 0.0)
-    lower, higher = sorted((expected, rate.count))
-    return math.sqrt(higher) - math.sqrt(ESTIMATE_FACTOR * lower) > 3 * 0.5
+    if all(rate.count >= ENOUGH_STALE for rate in rates):
+        return False
+    return not any(contradicts_estimate(rate.count, rate.of, rate.estimated or 0.0, len(rates)) for rate in rates)
 
 
 def describe_estimated_losses(consensus: ConsensusMetrics) -> list[tuple[str, str, str]]:

@@ -50,14 +50,18 @@ def draw(number):
 
 def compare(tables):
     """Return (mean estimate, count, allowed difference) for the stale rate and for the fork rate."""
-    short = [simulate(make_scenario(tables | {"seed": seed})).consensus for seed in range(2, 12)]
-    long = simulate(make_scenario(tables | {"duration_blocks": sized(600, 2500)})).consensus
-    assert long.stale_blocks >= 20
+    seeds = range(2, 12)  # a seed also draws the peers, so each needs its own long run
+    short = [simulate(make_scenario(tables | {"seed": seed})).consensus for seed in seeds]
+    longer = tables | {"duration_blocks": sized(80, 300)}
+    long = [simulate(make_scenario(longer | {"seed": seed})).consensus for seed in seeds]
     found = []
     for key in ("stale_rate", "fork_rate"):
-        estimates, count = [getattr(each, key).estimated for each in short], getattr(long, key)
-        error = math.hypot(stdev(estimates) / math.sqrt(10), math.sqrt(count.value * (1 - count.value) / count.of))
-        found.append((mean(estimates), count.value, 0.15 * count.value + 2 * error))
+        estimates = [getattr(each, key).estimated for each in short]
+        hits, of = sum(getattr(each, key).count for each in long), sum(getattr(each, key).of for each in long)
+        assert hits >= 20
+        count = hits / of
+        error = math.hypot(stdev(estimates) / math.sqrt(len(seeds)), math.sqrt(count * (1 - count) / of))
+        found.append((mean(estimates), count, 0.15 * count + 2 * error))
     return found
 
 
@@ -68,5 +72,5 @@ def compare(tables):
 def test_twenty_blocks_give_the_rates_of_a_long_run(number):
     tables = draw(number)
     for estimate, count, allowed in compare(tables):
-        commands = "quorbit sweep FILE --vary duration_blocks=20,2500"
+        commands = "quorbit sweep FILE --vary duration_blocks=20,300"
         assert abs(estimate - count) <= allowed, f"{commands}\n{tomli_w.dumps(tables)}"

@@ -5,7 +5,7 @@ import math
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import make_scenario, run_study, simulate
 from quorbit.bounds.prediction import scenario_bound
 from tests.cases import sample
 
@@ -84,3 +84,13 @@ def test_a_clock_that_jumps_is_not_taken_for_a_busy_cpu():
     result = simulate(miners(15, {"fault": [skew], "workload.transactions_per_s": 20}, count=3))
     assert result.ok, result.safety.violations
     assert result.faults[0].effect.count
+
+
+@pytest.mark.validate
+def test_short_runs_estimate_the_stale_blocks_that_executions_cause(tmp_path):
+    """Their first blocks wait for no execution, and their estimates scatter so widely that the kind of mean matters."""
+    slow = EXECUTING | {"compute.execute_us": 2000}
+    study = run_study(miners(20, slow), vary={"committee.0.count": [10]}, repeat=40, workers=1, out=tmp_path)
+    (shown,) = study.table()["judged_mean"].to_pylist()
+    assert shown == pytest.approx(np.mean(study.runs["consensus.stale_rate.estimated"].to_pylist()))
+    assert shown == pytest.approx(simulate(miners(1500, slow)).consensus.stale_rate.value, rel=0.2)

@@ -10,6 +10,7 @@ import pytest
 
 from quorbit import load_study
 from quorbit.cli import main
+from quorbit.measure.stale_shares import FALSE_CONTRADICTIONS
 from quorbit.study.analysis import reanalyse
 from quorbit.study.output.chart import chart
 from quorbit.study.output.stored_study import read_stored_study, write_study
@@ -18,7 +19,7 @@ from quorbit.study.output.tables import as_csv, as_latex, as_markdown, make_tabl
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row
 from quorbit.study.runs.run_table import tabulate_runs
-from quorbit.study.verdict.substitutes import FALSE_ALARMS, find_contradictions
+from quorbit.study.verdict.substitutes import find_contradictions
 from tests.study.in_process import in_this_process
 from tests.study.verdicts import words_of
 
@@ -212,7 +213,7 @@ def share_of_contradictions(variants, blocks, estimate, true_rate):
 def test_neither_chance_nor_the_known_bias_contradicts_an_estimate(variants, blocks):
     for true_rate in (0.002, 0.05, 0.5):
         for bias in (0.85, 1.15):
-            assert share_of_contradictions(variants, blocks, bias * true_rate, true_rate) <= FALSE_ALARMS
+            assert share_of_contradictions(variants, blocks, bias * true_rate, true_rate) <= FALSE_CONTRADICTIONS
 
 
 @pytest.mark.validate

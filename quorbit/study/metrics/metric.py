@@ -249,6 +249,15 @@ class Metric:
         return self.counts_forks and self.is_share
 
     @property
+    def is_estimated_fork_rate(self) -> bool:
+        return self.counts_forks and self.key.endswith(".estimated")
+
+    @property
+    def adds_up(self) -> bool:
+        """True if one long run would give the arithmetic mean of short ones. A geometric mean would be too low."""
+        return self.is_share or self.is_estimated_fork_rate
+
+    @property
     def needs_forks(self) -> bool:
         """True if the metric is 0 in a chain that cannot fork."""
         return self.counts_forks or self.key in ("consensus.stale_blocks", "consensus.max_reorg_depth")
@@ -257,7 +266,7 @@ class Metric:
     def is_steady(self) -> bool:
         """True if the metric does not depend on the length of a run in a steady state: a typical time, or a share."""
         is_typical_time = self.label.unit == "ms" and self.key.endswith((".p50", ".mean"))
-        return is_typical_time or self.is_share or (self.counts_forks and self.key.endswith(".estimated"))
+        return is_typical_time or self.is_share or self.is_estimated_fork_rate
 
     @property
     def suits_counted_runs(self) -> bool:

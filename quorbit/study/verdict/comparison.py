@@ -85,7 +85,7 @@ class Comparison:
     def estimates(self) -> dict[str, Estimate]:
         """The mean of each variant, with its interval."""
         known = {name: [value for value in row if value is not None] for name, row in self.values.items()}
-        geometric = all(value > 0 for row in known.values() for value in row)
+        geometric = not self.metric.adds_up and all(value > 0 for row in known.values() for value in row)
         return {name: self._estimate(name, row, geometric=geometric) for name, row in known.items()}
 
     def _estimate(self, name: str, values: Sequence[float], *, geometric: bool) -> Estimate:
@@ -114,7 +114,7 @@ class Comparison:
         means = [self.estimates[name], self.estimates[reference]]
         binary = self.metric.is_success
         values = self.values[name], self.values[reference]
-        found = compare_paired(name, *values, means, self.metric.is_share, binary)
+        found = compare_paired(name, *values, means, self.metric.adds_up, binary)
         if name == reference:
             return found
         return widen_ratio(found, means[1]) if binary else bound_difference(found, means[1], *values)

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-from scipy.special import bdtr
-
+from quorbit.measure.stale_shares import contradicts_estimate
 from quorbit.study.design.names import as_line
 from quorbit.study.findings import Caveat, Findings
 from quorbit.study.metrics.defaults import COUNTED_STALE, PROPAGATION
@@ -19,10 +18,6 @@ SUBSTITUTES: Final = {
     "consensus.transactions_per_s": "running.transactions_per_s",
 }
 """For each metric that short runs measure poorly, one that answers the same question better."""
-TOLERATED_FACTOR: Final = 1.25
-"""An estimate may be off by this factor. Its bias reaches 15 %, which enough blocks would always reveal."""
-FALSE_ALARMS: Final = 0.01
-"""The largest share of studies in which a count contradicts an estimate that is within `TOLERATED_FACTOR`."""
 
 
 class Substitution(NamedTuple):
@@ -89,11 +84,11 @@ def find_contradictions(key: str, rows: Sequence[Row]) -> list[str]:
     for row in rows:
         if row.value_of(metric) is not None:
             runs.setdefault(row.variant, []).append(row)
-    return [name for name in runs if _p_value(key, runs[name]) < FALSE_ALARMS / len(runs)]
+    return [name for name in runs if _contradicts(key, runs[name], len(runs))]
 
 
-def _p_value(key: str, rows: Sequence[Row]) -> float:
-    """Return the two-sided p-value of an exact binomial test of these runs' count against the nearest tolerated rate.
+def _contradicts(key: str, rows: Sequence[Row], variants: int) -> bool:
+    """Test the count of all these runs together.
 
     Each run's blocks are expected at that run's own estimate, so differences between repetitions are no evidence.
     """
@@ -101,7 +96,4 @@ def _p_value(key: str, rows: Sequence[Row]) -> float:
     count = round(sum(row.numbers[f"{rate}.count"] for row in rows))
     total = round(sum(row.numbers[f"{rate}.of"] for row in rows))
     expected = sum(row.numbers[f"{rate}.of"] * row.numbers[SUBSTITUTES[key]] for row in rows) / total
-    lowest, highest = expected / TOLERATED_FACTOR, min(1.0, expected * TOLERATED_FACTOR)
-    so_few = bdtr(count, total, lowest)
-    so_many = bdtr(total - count, total, 1 - highest)
-    return 2 * float(min(so_few, so_many))
+    return contradicts_estimate(count, total, expected, variants)
