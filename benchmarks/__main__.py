@@ -35,6 +35,7 @@ PAPER: Final[dict[str, Job]] = {
     "paper-windows": paper_jobs.windows,
     "paper-hotstuff": paper_jobs.hotstuff,
     "paper-miners": paper_jobs.miners,
+    "paper-forks": paper_jobs.forks,
 }
 GROUPS: Final = {"quick": QUICK, "paper": PAPER}
 _INTERNAL: Final = "geometry sky links contacts schedules languages sweeps nodes globe"

@@ -1,14 +1,17 @@
-"""Benchmarks of a paper's size under the full model. They leave out start-up and the cross-check.
+"""Benchmarks of a paper's size under the full model. All but `forks` leave out start-up and the cross-check.
 
 Relative to 1.4.0, the targets are 0.25 for the orbit, 0.3 for the neighbours, 0.6 for HotStuff and 0.9 for the miners.
 """
 
 from __future__ import annotations
 
+import re
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from benchmarks.long_runs import timed_runs
-from benchmarks.trees import Tree
+from benchmarks.trees import ROOT, Tree
 
 _STARLINK: Final = {"constellation": "starlink_shell1", "network": {"model": "full"}}
 _AT_RANDOM: Final = {"on": "orbit", "select": "random"}
@@ -75,3 +78,13 @@ def hotstuff(tree: Tree) -> dict[str, float]:
 
 def miners(tree: Tree) -> dict[str, float]:
     return _cost("paper-miners", tree, _MINERS)
+
+
+def forks(tree: Tree) -> dict[str, float]:
+    """Measure the first command of the guide to forks, on the guide's file."""
+    guide = (ROOT / "docs/forks.md").read_text(encoding="utf-8")
+    scenario, command, *_ = re.findall(r"^```\w.*?\n(.*?)^```$", guide, re.DOTALL | re.MULTILINE)
+    with TemporaryDirectory() as folder:
+        Path(folder, "forks.toml").write_text(scenario, encoding="utf-8")
+        _, cpu_s = tree.python("-m", *command.split(), "--workers", "1", folder=Path(folder))
+    return {"paper-forks": cpu_s}

@@ -30,6 +30,7 @@ ROOT = Path(__file__).parent.parent
 PAGES = {
     "first_hour": ROOT / "docs/first-hour.md",
     "own_scenario": ROOT / "docs/scenarios.md",
+    "forks": ROOT / "docs/forks.md",
     "own_chain": ROOT / "docs/moving-to-orbit.md",
     "timing": ROOT / "docs/recipes.md",
     "fault_bound": ROOT / "docs/recipes.md",
