@@ -7,20 +7,32 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.node.random_streams import numpy_random, python_random
 
-if TYPE_CHECKING:
-    from quorbit.bounds.stale_races import MiningRules
-
 BLOCKS: Final = 100_000
 
 
-class Races(NamedTuple):
+class MiningRules(NamedTuple):
+    """The settings that decide races. Arrays have an entry per miner."""
+
+    power: FloatArray
+    """Shares of the hash power, which add up to 1."""
+    build_s: FloatArray
+    interval_s: float
+    slot_s: float
+    fetch_s: float
+    """The wait before a miner asks for the missing parent of a block."""
+    first_seen: bool
+    """True if a miner keeps the block that it saw first; False if every block of a tie is as likely to win."""
+    seed: int = 0
+
+
+class RaceCounts(NamedTuple):
     """What became of the blocks of the long chain."""
 
     mined: IntArray
@@ -38,7 +50,7 @@ class _RacedBlock(NamedTuple):
     """The parent's index among the blocks of its height."""
 
 
-def simulate_races(miners: IntArray, known_s: FloatArray, power: FloatArray, rules: MiningRules) -> Races:
+def simulate_races(miners: IntArray, known_s: FloatArray, power: FloatArray, rules: MiningRules) -> RaceCounts:
     """Mine `BLOCKS` blocks. The arrays have an entry per sample.
 
     `known_s[sample, miner]` is the time from choosing the sample's parent until that miner has the sample.
@@ -49,7 +61,7 @@ def simulate_races(miners: IntArray, known_s: FloatArray, power: FloatArray, rul
     samples = [block.sample for rivals in chain.by_height for block in rivals]
     mined = np.bincount(samples, minlength=len(power))
     won = np.bincount(list(chain.winning_samples()), minlength=len(power))
-    return Races(mined, mined - won, sum(len(rivals) > 1 for rivals in chain.by_height))
+    return RaceCounts(mined, mined - won, sum(len(rivals) > 1 for rivals in chain.by_height))
 
 
 def _draw_blocks(miners: IntArray, power: FloatArray, rules: MiningRules) -> Iterator[tuple[float, int]]:

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorbit.bounds.simulated_races import simulate_races
+from quorbit.bounds.simulated_races import MiningRules, simulate_races
 from quorbit.measure.stale_shares import MOST_STALE
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 
@@ -35,21 +35,6 @@ class Samples(NamedTuple):
     """The time from publication until each miner has the block, indexed [sample, miner]."""
     power: FloatArray
     """The share of all hash power that each sample stands for."""
-
-
-class MiningRules(NamedTuple):
-    """The settings that decide races. Arrays have an entry per miner."""
-
-    power: FloatArray
-    """Shares of the hash power, which add up to 1."""
-    build_s: FloatArray
-    interval_s: float
-    slot_s: float
-    fetch_s: float
-    """The wait before a miner asks for the missing parent of a block."""
-    first_seen: bool
-    """True if a miner keeps the block that it saw first; False if every block of a tie is as likely to win."""
-    seed: int = 0
 
 
 class Losses(NamedTuple):

@@ -6,7 +6,8 @@ import numpy as np
 import pytest
 
 from quorbit import make_scenario, simulate
-from quorbit.bounds.stale_races import MiningRules, Samples, predict_losses
+from quorbit.bounds.simulated_races import MiningRules
+from quorbit.bounds.stale_races import Samples, predict_losses
 from quorbit.report.answer import answer
 from tests.cases import sample
 from tests.laboratory import ZERO_LOAD

@@ -12,7 +12,7 @@ from quorbit.measure.head_results import HeadMetrics, MainChain
 from quorbit.measure.stale_shares import CommitteeShare
 from quorbit.measure.statistics import proportion
 from quorbit.report.answer import answer
-from quorbit.report.chain_sentences import describe_counted_losses, describe_predicted_losses
+from quorbit.report.chain_sentences import describe_counted_losses, describe_estimated_losses
 from quorbit.report.committee_table import committee_table, describe_missed_signatures
 from quorbit.report.head_sentences import describe_heads
 from quorbit.report.notebook import notebook_html
@@ -130,14 +130,14 @@ def test_the_answer_names_the_tables_that_lose_most(tables, named):
     counted = describe_counted_losses(with_tables(shares, mining_interval_ms=1000.0))
     assert [before.split('"')[1] for before, _, _ in counted] == named
     for name, each in shares.items():
-        shares[name] = replace(each, stale_rate=replace(proportion(0, 0), predicted=each.stale_rate.value))
-    assert [before.split('"')[1] for before, _, _ in describe_predicted_losses(with_tables(shares).consensus)] == named
+        shares[name] = replace(each, stale_rate=replace(proportion(0, 0), estimated=each.stale_rate.value))
+    assert [before.split('"')[1] for before, _, _ in describe_estimated_losses(with_tables(shares).consensus)] == named
 
 
 def test_a_run_that_is_too_short_for_a_rate_says_what_was_lost():
     result = with_tables({"old": share(0.5, 0, 20), "new": share(0.5, 3, 15)}, mining_interval_ms=1000.0)
     (sentence,) = map("".join, describe_counted_losses(result))
-    assert '"new" loses: there is no prediction, and it lost 3 of its 15 blocks' in sentence
+    assert '"new" loses: it lost 3 of its 15 blocks' in sentence
 
 
 def test_a_table_with_right_votes_is_named_for_its_orphans():

@@ -16,7 +16,8 @@ import msgspec
 import numpy as np
 
 from quorbit.bounds.fork_rates import find_cut_off_miners, why_no_races
-from quorbit.bounds.stale_races import NEVER_S, Losses, MiningRules, Samples, predict_losses
+from quorbit.bounds.simulated_races import MiningRules
+from quorbit.bounds.stale_races import NEVER_S, Losses, Samples, predict_losses
 from quorbit.consensus.effects import Broadcast, Held, SetTimer
 from quorbit.consensus.messages import GENESIS, Message
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters, Mined, mined
