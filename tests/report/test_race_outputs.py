@@ -204,3 +204,13 @@ def test_the_page_opens_on_a_race_and_its_commands_show_another(tmp_path, monkey
     assert "These are the first 2." in page
     commands = re.findall(r"<code>quorbit ([\w ]+ --block \d+)</code>", re.sub(r"</?span[^>]*>", "", page))
     assert [main(command.split()) for command in commands] == [0, 0]
+
+
+@pytest.mark.validate
+def test_a_block_that_waited_for_a_check_has_a_line_for_when_it_was_found(trace):
+    result = mine(compute={"verify_us": 40_000}, network=NETWORK | {"delay_ms": 1})
+    told = json.loads(trace(result, "--block", "stale", "--json").out)
+    late = told["race"]["blocks"][-1]
+    assert [each["at_s"] for each in told["events"] if f"finds {late['block'][:8]}" in each["text"]] == [
+        late["proposed_s"]
+    ]

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Measured, Rejected
+from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Measured, Proposed, Rejected
 from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, Timeout, Vote
 from quorbit.consensus.replica import NUMBERED, ViewNames
@@ -40,6 +40,8 @@ def phrase(what: Occurrence, name_of: ViewNames = NUMBERED) -> Phrase:
     match what:
         case Entered(view, timed_out):
             return Phrase("enter", f"{name_of(view)} after a timeout" if timed_out else name_of(view))
+        case Proposed(block):
+            return Phrase("find", f"{short_block_name(block.id)} on {short_block_name(block.parent)}")
         case Held(block):
             return Phrase("hold", short_block_name(block.id))
         case Adopted(block):

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 
 from quorbit.consensus.byzantine import Rounds
 from quorbit.consensus.byzantine.twins import Twins
-from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Measured, Reason, Rejected
+from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Measured, Proposed, Reason, Rejected
 from quorbit.consensus.epochs.messages import InEpoch
-from quorbit.consensus.messages import Ancestors, Block, Fetch, Message, Vote
+from quorbit.consensus.messages import Ancestors, Block, Fetch, Message, UnsentProposal, Vote
 from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _TURNS: Final = 4
 CRASHED: Final = "crashed"
 RESTARTED: Final = "restarted"
-Occurrence = Message | Entered | Held | Adopted | Committed | Rejected | Measured | str
+Occurrence = Message | Proposed | Entered | Held | Adopted | Committed | Rejected | Measured | str
 """The content of an event: a message sent, a replica's action, or its node's `CRASHED` or `RESTARTED`."""
 
 
@@ -126,6 +126,7 @@ class Transcript(Observer):
         """Record the events for which `wanted` is true. With `latest`, keep only each replica's last event per kind."""
         self._wanted = wanted
         self._latest = latest
+        self._is_mined = setup.facts.reverts
         self._twinned = TwinTracker(setup)
         self._directions = Directions(setup.hosts)
         self._kept: dict[Hashable, ReplicaEvent] = {}
@@ -210,6 +211,10 @@ class Transcript(Observer):
 
     def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
         self._keep(ReplicaEvent(now_ns, replica, Entered(view, timed_out)))
+
+    def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
+        if self._is_mined and isinstance(message, UnsentProposal):  # it is sent later than it was found
+            self._keep(ReplicaEvent(now_ns, replica, Proposed(block)))
 
     def held(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         self._keep(ReplicaEvent(now_ns, replica, Held(block)))
