@@ -128,7 +128,7 @@ def test_samples_do_not_stand_for_blocks_that_wait_for_executions():
     result = named_miners(busy.EXECUTING)
     assert result.consensus.by_committee["pool0"].stale_rate.estimated is None
     assert result.consensus.stale_rate.estimated > 0.006, "the delay alone gives 0.44 %"
-    assert any("earlier ones are executed" in warning for warning in result.warnings)
+    assert any("queue at the miners" in warning for warning in result.warnings)
 
 
 @pytest.mark.parametrize("count", [2, 4, 30])

@@ -1,7 +1,7 @@
-"""Predicts each host group's stale rate, which is too small to count in a short run.
+"""Estimates stale rates from sample blocks: each host group's, and that of a chain with a few unlike miners.
 
-A small miner may not even find a block in such a run. So a second, short simulation sends sample blocks from every
-table through the same network, and `bounds/stale_races.py` evaluates their delays.
+A small miner may not even find a block in a short run. So a second, short simulation sends sample blocks from every
+stratum of miners through the same network, and `bounds/stale_races.py` evaluates their delays.
 """
 
 from __future__ import annotations
@@ -27,8 +27,15 @@ from quorbit.measure.block_log import NOT_YET
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.scenario.dishes import SLOT_S
 from quorbit.virtual.assemble import assemble
+from quorbit.virtual.reruns.miner_strata import has_rare_miners, stratify
+from quorbit.virtual.reruns.sample_checks import (
+    are_crowded,
+    are_lost,
+    rests_on_few_samples,
+    waits_for_cpus,
+    with_client_traffic,
+)
 from quorbit.world.fault_windows import episodes_of
-from quorbit.world.host_rates import uplinks_gbps
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
@@ -38,9 +45,11 @@ if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup
 
 SAMPLES: Final = 32
-"""Number of sample blocks of each table."""
-SIMILAR_RATES: Final = 4
-"""Link rates that count as similar differ by less than this factor."""
+"""Number of sample blocks of each stratum."""
+FEW_SAMPLES: Final = 12
+"""The same where only the whole chain's rate is wanted."""
+WIDER_SPACING: Final = 10
+"""Samples that overlap are sent again, this many times as far apart."""
 SAMPLED_SHARE: Final = 0.9
 """The part of the simulation in which samples are sent. The rest lets the last ones arrive."""
 INTERMITTENT_SAMPLES: Final = 200
@@ -49,10 +58,10 @@ INTERMITTENT_S: Final = 86_400.0
 """The time over which such miners are sampled, since their passes differ over a day."""
 MOST_INTERMITTENT_POWER: Final = 0.25
 """With more power than this out of contact, the other miners' chain no longer wins almost always."""
-MOST_SAMPLING_ERROR: Final = 0.25
-"""The largest standard error, as a share of a table's rate, with which that rate is still predicted."""
-MOST_EXECUTION_WAIT: Final = 0.1
-"""The share of a block's mean delay that it may wait for the execution of others. Sample blocks are not executed."""
+
+
+class _NoEstimateError(Exception):
+    """Says why a few blocks, sampled or mined, do not give the stale rate."""
 
 
 class _Planned(NamedTuple):
@@ -64,36 +73,66 @@ class _Planned(NamedTuple):
 
 
 def with_predicted_losses(result: Result, setup: Setup) -> Result:
-    """Return `result` with predicted stale rates, if its scenario names a table or has `build_ms` or `slot_ms`."""
-    if result.partial or not result.consensus.committed_blocks or not _asks_for_prediction(setup):
+    """Return `result` with the rates of sample blocks, if its scenario asks for them or its own blocks are too few."""
+    own = result.consensus
+    is_short = own.stale_rate.estimated is not None and has_rare_miners(setup, own.proposed_blocks)
+    if is_short:
+        result = _with_estimates(result, None, None)
+    by_group = _asks_for_prediction(setup)
+    if result.partial or not own.committed_blocks or not (by_group or is_short):
         return result
     if why := why_no_races(setup.scenario, setup.protocol):
         return _without_prediction(result, why)
-    rules, groups = _rules_of(setup), np.array(setup.world.groups)
+    rules = _rules_of(setup)
     if rules is None:
         return _without_prediction(result, "the miners break ties in different ways")
-    if _waits_for_execution(result, setup, rules):
-        return _without_prediction(result, "blocks wait while earlier ones are executed; count it in a longer run")
-    world = _sampled_world(setup.world, result, _sampling_time_s(result, rules, groups))
+    if waits_for_cpus(result, setup, rules):
+        return _without_prediction(result, "blocks queue at the miners' CPUs; count it in a longer run")
+    try:
+        samples, losses = _sample_losses(result, setup, rules, by_group=by_group)
+    except _NoEstimateError as error:
+        return _without_prediction(_with_estimates(result, None, None), str(error))
+    if not by_group:  # `predicted` remains the formula's
+        return _with_estimates(result, *_rates_of_chain(samples, losses))
+    return msgspec.structs.replace(result, consensus=_with_losses(own, samples, losses, np.array(setup.world.groups)))
+
+
+def _sample_losses(result: Result, setup: Setup, rules: MiningRules, *, by_group: bool) -> tuple[Samples, Losses]:
+    strata, mines = stratify(setup, by_group=by_group), rules.power > 0
+    count = SAMPLES if by_group else FEW_SAMPLES
+    world = _sampled_world(setup.world, result, count * _round_s(result, rules, strata))
     intermittent = _find_intermittent(world, rules.power)
     if intermittent.any():
         world = _sampled_world(setup.world, result, INTERMITTENT_S, INTERMITTENT_S)
         intermittent |= _find_intermittent(world, rules.power)
     if rules.power[intermittent].sum() > MOST_INTERMITTENT_POWER:
-        return _without_prediction(result, "over a quarter of the power is out of contact at times")
-    planned = sorted(_plan_samples(rules.power, groups, intermittent, world.network.duration_ns))
-    if any(fault.of_dish for fault in world.scenario.fault):
-        in_slots = sorted(_across_dish_slots(planned, groups, rules))
-        planned = [each for each in in_slots if each.at_ns < world.network.duration_ns]
-    samples = _send_samples(world, planned, rules.power > 0, intermittent)
-    if samples is None:
-        return _without_prediction(result, "some blocks never reach a miner")
+        raise _NoEstimateError("over a quarter of the power is out of contact at times")
+    samples = _take_samples(world, setup.protocol, rules, strata, intermittent, count)
+    if not intermittent.any() and are_crowded(samples, strata, mines):
+        if _is_timed(world):
+            raise _NoEstimateError("the run is too short to send sample blocks one after another; lengthen it")
+        world = _sampled_world(setup.world, result, WIDER_SPACING * world.scenario.duration_s)
+        samples = _take_samples(world, setup.protocol, rules, strata, intermittent, count)
+    if are_lost(samples, mines & ~intermittent):
+        raise _NoEstimateError("some blocks reach a miner very late or never; count it in a longer run")
+    if setup.scenario.client and not intermittent.any():
+        samples = with_client_traffic(samples, result, strata, rules)
     losses = predict_losses(samples, rules, intermittent)
     steady = ~intermittent[samples.miner]
-    if _rests_on_few_samples(losses.stale[steady], groups[samples.miner[steady]]):
+    if rests_on_few_samples(losses.stale[steady], strata[samples.miner[steady]]):
         why = "it would rest on a few sample blocks, such as those that met an outage; count it in a longer run"
-        return _without_prediction(result, why)
-    return msgspec.structs.replace(result, consensus=_with_losses(result.consensus, samples, losses, groups))
+        raise _NoEstimateError(why)
+    return samples, losses
+
+
+def _take_samples(
+    world: World, protocol: type[Replica], rules: MiningRules, strata: IntArray, intermittent: BoolArray, count: int
+) -> Samples:
+    planned = sorted(_plan_samples(rules.power, strata, intermittent, world.network.duration_ns, count))
+    if any(fault.of_dish for fault in world.scenario.fault):
+        in_slots = sorted(_across_dish_slots(planned, strata, rules))
+        planned = [each for each in in_slots if each.at_ns < world.network.duration_ns]
+    return _send_samples(world, protocol, planned, rules.power > 0, intermittent)
 
 
 def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, float]:
@@ -105,34 +144,26 @@ def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, fl
     assert rules is not None, "the run itself has predicted rates"
     duration_s, intermittent = rules.interval_s * count, np.zeros(setup.hosts, dtype=np.bool_)
     world = _sampled_world(setup.world, result, duration_s, duration_s)
-    strata, mines = _stratify(world), rules.power > 0
+    strata, mines = stratify(setup, by_group=True), rules.power > 0
     per_stratum = math.ceil(count * len(np.unique(groups[mines])) / len(np.unique(strata[mines])))
     planned = sorted(_plan_samples(rules.power, strata, intermittent, world.network.duration_ns, per_stratum))
-    samples = _send_samples(world, planned, mines, intermittent)
-    if samples is None:
+    samples = _send_samples(world, setup.protocol, planned, mines, intermittent)
+    if are_lost(samples, mines):
         return {}
     shares = _with_losses(result.consensus, samples, predict_losses(samples, rules, intermittent), groups).by_committee
     return {name: rate for name, share in (shares or {}).items() if (rate := share.stale_rate.predicted)}
 
 
-def _stratify(world: World) -> IntArray:
-    """Return each host's stratum: a number that it shares with the hosts of its table that have similar link rates.
-
-    A few samples of a whole table would miss its one slow host, or give it far too much weight.
-    """
-    down_mbps = {f"gs/{each.name}": getattr(each.gsl_rate_mbps, "down", None) for each in world.scenario.ground_station}
-    downlinks_mbps = [down_mbps.get(host) or math.inf for host in world.hosts]
-    hosts = len(world.groups)
-    rates = np.array([uplinks_gbps(world)[:hosts], downlinks_mbps[:hosts]])
-    kinds = np.vstack([world.groups, np.floor(np.log(rates) / np.log(SIMILAR_RATES))])
-    return np.unique(kinds, axis=1, return_inverse=True)[1].reshape(-1)
-
-
 def count_samples(setup: Setup) -> int:
     """Return the number of sample blocks that follow a run, without those of miners that lose contact."""
-    if not _asks_for_prediction(setup) or why_no_races(setup.scenario, setup.protocol):
+    scenario, by_group = setup.scenario, _asks_for_prediction(setup)
+    if why_no_races(scenario, setup.protocol):
         return 0
-    return SAMPLES * sum(any(table.weights) for table in setup.scenario.committee)
+    blocks = scenario.duration_s / setup.config.parameters_of(0, setup.protocol).block_interval_s
+    if not by_group and (scenario.active_faults or not has_rare_miners(setup, blocks)):
+        return 0
+    strata = stratify(setup, by_group=by_group)[np.array(setup.committee.weights) > 0]
+    return (SAMPLES if by_group else FEW_SAMPLES) * len(np.unique(strata))
 
 
 def _asks_for_prediction(setup: Setup) -> bool:
@@ -152,6 +183,8 @@ def _without_prediction(result: Result, why: str) -> Result:
 def _rules_of(setup: Setup) -> MiningRules | None:
     """Collect the settings that decide races; None if the miners do not all break ties alike."""
     each = [setup.config.parameters_of(host, setup.protocol) for host in range(setup.hosts)]
+    # A variant may have its own `Parameters`, without `build_ms` and `slot_ms`.
+    each = [msgspec.convert(own, LongestChainParameters, from_attributes=True) for own in each]
     if len({own.tie_break for own in each}) > 1:
         return None
     weights, shared = np.array(setup.committee.weights), each[0]
@@ -166,24 +199,20 @@ def _rules_of(setup: Setup) -> MiningRules | None:
     )
 
 
-def _waits_for_execution(result: Result, setup: Setup, rules: MiningRules) -> bool:
-    transactions = np.mean(result.blocks["transactions"].to_numpy())
-    each_ns = np.array([setup.config.cpu_of(host).execute_ns for host in range(setup.hosts)])
-    execution_s = transactions * each_ns[rules.power > 0].max() / SECOND_NS
-    # A block finds a CPU busy for this share of the time, and then waits for half an execution, at either end.
-    wait_s = execution_s / rules.interval_s * execution_s
-    delay_s = (result.propagation.mean_weighted_ms or 0.0) / 1e3 + rules.build_s.mean()
-    return bool(wait_s > MOST_EXECUTION_WAIT * delay_s)
-
-
-def _sampling_time_s(result: Result, rules: MiningRules, groups: IntArray) -> float:
-    """Return the time in which to send the samples, so that they queue behind one another no more than blocks do."""
-    tables, spread_ms = len(np.unique(groups[rules.power > 0])), result.propagation.t90_ms
-    if tables == 1 or spread_ms is None:
-        return SAMPLES * rules.interval_s
+def _round_s(result: Result, rules: MiningRules, strata: IntArray) -> float:
+    """Return the time for one sample of each stratum, in which they queue behind one another no more than blocks do."""
+    count, spread_ms = len(np.unique(strata[rules.power > 0])), result.propagation.t90_ms
+    if count == 1 or spread_ms is None:
+        return rules.interval_s
     gap_s = min(spread_ms.p50 / 1e3, rules.interval_s)
-    round_s = 2 * tables * gap_s / SAMPLED_SHARE  # all tables send within half a round
-    return SAMPLES * max(rules.interval_s, round_s)
+    return max(rules.interval_s, 2 * count * gap_s / SAMPLED_SHARE)  # all strata send within half a round
+
+
+def _is_timed(world: World) -> bool:
+    """Return True if faults, or listed contacts or delays, tie the samples to the run's own period."""
+    network = world.scenario.network
+    is_listed = (network.file and not world.delays.constant) or network.bookings
+    return bool(is_listed) or any(not fault.of_dish for fault in world.scenario.active_faults)
 
 
 def _sampled_world(world: World, result: Result, least_s: float, most_s: float = np.inf) -> World:
@@ -193,9 +222,7 @@ def _sampled_world(world: World, result: Result, least_s: float, most_s: float =
         size_bytes = round(np.mean(result.blocks["payload_bytes"].to_numpy()))
         sizes = {"block_bytes": size_bytes, "block_max_bytes": size_bytes} if size_bytes else {}
         workload = workload.model_copy(update={"transactions_per_s": 0.0, "block_bytes_of": None, **sizes})
-    # Faults and listed contacts or delays belong to the run's own period.
-    listed = (scenario.network.file and not world.delays.constant) or scenario.network.bookings
-    timed = listed or any(not fault.of_dish for fault in scenario.active_faults)
+    timed = _is_timed(world)
     duration_s = scenario.duration_s if timed else min(max(scenario.duration_s, least_s), most_s)
     changed = {"workload": workload, "client": (), "duration_s": duration_s}
     scenario = scenario.model_copy(update=changed)
@@ -213,16 +240,16 @@ def _find_intermittent(world: World, power: FloatArray) -> BoolArray:
 
 
 def _plan_samples(
-    power: FloatArray, groups: IntArray, intermittent: BoolArray, duration_ns: int, per_table: int = SAMPLES
+    power: FloatArray, strata: IntArray, intermittent: BoolArray, duration_ns: int, per_stratum: int
 ) -> Iterator[_Planned]:
-    """Yield the sample blocks of each table, from miners in proportion to their power, and of each intermittent one."""
+    """Yield the sample blocks of each stratum, from its miners by their power, and of each intermittent one."""
     steady = np.where(intermittent, 0.0, power)
-    tables = np.unique(groups[steady > 0]).tolist()
-    for number, table in enumerate(tables):
-        ends = np.cumsum(np.where(groups == table, steady, 0.0))
-        miners = np.searchsorted(ends, (np.arange(per_table) + 0.5) * ends[-1] / per_table).tolist()
-        times_ns = _times_ns(per_table, duration_ns, 0.25 + number / len(tables) / 2)
-        yield from (_Planned(*sample, ends[-1] / per_table) for sample in zip(times_ns, miners, strict=True))
+    mining = np.unique(strata[steady > 0]).tolist()
+    for number, stratum in enumerate(mining):
+        ends = np.cumsum(np.where(strata == stratum, steady, 0.0))
+        miners = np.searchsorted(ends, (np.arange(per_stratum) + 0.5) * ends[-1] / per_stratum).tolist()
+        times_ns = _times_ns(per_stratum, duration_ns, 0.25 + number / len(mining) / 2)
+        yield from (_Planned(*sample, ends[-1] / per_stratum) for sample in zip(times_ns, miners, strict=True))
     lone = np.flatnonzero(intermittent).tolist()
     for number, miner in enumerate(lone):
         count = max(SAMPLES, INTERMITTENT_SAMPLES // len(lone))
@@ -230,13 +257,13 @@ def _plan_samples(
         yield from (_Planned(at_ns, miner, power[miner] / count) for at_ns in times_ns)
 
 
-def _across_dish_slots(planned: Sequence[_Planned], groups: IntArray, rules: MiningRules) -> Iterator[_Planned]:
-    """Move each table's samples to evenly spaced times within a dish's slot, so that the right share meets its gap."""
-    counts, seen = Counter(int(groups[each.miner]) for each in planned), Counter[int]()
+def _across_dish_slots(planned: Sequence[_Planned], strata: IntArray, rules: MiningRules) -> Iterator[_Planned]:
+    """Move each stratum's samples to evenly spaced times within a dish's slot, so that a fair share meets its gap."""
+    counts, seen = Counter(int(strata[each.miner]) for each in planned), Counter[int]()
     for each in planned:
-        table = int(groups[each.miner])
-        at_s = SLOT_S * (each.at_ns / SECOND_NS // SLOT_S + (seen[table] + 0.5) / counts[table])
-        seen[table] += 1
+        stratum = int(strata[each.miner])
+        at_s = SLOT_S * (each.at_ns / SECOND_NS // SLOT_S + (seen[stratum] + 0.5) / counts[stratum])
+        seen[stratum] += 1
         if rules.slot_s:  # a block is then published at a fixed time within the chain's own slot
             at_s = at_s // rules.slot_s * rules.slot_s + float(rules.build_s[each.miner])
         # Each sample keeps an instant of its own, since blocks are matched with samples by their order.
@@ -244,20 +271,18 @@ def _across_dish_slots(planned: Sequence[_Planned], groups: IntArray, rules: Min
 
 
 def _send_samples(
-    world: World, planned: Sequence[_Planned], mines: BoolArray, intermittent: BoolArray
-) -> Samples | None:
-    """Simulate the spread of the sample blocks, or return None if the network loses some between miners in contact."""
+    world: World, protocol: type[Replica], planned: Sequence[_Planned], mines: BoolArray, intermittent: BoolArray
+) -> Samples:
+    """Simulate the spread of the sample blocks. One that never arrives takes `NEVER_S`."""
     times_ns: dict[int, list[int]] = defaultdict(list)
     for each in planned:
         times_ns[each.miner].append(each.at_ns)
-    machine, end_ns = assemble(world, _sender_of(times_ns)), world.network.duration_ns
+    machine, end_ns = assemble(world, _sender_of(protocol, times_ns)), world.network.duration_ns
     while machine.clock.run(end_ns, 10_000):
         pass
     block_log = machine.watch.block_log
     at_ns, miner, power = map(np.array, zip(*planned, strict=True))
     missing = block_log.held_ns == NOT_YET
-    if missing[~intermittent[miner]][:, mines & ~intermittent].any():
-        return None
     delay_s = np.where(missing, NEVER_S, (block_log.held_ns - block_log.proposed_ns[:, None]) / SECOND_NS)
     if intermittent.any() and (mesh := machine.messaging.mesh) is not None:
         # Sample blocks form no chain, so no tip announces them when their miner reconnects.
@@ -277,11 +302,11 @@ def _wait_for_contact_s(reachability: Reachability, sample: _Planned, steady: Bo
     return (at_ns - sample.at_ns) / SECOND_NS if at_ns <= end_ns else NEVER_S
 
 
-def _sender_of(times_ns: Mapping[int, Sequence[int]]) -> type[Replica]:
+def _sender_of(protocol: type[Replica], times_ns: Mapping[int, Sequence[int]]) -> type[Replica]:
     """Return a protocol in which each replica publishes blocks at its given times, and reports those that arrive."""
 
     class SampleSender(Replica):
-        facts, Parameters, messages = LongestChain.facts, LongestChain.Parameters, (Mined,)
+        facts, Parameters, messages = LongestChain.facts, protocol.Parameters, (Mined,)
 
         def on_start(self, recovered: Recovered) -> None:
             own_ns = times_ns.get(self.me, ())
@@ -297,16 +322,16 @@ def _sender_of(times_ns: Mapping[int, Sequence[int]]) -> type[Replica]:
     return SampleSender
 
 
-def _rests_on_few_samples(stale: FloatArray, tables: IntArray) -> bool:
-    """Return True if the mean of some table's samples, which are in order of time, is too uncertain.
+def _rates_of_chain(samples: Samples, losses: Losses) -> tuple[float, float]:
+    """Return the stale rate and the fork rate."""
+    stale = float(np.average(losses.stale, weights=samples.power))
+    return stale, min(1.0, losses.forks_per_stale_block * stale / (1 - stale))
 
-    The error is estimated from successive differences, because each miner has its fixed number of samples in a row.
-    """
-    for table in np.unique(tables):
-        own = stale[tables == table]
-        if len(own) > 1 and np.sqrt(np.mean(np.diff(own) ** 2) / 2 / len(own)) > MOST_SAMPLING_ERROR * own.mean():
-            return True
-    return False
+
+def _with_estimates(result: Result, stale: float | None, forks: float | None) -> Result:
+    change, found = msgspec.structs.replace, result.consensus
+    stale_rate, fork_rate = change(found.stale_rate, estimated=stale), change(found.fork_rate, estimated=forks)
+    return change(result, consensus=change(found, stale_rate=stale_rate, fork_rate=fork_rate))
 
 
 def _with_losses(found: ConsensusMetrics, samples: Samples, losses: Losses, groups: IntArray) -> ConsensusMetrics:
@@ -320,8 +345,7 @@ def _with_losses(found: ConsensusMetrics, samples: Samples, losses: Losses, grou
             )
             rate = change(share.stale_rate, predicted=stale, estimated=stale)
             shares[name] = change(share, stale_rate=rate, out_of_contact=held_up or None)
-    stale = float(np.average(losses.stale, weights=samples.power))
-    forks = min(1.0, losses.forks_per_stale_block * stale / (1 - stale))
+    stale, forks = _rates_of_chain(samples, losses)
     return change(
         found,
         by_committee=shares,

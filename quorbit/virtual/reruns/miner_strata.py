@@ -1,0 +1,42 @@
+"""Sorts miners into strata, whose blocks spread alike because they have similar link rates and equal processors.
+
+A few blocks from all miners together would miss the one slow host, or give it far too much weight.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+
+from quorbit.network.arrays import IntArray
+from quorbit.world.host_rates import uplinks_gbps
+
+if TYPE_CHECKING:
+    from quorbit.node.cpu import Cpu
+    from quorbit.world.run_settings import Setup
+
+SIMILAR_RATES: Final = 4
+"""Link rates that count as similar differ by less than this factor."""
+FEWEST_BLOCKS: Final = 8
+"""A run's own blocks stand for a stratum if it can expect at least this many."""
+
+
+def stratify(setup: Setup, *, by_group: bool) -> IntArray:
+    """Return each host's stratum. With `by_group`, the hosts of a stratum also belong to one host group."""
+    world, hosts = setup.world, len(setup.world.groups)
+    down_mbps = {f"gs/{each.name}": getattr(each.gsl_rate_mbps, "down", None) for each in world.scenario.ground_station}
+    downlinks_mbps = [down_mbps.get(host) or math.inf for host in world.hosts]
+    rates = np.array([uplinks_gbps(world)[:hosts], downlinks_mbps[:hosts]])
+    numbers: dict[Cpu, int] = {}
+    processors = [numbers.setdefault(setup.config.cpu_of(host), len(numbers)) for host in range(hosts)]
+    kinds = np.vstack([world.groups if by_group else processors, np.floor(np.log(rates) / np.log(SIMILAR_RATES))])
+    return np.unique(kinds, axis=1, return_inverse=True)[1].reshape(-1)
+
+
+def has_rare_miners(setup: Setup, blocks: float) -> bool:
+    """Return True if miners differ, and a run of so many `blocks` has too few from some of them."""
+    power = np.bincount(stratify(setup, by_group=False), setup.committee.weights)
+    power = power[power > 0]
+    return len(power) > 1 and bool(blocks * power.min() / power.sum() < FEWEST_BLOCKS)

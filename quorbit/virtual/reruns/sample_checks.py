@@ -1,0 +1,81 @@
+"""Tells whether sample blocks stand for a run's blocks. They are evenly spaced, and meet no other work."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+
+from quorbit.bounds.simulated_races import MiningRules
+from quorbit.bounds.stale_races import NEVER_S, Samples
+from quorbit.measure.stale_shares import TOLERATED_FACTOR
+from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
+
+if TYPE_CHECKING:
+    from quorbit.result.model import Result
+    from quorbit.world.run_settings import Setup
+
+MOST_SAMPLING_ERROR: Final = 0.25
+"""The largest standard error, as a share of a stratum's rate, with which that rate is still estimated."""
+MOST_EXECUTION_WAIT: Final = 0.1
+"""The share of a block's mean delay that it may wait for the execution of others."""
+MOST_CHECKING: Final = 0.5
+"""The share of its time that a miner may spend on checking blocks. Beyond it, most blocks find a queue."""
+
+
+def waits_for_cpus(result: Result, setup: Setup, rules: MiningRules) -> bool:
+    """Return True if blocks spend notable time behind the checks and executions of earlier ones."""
+    transactions = np.mean(result.blocks["transactions"].to_numpy())
+    size_bytes = round(np.mean(result.blocks["payload_bytes"].to_numpy()))
+    cpus = {setup.config.cpu_of(miner) for miner in np.flatnonzero(rules.power).tolist()}
+    checking_s = max(cpu.verify_ns + cpu.hashing_ns(size_bytes) for cpu in cpus) / SECOND_NS
+    execution_s = transactions * max(cpu.execute_ns for cpu in cpus) / SECOND_NS
+    # A block finds a CPU busy for this share of the time, and then waits for half an execution, at either end.
+    wait_s = execution_s / rules.interval_s * execution_s
+    delay_s = (result.propagation.mean_weighted_ms or 0.0) / 1e3 + rules.build_s.mean()
+    return bool(checking_s > MOST_CHECKING * rules.interval_s or wait_s > MOST_EXECUTION_WAIT * delay_s)
+
+
+def are_lost(samples: Samples, steady: BoolArray) -> bool:
+    """Return True if some sample never got from one of the `steady` miners to another."""
+    return bool((samples.delay_s[steady[samples.miner]][:, steady] >= NEVER_S).any())
+
+
+def are_crowded(samples: Samples, strata: IntArray, mines: BoolArray) -> bool:
+    """Return True if some stratum usually sent a sample while its previous one was still spreading."""
+    spread_s = samples.delay_s.max(axis=1, initial=0.0, where=mines & (samples.delay_s < NEVER_S))
+    for stratum in np.unique(strata[mines]):
+        own = strata[samples.miner] == stratum
+        arrived = own & (spread_s > 0)
+        if arrived.any() and np.median(spread_s[arrived]) > np.diff(samples.sent_s[own]).mean():
+            return True
+    return False
+
+
+def with_client_traffic(samples: Samples, result: Result, strata: IntArray, rules: MiningRules) -> Samples:
+    """Lengthen the delays to those of the run's own blocks, if these were notably slower among its transactions."""
+    miners = result.blocks["proposer"].to_numpy()
+    held_ns = result.arrivals["held_ns"].to_numpy().reshape(len(miners), -1)
+    delay_s = (held_ns - result.blocks["proposed_ns"].to_numpy()[:, None]) / SECOND_NS
+    if rules.slot_s:  # a block's times then include its building
+        delay_s = np.maximum(0.0, delay_s - rules.build_s[miners, None])
+    mines = rules.power > 0
+    own_s = np.average(delay_s[:, mines], axis=1, weights=rules.power[mines])
+    sampled_s = np.average(samples.delay_s[:, mines], axis=1, weights=rules.power[mines])
+    arrived = np.isfinite(own_s)
+    of_stratum_s = {each: sampled_s[strata[samples.miner] == each].mean() for each in np.unique(strata[mines])}
+    expected_s = np.sum([of_stratum_s[each] for each in strata[miners[arrived]]])
+    factor = own_s[arrived].sum() / expected_s if expected_s else 1.0
+    return samples._replace(delay_s=factor * samples.delay_s) if factor > TOLERATED_FACTOR else samples
+
+
+def rests_on_few_samples(stale: FloatArray, strata: IntArray) -> bool:
+    """Return True if the mean of some stratum's samples, which are in order of time, is too uncertain.
+
+    The error is estimated from successive differences, because each miner has its fixed number of samples in a row.
+    """
+    for stratum in np.unique(strata):
+        own = stale[strata == stratum]
+        if len(own) > 1 and np.sqrt(np.mean(np.diff(own) ** 2) / 2 / len(own)) > MOST_SAMPLING_ERROR * own.mean():
+            return True
+    return False
