@@ -232,6 +232,7 @@ def test_both_rates_are_reported_with_counts_intervals_and_predictions() -> None
         "count": report["stale_blocks"],
         "of": report["stale_blocks"] + heights,
         "predicted": pytest.approx(x / (1 + x)),
+        "estimated": pytest.approx(x / (1 + x), rel=0.05),
     }
     assert fork == {
         "value": fork["count"] / heights,
@@ -239,6 +240,7 @@ def test_both_rates_are_reported_with_counts_intervals_and_predictions() -> None
         "count": fork["count"],
         "of": heights,
         "predicted": pytest.approx(-math.expm1(-x)),
+        "estimated": pytest.approx(-math.expm1(-x), rel=0.05),
     }
     predicted = {name: p["predicted"] for name, p in (("stale_rate", stale), ("fork_rate", fork))}
     assert result["bound"] == {

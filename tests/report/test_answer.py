@@ -110,8 +110,9 @@ def test_faults_cost_time_and_blocks() -> None:
 def test_a_longest_chain_answers_with_its_stale_blocks() -> None:
     result = simulate(load_scenario("iridium_forks", ["duration_s=100"]))
     stale = result.consensus.stale_rate
-    told = f" of the blocks went stale, at a block interval of 1 s. This rate is {stale.count} of {stale.of} blocks"
-    assert told in answer(result).text
+    found = answer(result)
+    assert found.headline == f"About {100 * stale.estimated:.1f} % of the blocks go stale, at a block interval of 1 s."
+    assert f"{stale.count} of {stale.of} decided blocks went stale" in found.text
 
 
 def test_nothing_was_final() -> None:

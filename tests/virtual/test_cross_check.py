@@ -177,7 +177,7 @@ def two_small_miners():
 
 
 def test_a_small_loss_that_multiplies_is_named_beside_a_large_one_that_stays():
-    _, loss, own, *_ = with_losses(("small", 1.1, 0.011), ("other", 4, 0.0008))
+    _, loss, _, own, *_ = with_losses(("small", 1.1, 0.011), ("other", 4, 0.0008))
     assert loss == 'With queues, host group "other" loses about 0.08 % of its blocks instead of 0.02 %.'
     assert own == "The remaining figures are this run's own."
 
