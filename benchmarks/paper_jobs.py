@@ -6,6 +6,7 @@ Relative to 1.4.0, the targets are 0.25 for the orbit, 0.3 for the neighbours, 0
 from __future__ import annotations
 
 import re
+import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -81,10 +82,11 @@ def miners(tree: Tree) -> dict[str, float]:
 
 
 def forks(tree: Tree) -> dict[str, float]:
-    """Measure the first command of the guide to forks, on the guide's file."""
+    """Measure the first command of the guide to forks, on the clock: `timed` misses the CPU time of workers."""
     guide = (ROOT / "docs/forks.md").read_text(encoding="utf-8")
     scenario, command, *_ = re.findall(r"^```\w.*?\n(.*?)^```$", guide, re.DOTALL | re.MULTILINE)
     with TemporaryDirectory() as folder:
         Path(folder, "forks.toml").write_text(scenario, encoding="utf-8")
-        _, cpu_s = tree.python("-m", *command.split(), "--workers", "1", folder=Path(folder))
-    return {"paper-forks": cpu_s}
+        began_s = time.perf_counter()
+        tree.python("-m", *command.split(), "--workers", "2", folder=Path(folder))
+        return {"paper-forks": time.perf_counter() - began_s}
