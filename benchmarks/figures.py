@@ -93,7 +93,9 @@ FIGURES: Final = {
     "paper-miners": Figure("100 gossiping miners, 100 blocks of 1 MB: CPU", "s"),
     "paper-miners-memory": Figure("100 gossiping miners: peak memory", "MiB"),
     "paper-miners-digest": Digest("100 gossiping miners: digest", ""),
-    "paper-forks": Figure("100 miners, full: the stale rate at three block sizes, 15 runs on two workers: wall time", "s"),
+    "paper-forks": Figure(
+        "100 miners, full: the stale rate at three block sizes, 15 runs on two workers: wall time", "s"
+    ),
     "meetings": Figure("12 miners that meet now and then, 2 hours, without start-up: CPU", "s"),
     "meetings-digest": Digest("12 miners that meet now and then: digest", ""),
     "fleet-month": Figure("40 miners that meet now and then, 30 days, without start-up: CPU", "s"),
