@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorbit.consensus.epochs.messages import StateSnapshot
+from quorbit.consensus.epochs.messages import InEpoch, StateSnapshot
+from quorbit.consensus.groups import Within
+from quorbit.consensus.messages import Message
+from quorbit.consensus.reminders import Reminder
 from quorbit.node.transactions.batch_exchange import Acknowledgement, BatchRequest, FetchedBatch
 from quorbit.node.wire import Envelope
 
@@ -24,7 +27,12 @@ def lane_of(parcel: object) -> int:
         return _BATCH_LANES.get(type(parcel), TRANSACTIONS)
     message = envelope.message
     is_bulk = message.payload_bytes or message.proposes() is not None or type(message) is StateSnapshot
-    return BLOCKS if is_bulk else VOTES
+    return BLOCKS if is_bulk or _is_reminder(message) else VOTES
+
+
+def _is_reminder(message: Message) -> bool:
+    """Return True if `message` is or wraps a `Reminder`, which proves a loss only if it cannot overtake its block."""
+    return _is_reminder(message.message) if isinstance(message, InEpoch | Within) else type(message) is Reminder
 
 
 def _envelope_in(parcel: object) -> Envelope | None:

@@ -29,7 +29,8 @@ Deviations:
   leader shows the certificate of slot s-k; here a replica that lacks that decision asks for it.
 - All replicas acknowledge, not only f+1, and there is no reputation penalty for batches that others had to fetch.
 - What was missed is fetched in parts, as `consensus/fetcher.py` says, and not in one exchange. After a restart or
-  a timeout a lane's batches begin small, too.
+  a timeout a lane's batches begin small, too. A batch that lacks acknowledgements is repeated as
+  `consensus/reminders.py` says.
 - A Byzantine replica's lane may fork. The branch that a cut names then counts, above the height already ordered.
   A batch that repeats transactions of the other branch is skipped.
 - A slot's timeout doubles with each view. The authors' is constant (`core.rs`), and they skip no crashed leader either
@@ -84,6 +85,7 @@ from quorbit.consensus.protocols.autobahn_messages import (
     Tip,
 )
 from quorbit.consensus.protocols.autobahn_messages import Availability as Availability
+from quorbit.consensus.reminders import Reminder
 from quorbit.consensus.replica import LaneCuts, ProtocolFacts, Recovered, Seat
 from quorbit.consensus.storage import GrowingMap
 from quorbit.consensus.tally import Tally
@@ -231,7 +233,7 @@ class Autobahn(LaneReplica):
     Parameters = AutobahnParameters
     parameters: AutobahnParameters
     messages: ClassVar[tuple[type[Message], ...]] = (
-        *(Car, Acknowledge, FetchBatches, Batches),
+        *(Car, Acknowledge, FetchBatches, Batches, Reminder),
         *(Prepare, Vote, Confirm, Commit, GiveUp, FetchCuts, Cuts),
     )
 

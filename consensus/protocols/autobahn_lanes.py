@@ -32,6 +32,7 @@ from quorbit.consensus.protocols.autobahn_messages import (
     FetchBatches,
     Tip,
 )
+from quorbit.consensus.reminders import Reminder, ReminderPace, is_cheap_to_repeat
 from quorbit.consensus.replica import Recovered, Replica, Seat
 from quorbit.consensus.storage import GrowingMap, Storage
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
@@ -212,6 +213,7 @@ class LaneReplica(Replica):
         """The number of times that the last car was resent."""
         self._slow_start: _SlowStart | None = None
         self._quota = AnswerQuota(seat)
+        self._reminders = ReminderPace(seat)
 
     @abstractmethod
     def _on_lane_growth(self) -> None:
@@ -260,6 +262,8 @@ class LaneReplica(Replica):
             self._send_batches(sender, message)
         elif type(message) is Batches:
             self._on_batches(sender, message)
+        elif type(message) is Reminder:
+            self._on_reminder(sender, message)
         else:
             self.reject(sender, Reason.UNKNOWN)
 
@@ -306,11 +310,15 @@ class LaneReplica(Replica):
         self._send_last()
 
     def _send_last(self) -> None:
-        """Broadcast the last batch and set its timeout: 2Δ, or longer for a large batch."""
+        """Broadcast the last batch, or a reminder of a large one, and set its timeout: 2Δ, or longer if it is large."""
         assert self._last is not None, "a batch has been made"
         for_size = 2 * (1 + self._last.payload_bytes // MIN_ANSWER_BYTES)
         deltas = min(for_size, BACKOFF_DELTAS * (1 + self._repeats), TURN_DELTAS)
-        self.emit(Broadcast(self._last), SetTimer(_LANE, deltas * self.delta_ns))
+        block = self._last.block
+        # A peer can fetch the batch only with its signed car, which this replica has from its own first broadcast.
+        reminds = block.id in self.lanes.cars and not is_cheap_to_repeat(block, self.committee)
+        message = Reminder(block.view, block.height, block.id) if reminds else self._last
+        self.emit(Broadcast(message), SetTimer(_LANE, deltas * self.delta_ns))
 
     def _on_acknowledge(self, sender: ReplicaId, message: Acknowledge) -> None:
         if message.lane != self.me:
@@ -346,6 +354,18 @@ class LaneReplica(Replica):
         # The fetch goes on below this car. A new one would begin at the author, who could drip its cars for ever.
         if awaited and awaited.available and below:
             below.fetcher = below.fetcher.older(awaited.fetcher)
+
+    def _on_reminder(self, sender: ReplicaId, reminder: Reminder) -> None:
+        """Acknowledge the last batch of `sender` again, or ask for it if it was lost."""
+        block = self.lanes.get(reminder.block)
+        if block is None:
+            if self._reminders.admit(sender, self.now_ns):
+                tip = Tip(reminder.height, reminder.block)
+                self.emit(Send(sender, FetchBatches(tip, Height(max(0, tip.height - 1)))))
+        elif block.height < 1 or block.proposer != sender:
+            self.reject(sender, Reason.MALFORMED)
+        elif block.id in self.lanes.held:
+            self._acknowledge(block)
 
     def _add_car(self, sender: ReplicaId, car: Car, ask_ns: int) -> None:
         """Validate and store the batch in `car`. If its predecessor is missing, request that at `ask_ns`."""

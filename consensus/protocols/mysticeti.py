@@ -19,7 +19,9 @@ Deviations: no fast path for owned objects. There is no garbage collection of th
 The common coin is a hash of the round and the run's seed, so it costs no messages and is known in advance, unlike that
 of the papers. All messages that arrive in one instant are handled before the next vertex is made. A quorum
 is this project's, which is smaller than the authors' ⌊2n/3⌋+1 for some n. The authors' program waits only for leaders'
-vertices, and not for the votes on earlier ones. The timeout grows while nothing is decided.
+vertices, and not for the votes on earlier ones. The timeout grows while nothing is decided. The authors' program
+relies on TCP, and sends a vertex once per connection (`synchronizer.rs`). Here messages may be lost, so a replica whose
+round does not end repeats its vertex, as `consensus/reminders.py` says.
 
 Faults: n > 3f; `blue_bottle` n > 5f, `nemo_nemo` n > 2f crashes and none Byzantine. Constant delay δ: a round each δ;
 a leader's vertex is final after 3δ, all others after 4δ; n-1 messages per vertex. A silent leader's slot is skipped 2Δ
@@ -51,8 +53,9 @@ from quorbit.consensus.protocols.mysticeti_messages import (
     Vertices,
 )
 from quorbit.consensus.protocols.mysticeti_sync import DagReplica
+from quorbit.consensus.reminders import Reminder, is_cheap_to_repeat
 from quorbit.consensus.replica import Dag, ProtocolFacts, Recovered, Seat
-from quorbit.consensus.types import Committee, Height, View
+from quorbit.consensus.types import BlockId, Committee, Height, View
 
 # Variants import the classes of the other modules from here too.
 __all__ = [
@@ -202,13 +205,19 @@ class Mysticeti(DagReplica):
             self._before_timeout = False
             if self._last is not None and self._last.name.round == self._round:
                 # No replica advances without a quorum of this round, so resend in case the vertex was lost.
-                self.emit(Broadcast(self._last))
+                self._repeat(self._last)
             self._make()
         elif timer == _NEXT:
             self._order()
             self._advance()
         else:
             super().on_timer(timer)
+
+    def _repeat(self, vertex: Vertex) -> None:
+        """Broadcast this replica's `vertex` again, or only its name if it is large."""
+        block = vertex.block
+        reminder = Reminder(block.view, block.height, BlockId(vertex.name.vertex))
+        self.emit(Broadcast(vertex if is_cheap_to_repeat(block, self.committee) else reminder))
 
     def _on_added(self) -> None:
         self.emit(SetTimer(_NEXT, 0))

@@ -28,6 +28,7 @@ from quorbit.consensus.protocols.mysticeti_messages import (
     VertexId,
     Vertices,
 )
+from quorbit.consensus.reminders import Reminder, ReminderPace
 from quorbit.consensus.replica import Replica, Seat
 from quorbit.consensus.types import ReplicaId, View
 
@@ -67,7 +68,7 @@ def _vertex_bytes(vertex: Vertex) -> int:
 class DagReplica(Replica):
     """The base class of a replica that keeps a graph of vertices. The subclass proposes, and advances `_round`."""
 
-    messages: ClassVar[tuple[type[Message], ...]] = (Vertex, FetchVertices, FetchRounds, Vertices)
+    messages: ClassVar[tuple[type[Message], ...]] = (Vertex, FetchVertices, FetchRounds, Vertices, Reminder)
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
@@ -86,6 +87,7 @@ class DagReplica(Replica):
         self._rounds_fetcher: Fetcher | None = None
         """The fetch of whole rounds, while this replica is behind."""
         self._quota = AnswerQuota(seat)
+        self._reminders = ReminderPace(seat)
         self._spare: dict[VertexId, Vertex] = {}
         """Equivocating vertices that no other vertex references yet, by id."""
 
@@ -101,6 +103,8 @@ class DagReplica(Replica):
             self._answer(sender, message)
         elif type(message) is FetchRounds:
             self._answer_rounds(sender, message)
+        elif type(message) is Reminder:
+            self._on_reminder(sender, message)
         else:
             self.reject(sender, Reason.UNKNOWN)
 
@@ -185,6 +189,13 @@ class DagReplica(Replica):
         """React to a received vertex that has joined the graph."""
 
     # Fetching missing vertices
+
+    def _on_reminder(self, sender: ReplicaId, reminder: Reminder) -> None:
+        """Ask `sender` for its last vertex if that was lost. The next reminder repeats the request."""
+        name = reminder.block
+        is_known = name in self.graph.held or name in self._waiting or name in self._spare
+        if not is_known and self._reminders.admit(sender, self.now_ns):
+            self.emit(Send(sender, FetchVertices((name,), reminder.view)))
 
     def _wait(self, vertex: Vertex, missing: VertexId) -> None:
         """Buffer `vertex` until the vertex `missing` arrives, and request that one."""

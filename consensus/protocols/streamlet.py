@@ -14,7 +14,8 @@ Deviations:
 - The paper echoes every message to all, O(n³) per block. Here a proposal carries its parent's certificate, missing
   blocks are fetched, and a replica that refuses a proposal because it knows a longer chain broadcasts that chain's
   certificate and last block. So a Byzantine leader whose block only some have seen notarized costs the next honest
-  leader its epoch, but not the leader after that, who then has everything that it needs.
+  leader its epoch, but not the leader after that, who then has everything that it needs. A large block goes only to
+  the replicas whose votes the certificate lacks: a copy for all would fill every uplink for as long as a proposal does.
 - For liveness the paper needs honest leaders in a row, and so does this: with n = 4 three of them always are. If the
   first is refused, its two followers and the next Byzantine leader's block, without which nothing could be refused, are
   the three in a row; if that leader stays silent, the next three honest ones are.
@@ -41,7 +42,7 @@ from collections.abc import Iterator
 import msgspec
 
 from quorbit.consensus.chain import ChainReplica
-from quorbit.consensus.effects import Adopted, Broadcast, Entered, Persist, Reason, SetTimer
+from quorbit.consensus.effects import Adopted, Broadcast, Entered, Persist, Reason, Send, SetTimer
 from quorbit.consensus.messages import (
     Ancestors,
     Block,
@@ -54,6 +55,7 @@ from quorbit.consensus.messages import (
     genesis_certificate,
 )
 from quorbit.consensus.pacemaker import BftParameters, epoch_ns
+from quorbit.consensus.reminders import is_cheap_to_repeat
 from quorbit.consensus.replica import Lockstep, ProtocolFacts, Recovered, Seat
 from quorbit.consensus.types import Height, ReplicaId, View
 
@@ -208,7 +210,17 @@ class Streamlet(ChainReplica):
             self.emit(Broadcast(Vote(PHASE, block.view, block.height, block.id)))
         elif self._echoed < block.view:
             self._echoed = block.view
-            self.emit(Broadcast(Echo(self.longest, self.tree.get(self.longest.block, self.longest.height))))
+            self._echo()
+
+    def _echo(self) -> None:
+        """Send the longest chain's certificate and last block to all, but a large block to none that signed it."""
+        longest = self.longest
+        block = self.tree.get(longest.block, longest.height)
+        if block is None or is_cheap_to_repeat(block, self.committee):
+            self.emit(Broadcast(Echo(longest, block)))
+            return
+        others = [peer for peer in map(ReplicaId, range(self.committee.n)) if peer != self.me]
+        self.emit(*(Send(peer, Echo(longest, None if peer in longest.signers else block)) for peer in others))
 
     def _fault_in(self, sender: ReplicaId, proposal: Proposal) -> Reason | None:
         block, justify = proposal.block, proposal.justify

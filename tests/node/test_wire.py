@@ -65,6 +65,7 @@ from quorbit.consensus.protocols.raft import (
 )
 from quorbit.consensus.protocols.streamlet import Echo
 from quorbit.consensus.protocols.tendermint import NIL, RoundCertificate, Standing, TendermintProposal
+from quorbit.consensus.reminders import Reminder
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.node.wire import Envelope, decoder, encode, signed_bytes
 from quorbit.protocol import (
@@ -153,6 +154,7 @@ SAMPLES: dict[type[Message], tuple[Message, int, int]] = {
     TipTimeout: (TipTimeout(View(5), CERTIFICATE, TIPS, TIP, signature=b"s" * 64), 0, 8),
     Vertex: (VERTEX, 2048, 1),
     FetchVertices: (FetchVertices((b"n" * 32,), View(1), signature=b"s" * 64), 0, 1),
+    Reminder: (Reminder(View(3), Height(1), BLOCK.id, signature=b"s" * 64), 0, 1),
     FetchRounds: (FetchRounds(((View(1), View(9)),), 32_000, signature=b"s" * 64), 0, 1),
     Vertices: (Vertices((VERTEX,), signature=b"s" * 64), 2048, 2),
     Car: (CAR, 512, 4),
