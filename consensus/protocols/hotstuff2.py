@@ -16,7 +16,9 @@ Responsive except for that wait: views after a certificate never wait, nor does 
 Deviations: those of `consensus/chained.py`. In particular its pacemaker: timeouts go to all in every view, O(n²) each,
 where the paper synchronises views once in f+1 for O(n) each on average; the timeouts also carry the locks that the
 paper sends to the leader upon entering a view. A proposal after a timeout carries the timeout certificate that shows
-that its view may begin, which the paper leaves to its pacemaker.
+that its view may begin, which the paper leaves to its pacemaker. The leader waits for at most half a timeout, because a
+scenario may set one below 4Δ, and a wait that outlasted the view would end every later view too. Safety does not depend
+on the wait.
 We found no program by the authors, so we could not check how one waits for a crashed leader.
 
 With round-robin leaders a commit takes three live leaders in a row, two who propose and one who collects the last
@@ -72,11 +74,13 @@ class HotStuff2(ChainedReplica):
     def _hold_back_ns(self) -> int:
         """Return how much longer the leader must wait before proposing, in ns.
 
-        After a timeout, the leader waits twice the delay bound Δ. It need not wait if it has the previous view's
-        certificate.
+        After a timeout, the leader waits twice the delay bound Δ, but leaves half of the view for its block. It need
+        not wait if it has the previous view's certificate.
         """
-        waited_ns = self.now_ns - self._turn_began_ns
-        return max(0, WAIT_DELTAS * self.delta_ns - waited_ns) if self._timed_out() else 0
+        if not self._timed_out():
+            return 0
+        wait_ns = min(WAIT_DELTAS * self.delta_ns, self._timeout_ns // 2)
+        return max(0, self._turn_began_ns + wait_ns - self.now_ns)
 
     def _on_certificate(self, sender: ReplicaId, certificate: QuorumCertificate) -> None:
         """Handle a new certificate, and then try to propose: a leader may have been waiting for this certificate."""
