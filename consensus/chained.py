@@ -68,6 +68,8 @@ class ChainedReplica(ChainReplica):
     certificate_rule = CarriedCertificate(PHASE)
     _elected: dict[View, ReplicaId]
     """The leaders of views that begin with a certificate, as far as this replica knows them; only with `Seat.elect`."""
+    _newly_final = 0
+    """The number of blocks that `_commit_chain` last made final."""
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
@@ -268,6 +270,7 @@ class ChainedReplica(ChainReplica):
             if not self._linked(first, parent):
                 return
             first = parent
+        self._newly_final = max(0, first.height - self.tree.final.height)
         self.commit(first)
 
     def _linked(self, child: Block, parent: Block) -> bool:
@@ -320,8 +323,9 @@ class ChainedReplica(ChainReplica):
         parent = self.tree.get(justify.block, justify.height)
         assert parent is not None, "certificates are learnt with their blocks"
         payload = self.payload_for(parent)
-        above_final = self.tree.ancestors(parent, self.tree.final.height)
-        urgent = payload.count > 0 or any(block.payload.count for block in above_final)
+        # Only the leader has the newest certificate. What that made final is final for the others with this proposal.
+        unfinished = self.tree.ancestors(parent, self.tree.final.height - self._newly_final)
+        urgent = payload.count > 0 or any(block.payload.count for block in unfinished)
         previous_ns = self._interval_start_ns(parent, self._parent_seen_ns)
         pace_ns = self._pace.wait_ns(self.now_ns, self._turn_began_ns, previous_ns, urgent)
         if wait_ns := self._hold_back_ns() or pace_ns or max(0, self.choose_wait_ns(self.now_ns - self._turn_began_ns)):
