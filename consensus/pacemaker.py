@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from math import ceil
 from typing import Annotated, ClassVar
 
 import msgspec
 
 from quorbit.consensus.key_roles import Refines, Varied
+from quorbit.consensus.messages import AnyPayload
 from quorbit.consensus.replica import Seat
 
 
@@ -85,3 +87,47 @@ class ProposalPace(msgspec.Struct, frozen=True):
         if self.propose_empty or anything_to_say or now_ns - since_ns >= self.patience_ns:
             return 0
         return self.poll_ns
+
+
+class WindowPace:
+    """The rule for when a leader with a `window` of blocks in flight may propose: `ProposalPace`, and one more wait.
+
+    Empty blocks would fill the window at once, and transactions would then wait for a commit, as with a window of 1.
+    So once the chain has a transaction, an empty block waits until no other is in flight. That does not apply if a
+    block interval or `propose_empty = false` already says when an empty block is due.
+    """
+
+    __slots__ = ("_commit_ns", "_pace", "_timed", "_window")
+
+    def __init__(self, seat: Seat, view_timeout_ns: int) -> None:
+        self._pace = ProposalPace.of(seat, view_timeout_ns)
+        self._window: int = seat.parameters.window
+        self._timed: tuple[int, int] | None = None
+        """The height of one block in flight, and when it was proposed."""
+        self._commit_ns = 0
+        """The time from the proposal of the last timed block to its commit."""
+
+    def wait_ns(self, now_ns: int, since_ns: int, previous_ns: int, payload: AnyPayload, heights: range) -> int:
+        """Return 0 if the leader may propose `payload` now. Otherwise return how long it should wait to ask again.
+
+        `heights` are those of the blocks in flight. The times are those of `ProposalPace.wait_ns`.
+        """
+        pace = self._pace
+        if pace.interval_ns or not pace.propose_empty:
+            return pace.wait_ns(now_ns, since_ns, previous_ns, payload.count > 0)
+        if self._timed is not None and self._timed[0] < heights.start:
+            self._commit_ns = now_ns - self._timed[1]
+            self._timed = None
+        has_load = payload.first > 0
+        if heights and has_load and not payload.count:
+            return self._poll_ns(now_ns, previous_ns)
+        self._timed = self._timed or (heights.stop, now_ns)
+        return 0
+
+    def _poll_ns(self, now_ns: int, previous_ns: int) -> int:
+        """Return the wait with which the leader asks `window` times per commit, which spreads its blocks evenly."""
+        if not self._commit_ns:
+            return self._pace.poll_ns
+        # During a stall the polls become rarer, so that a fast network does not make them costly.
+        slowest_ns = max(self._commit_ns, now_ns - previous_ns)
+        return min(self._pace.poll_ns, ceil(slowest_ns / self._window))

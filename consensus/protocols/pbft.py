@@ -22,6 +22,8 @@ Deviations:
   that view at every timeout.
 - The high watermark is three windows above the highest commit certificate, not a distance from the stable checkpoint.
   A leader that proposes in advance could otherwise keep its view for hundreds of slow commits.
+- The paper's leader proposes only requests. Here it also proposes empty blocks, but under a load only while no other
+  block is in flight, which keeps the window for transactions (`WindowPace`).
 - A replica prepares a block only when it has the parent, and fetches missing blocks.
 - There are no client replies: transactions come from the workload.
 - The timer doubles as in the paper. BFT-SMaRt's does not (`RequestsTimer.java` of github.com/bft-smart/library), so a
@@ -51,7 +53,7 @@ from quorbit.consensus.messages import (
     Vote,
     genesis_certificate,
 )
-from quorbit.consensus.pacemaker import BftParameters, ProposalPace, timeout_ns
+from quorbit.consensus.pacemaker import BftParameters, WindowPace, timeout_ns
 from quorbit.consensus.replica import AllToAll, ProtocolFacts, Recovered, Seat
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
@@ -172,7 +174,8 @@ class PbftParameters(BftParameters, frozen=True, forbid_unknown_fields=True, kw_
     """The keys that a scenario may set for PBFT."""
 
     window: Annotated[int, Refines("Pacing")] = 1
-    """Number of blocks that may be in progress at once."""
+    """Number of blocks that may be in progress at once. Under a load, empty blocks do not fill them, unless
+    `block_interval_ms` sets their pace."""
     checkpoint_interval: Annotated[int, Small("4")] = 128
     """Number of blocks from one checkpoint to the next; forks below a checkpoint are pruned."""
 
@@ -229,7 +232,7 @@ class Pbft(ChainReplica):
         self._asked_period = -1
         """When this replica last asked a peer for a `NewView`, in timeouts since time 0."""
         self._doublings = 0
-        self._pace = ProposalPace.of(seat, self._timeout_ns)
+        self._pace = WindowPace(seat, self._timeout_ns)
         self._turn_began_ns = self._proposed_ns = 0
         self._proposed: Block | None = None
 
@@ -293,7 +296,8 @@ class Pbft(ChainReplica):
             return
         payload = self.payload_for(parent)
         since_ns = max(self._turn_began_ns, self._proposed_ns)
-        wait_ns = self._pace.wait_ns(self.now_ns, since_ns, self._proposed_ns, payload.count > 0)
+        open_heights = range(final.height + 1, parent.height + 1)
+        wait_ns = self._pace.wait_ns(self.now_ns, since_ns, self._proposed_ns, payload, open_heights)
         wait_ns = wait_ns or max(0, self.choose_wait_ns(self.now_ns - since_ns))
         if wait_ns:
             self.emit(SetTimer(_PROPOSE, wait_ns))

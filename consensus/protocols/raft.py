@@ -33,6 +33,8 @@ Deviations:
 - A replica that lacks blocks fetches them, instead of having its leader go back through the log entry by entry.
 - A leader that has nothing to propose when a block is final announces the commit at once, as etcd does, and not with
   its next heartbeat.
+- The paper's leader appends only commands, and a term's no-op. Here it also proposes empty blocks, but under a load
+  only while no other block is in flight, which keeps the window for transactions (`WindowPace`).
 - A refused vote is not answered, so a candidate that has lost waits for its timeout or for the winner.
 - A follower ignores a call of `transfer_leadership`, which etcd forwards to the leader.
 - There are no replies to clients, no snapshots and no changes of membership.
@@ -55,7 +57,7 @@ from quorbit.consensus.chain import ChainReplica
 from quorbit.consensus.effects import Adopted, Broadcast, CancelTimer, Entered, Persist, Send, SetTimer
 from quorbit.consensus.key_roles import PROTOCOL_RULE, Refines
 from quorbit.consensus.messages import GENESIS, Ancestors, Block, Fetch, Message, Vote
-from quorbit.consensus.pacemaker import BftParameters, ProposalPace, timeout_ns
+from quorbit.consensus.pacemaker import BftParameters, WindowPace, timeout_ns
 from quorbit.consensus.replica import ProtocolFacts, Recovered, Seat, Star
 from quorbit.consensus.tally import Tally
 from quorbit.consensus.types import BlockId, Committee, Height, Leaders, ReplicaId, View
@@ -174,7 +176,8 @@ class RaftParameters(BftParameters, frozen=True, forbid_unknown_fields=True, kw_
     """The keys that a scenario may set for Raft."""
 
     window: Annotated[int, Refines("Pacing")] = 1
-    """Number of blocks that may be in progress at once."""
+    """Number of blocks that may be in progress at once. Under a load, empty blocks do not fill them, unless
+    `block_interval_ms` sets their pace."""
     prevote: Annotated[bool, PROTOCOL_RULE] = True
     """If true, a replica asks whether it would be elected before it begins a term, and a leader that no quorum answers
     steps down. If false, a replica that returns from a contact gap deposes a working leader."""
@@ -236,7 +239,7 @@ class Raft(ChainReplica):
         self._heard_ns: int | None = None
         """The time of the last message from the current leader; None if there is none, or this replica is a
         candidate."""
-        self._pace = ProposalPace.of(seat, self._timeout_ns)
+        self._pace = WindowPace(seat, self._timeout_ns)
         self._proposed, self._proposed_ns = GENESIS, 0
 
     @classmethod
@@ -434,7 +437,8 @@ class Raft(ChainReplica):
         if not self.leads or not (begins or (self.tip == self._proposed and in_flight < self.parameters.window)):
             return False
         payload = self.payload_for(self.tip)
-        wait_ns = self._pace.wait_ns(self.now_ns, self.now_ns, self._proposed_ns, payload.count > 0)
+        open_heights = range(self.tree.final.height + 1, self.tip.height + 1)
+        wait_ns = self._pace.wait_ns(self.now_ns, self.now_ns, self._proposed_ns, payload, open_heights)
         wait_ns = wait_ns or max(0, self.choose_wait_ns(self.now_ns - self._proposed_ns))
         if wait_ns and not begins:
             self.emit(SetTimer(_PROPOSE, wait_ns))
