@@ -12,6 +12,8 @@ Rules of this file:
 - A leader proposes all batches that it has stored. A message with a block is held back until the receiver has stored
   all batches of that block and its ancestors. Thus no protocol votes for a block without having its transactions.
 - A missing batch is requested at once. Its holders take turns as `consensus/fetcher.py` says.
+- A timeout is no sign of a loss, because the answers may still wait for the holder's uplink. So a holder cuts its
+  answer to a repeated request short. The rest is requested only if that answer brings a batch that is still missing.
 - An author reminds peers that have not acknowledged a batch within the timeout, so the last batch is not lost either.
 - A crash loses the messages that wait for batches. Transactions and stored batches are durable.
 
@@ -28,7 +30,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from quorbit.consensus.fetcher import Fetcher, Timing
-from quorbit.consensus.messages import Block, Payload
+from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block, Payload
 from quorbit.consensus.types import Committee, ReplicaId
 from quorbit.network.clock import Clock
 from quorbit.node.downtimes import Downtimes, hosts_up
@@ -78,6 +80,8 @@ class FetchedBatch(SealedBatch):
     """A copy of a batch that answers a `BatchRequest`."""
 
     sender: int
+    is_cut: bool = False
+    """True if the answer ends with this batch, although more were requested."""
 
 
 class Acknowledgement(NamedTuple):
@@ -102,6 +106,8 @@ class BatchRequest(NamedTuple):
     sender: int
     lane: int
     numbers: tuple[int, ...]
+    is_repeated: bool = False
+    """True if it follows a timeout, so that the batches may be in transit."""
 
 
 BatchMessage = SealedBatch | Acknowledgement | Reminder | BatchRequest
@@ -275,8 +281,8 @@ class BatchExchange(Intake):
     def _on_batch(self, me: int, batch: SealedBatch, now_ns: int) -> None:
         lane, number = batch
         stored = self._batches.stored[me][lane]
-        if isinstance(batch, FetchedBatch) and (fetch := self._fetches.get((me, lane))) is not None:
-            fetch.fetcher.answered(ReplicaId(batch.sender), now_ns, 0, complete=True)
+        if isinstance(batch, FetchedBatch):
+            self._on_answer(me, batch, now_ns)
         if number == stored:
             self._store_next(me, lane, now_ns)
             if me == lane:
@@ -358,15 +364,32 @@ class BatchExchange(Intake):
         fetch.wanted = max(fetch.wanted, batches)
         self._request(me, lane, fetch, now_ns)
 
-    def _request(self, me: int, lane: int, fetch: _Fetch, now_ns: int) -> None:
-        """Send replica `me`'s next request for missing transaction batches that replica `lane` created."""
+    def _on_answer(self, me: int, batch: FetchedBatch, now_ns: int) -> None:
+        """Close the open request. If a cut answer has overtaken the earlier ones, ask its sender for the rest."""
+        lane, number = batch
+        fetch = self._fetches.get((me, lane))
+        if fetch is None:
+            return
+        fetch.fetcher.answered(ReplicaId(batch.sender), now_ns, 0, complete=True)
+        if batch.is_cut and number >= self._batches.stored[me][lane] and number not in fetch.early:
+            fetch.requested = number + 1
+            self._request(me, lane, fetch, now_ns, batch.sender)
+
+    def _request(
+        self, me: int, lane: int, fetch: _Fetch, now_ns: int, holder: int | None = None, *, is_repeated: bool = False
+    ) -> None:
+        """Send replica `me`'s next request for missing transaction batches that replica `lane` created.
+
+        It goes to `holder`, or else to the holder whose turn it is.
+        """
         stored = self._batches.stored[me][lane]
         # Only the `FETCH_WINDOW` batches after the last stored one may be requested.
         first, end = max(stored, fetch.requested), min(fetch.wanted, stored + FETCH_WINDOW)
         fetch.requested = max(first, end)
         if numbers := tuple(number for number in range(first, end) if number not in fetch.early):
             size_bytes = BATCH_BYTES + DIGEST_BYTES * len(numbers)
-            self._transmit(me, fetch.fetcher.peer, REQUEST, size_bytes, BatchRequest(me, lane, numbers), now_ns)
+            peer = fetch.fetcher.peer if holder is None else holder
+            self._transmit(me, peer, REQUEST, size_bytes, BatchRequest(me, lane, numbers, is_repeated), now_ns)
 
     def _retry(self, alarm: tuple[int, int, _Fetch], now_ns: int) -> None:
         """Ask the next holder for all missing batches if this one has sent none in time, and set the next deadline."""
@@ -380,15 +403,20 @@ class BatchExchange(Intake):
             due_ns = fetch.fetcher.due_ns
             if timed_out:
                 fetch.requested = 0
-                self._request(me, lane, fetch, now_ns)
+                self._request(me, lane, fetch, now_ns, is_repeated=True)
         self._clock.at(due_ns, self._retry, alarm)
 
     def _on_request(self, me: int, request: BatchRequest, now_ns: int) -> None:
-        for number in request.numbers:
-            if me == request.lane or number < self._batches.stored[me][request.lane]:
-                batch = FetchedBatch(request.lane, number)
-                batch.sender = me
-                self._send_batch(me, request.sender, batch, now_ns)
+        lane, sent_bytes = request.lane, 0
+        held = [number for number in request.numbers if me == lane or number < self._batches.stored[me][lane]]
+        for number in held:
+            sent_bytes += self._batches.batch_bytes(lane, number)
+            batch = FetchedBatch(lane, number)
+            batch.sender = me
+            batch.is_cut = request.is_repeated and sent_bytes >= MIN_ANSWER_BYTES and number != held[-1]
+            self._send_batch(me, request.sender, batch, now_ns)
+            if batch.is_cut:
+                break
 
     def _send_batch(self, me: int, target: int | None, batch: SealedBatch, now_ns: int) -> None:
         self._transmit(me, target, BATCH, BATCH_BYTES + self._batches.batch_bytes(*batch), batch, now_ns)

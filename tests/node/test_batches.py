@@ -181,6 +181,21 @@ def test_a_replica_that_is_down_gets_no_transactions_and_later_fetches_each_batc
     assert missed <= sum(target == 3 for _, _, target, _ in witness.sent["batch"]) < 1.2 * missed
 
 
+@pytest.mark.validate
+@pytest.mark.parametrize("loss", [0, 0.2])
+def test_answers_that_wait_for_a_slow_uplink_are_not_requested_again_and_lost_ones_are(loss):
+    """Replica 3 misses 15 batches of 100 kB from each peer, whose uplink needs several timeouts for one broadcast."""
+    faults = '{kind="crash",target="replica/3",window_s=[0.5,8]}'
+    faults += f',{{kind="incoming_loss",target="replica/3",rate={loss},window_s=[8,12]}}' * (loss > 0)
+    load = "workload.transactions_per_s=6", "workload.transaction_bytes=100000", "workload.batches.max_bytes=100000"
+    pace = "consensus.protocol=raft", "consensus.timeout_ms=20000", "consensus.parameters.block_interval_ms=500"
+    links = "committee.0.uplink_mbps=6", f"network.transport.kind={'none' if loss else 'tcp'}"
+    witness = watch("duration_s=25", f"fault=[{faults}]", *load, *pace, *links)
+    assert_committed_once(witness, until_ms=15_000)
+    missed = sum(500 * MS < at_ns < 7500 * MS for times in witness.pool.sealed_ns for at_ns in times)
+    assert missed <= sum(target == 3 for _, _, target, _ in witness.sent["batch"]) < 2 * missed
+
+
 @pytest.mark.quick_cases(2)
 @pytest.mark.parametrize(
     "setting",
