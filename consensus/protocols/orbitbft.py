@@ -44,6 +44,7 @@ from quorbit.consensus.key_roles import PROTOCOL_RULE
 from quorbit.consensus.messages import Ancestors, Block, Evidence, Fetch, Message, Vote
 from quorbit.consensus.pacemaker import timeout_ns
 from quorbit.consensus.protocols.pbft import (
+    FetchPrePrepare,
     NewView,
     Pbft,
     PbftParameters,
@@ -51,6 +52,7 @@ from quorbit.consensus.protocols.pbft import (
     StableCheckpoint,
     ViewChange,
 )
+from quorbit.consensus.reminders import Reminder
 from quorbit.consensus.replica import PlaneByPlane, ProtocolFacts, Recovered, Seat
 from quorbit.consensus.tally import Tally
 from quorbit.consensus.types import BlockId, Height, ReplicaId
@@ -61,7 +63,9 @@ takes up to 7Δ."""
 
 
 class InPlane(
-    Within[PrePrepare | Vote | ViewChange | StableCheckpoint | NewView | Fetch | Ancestors],
+    Within[
+        PrePrepare | Vote | ViewChange | StableCheckpoint | NewView | Fetch | Ancestors | Reminder | FetchPrePrepare
+    ],
     frozen=True,
     array_like=True,
     tag=True,
@@ -229,6 +233,10 @@ class OrbitBft(Pbft):
             self.emit(Send(sender, StableCheckpoint(self.committed)))
 
     # In the plane
+
+    def _lacks_pre_prepare(self, reminder: Reminder) -> bool:
+        is_deferred = self._plane is not None and reminder.block in self._plane.deferred
+        return not is_deferred and super()._lacks_pre_prepare(reminder)
 
     def _is_for_plane(self, plane: OwnPlane, sender: ReplicaId, proposal: PrePrepare) -> bool:
         """Return True if this replica represents a plane that has yet to agree on `proposal`."""

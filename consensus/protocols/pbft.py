@@ -19,7 +19,7 @@ Deviations:
   sender's progress, and any replica that has committed more answers with the proof. A replica that missed a view's
   beginning asks for the new view message when it sees a commit in that view.
 - The network may lose messages: from the second consecutive view without a commit, replicas resend their messages of
-  that view at every timeout.
+  that view at every timeout. A large pre-prepare is only named, and sent again on request (`consensus/reminders.py`).
 - The high watermark is three windows above the highest commit certificate, not a distance from the stable checkpoint.
   A leader that proposes in advance could otherwise keep its view for hundreds of slow commits.
 - The paper's leader proposes only requests. Here it also proposes empty blocks, but under a load only while no other
@@ -41,6 +41,7 @@ import msgspec
 
 from quorbit.consensus.chain import ChainReplica
 from quorbit.consensus.effects import Adopted, Broadcast, Committed, Entered, Persist, Reason, Send, SetTimer
+from quorbit.consensus.fetcher import block_bytes
 from quorbit.consensus.key_roles import Refines, Small
 from quorbit.consensus.messages import (
     Ancestors,
@@ -54,6 +55,7 @@ from quorbit.consensus.messages import (
     genesis_certificate,
 )
 from quorbit.consensus.pacemaker import BftParameters, WindowPace, timeout_ns
+from quorbit.consensus.reminders import Reminder, is_cheap_to_repeat
 from quorbit.consensus.replica import AllToAll, ProtocolFacts, Recovered, Seat
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
@@ -81,6 +83,17 @@ class PrePrepare(Message, frozen=True, array_like=True, tag=True):
     @property
     def payload_bytes(self) -> int:
         return self.block.payload.size_bytes
+
+
+class FetchPrePrepare(Message, frozen=True, array_like=True, tag="pbft.FetchPrePrepare"):
+    """A request for a lost pre-prepare. A `Fetch` would bring the block without the leader's signature."""
+
+    view: View
+    height: Height
+
+    @property
+    def kind(self) -> str:
+        return "fetch_pre_prepare"
 
 
 class Prepared(msgspec.Struct, frozen=True, array_like=True):
@@ -205,7 +218,7 @@ class Pbft(ChainReplica):
     )
     Parameters = PbftParameters
     parameters: PbftParameters
-    messages = (PrePrepare, Vote, ViewChange, StableCheckpoint, NewView, Fetch, Ancestors)
+    messages = (PrePrepare, Vote, ViewChange, StableCheckpoint, NewView, Fetch, Ancestors, Reminder, FetchPrePrepare)
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
@@ -262,6 +275,10 @@ class Pbft(ChainReplica):
             self._on_new_view(sender, message)
         elif type(message) is StableCheckpoint:
             self._on_stable_checkpoint(sender, message)
+        elif type(message) is Reminder:
+            self._on_reminder(sender, message)
+        elif type(message) is FetchPrePrepare:
+            self._send_pre_prepare(sender, message)
         else:
             super().on_message(sender, message)
             self._commit_pending()
@@ -540,10 +557,31 @@ class Pbft(ChainReplica):
             self.emit(Broadcast(self._view_change()))
         for height, block in self.accepted.items():
             if block.proposer == self.me and block.view == self.view:
-                self.emit(Broadcast(PrePrepare(self.view, block)))
+                is_cheap = is_cheap_to_repeat(block, self.committee)
+                reminder = Reminder(self.view, height, block.id)
+                self.emit(Broadcast(PrePrepare(self.view, block) if is_cheap else reminder))
             self.emit(Broadcast(Vote(PREPARE, self.view, height, block.id)))
             if self._is_prepared(height) or self.tree.is_final(block):
                 self.emit(Broadcast(Vote(COMMIT, self.view, height, block.id)))
+
+    def _on_reminder(self, sender: ReplicaId, reminder: Reminder) -> None:
+        """Ask the leader for the pre-prepare that `reminder` names, if this replica lacks it and could accept it."""
+        if sender != self.leader(reminder.view):
+            self.reject(sender, Reason.WRONG_LEADER)
+        elif reminder.view == self.view and not self.changing and self._lacks_pre_prepare(reminder):
+            self.emit(Send(sender, FetchPrePrepare(reminder.view, reminder.height)))
+
+    def _lacks_pre_prepare(self, reminder: Reminder) -> bool:
+        """Return True unless the block that `reminder` names is final, accepted, or waiting for its parent."""
+        is_open = reminder.height > self.tree.final.height and reminder.height not in self.accepted
+        return is_open and reminder.block not in self._fetching.proposed
+
+    def _send_pre_prepare(self, peer: ReplicaId, request: FetchPrePrepare) -> None:
+        block = self.accepted.get(request.height)
+        if block is None or block.proposer != self.me or not block.view == request.view == self.view:
+            return
+        if self._fetching.quota.take(peer, self.now_ns, (block,), block_bytes, 0):
+            self.emit(Send(peer, PrePrepare(self.view, block)))
 
     # Catching up: others have committed what this replica has not
 

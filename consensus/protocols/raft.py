@@ -31,6 +31,8 @@ the lease ends with a new term, a restart or the replica's own candidacy, and ev
 Deviations:
 - The first term needs no election: all begin as if they had voted for the replica whose turn is first.
 - A replica that lacks blocks fetches them, instead of having its leader go back through the log entry by entry.
+- A heartbeat may overtake a large block on another connection, and would make all followers fetch that block. So it
+  names the last final block instead, and a reminder follows the large one (`consensus/reminders.py`).
 - A leader that has nothing to propose when a block is final announces the commit at once, as etcd does, and not with
   its next heartbeat.
 - The paper's leader appends only commands, and a term's no-op. Here it also proposes empty blocks, but under a load
@@ -58,6 +60,7 @@ from quorbit.consensus.effects import Adopted, Broadcast, CancelTimer, Entered, 
 from quorbit.consensus.key_roles import PROTOCOL_RULE, Refines
 from quorbit.consensus.messages import GENESIS, Ancestors, Block, Fetch, Message, Vote
 from quorbit.consensus.pacemaker import BftParameters, WindowPace, timeout_ns
+from quorbit.consensus.reminders import Reminder, is_cheap_to_repeat
 from quorbit.consensus.replica import ProtocolFacts, Recovered, Seat, Star
 from quorbit.consensus.tally import Tally
 from quorbit.consensus.types import BlockId, Committee, Height, Leaders, ReplicaId, View
@@ -213,7 +216,7 @@ class Raft(ChainReplica):
     parameters: RaftParameters
     messages = (
         *(AppendEntries, LeaderHeartbeat, Vote, RequestVote, Granted, Outdated, Behind, Fetch, Ancestors),
-        *(TimeoutNow, TransferVote),
+        *(TimeoutNow, TransferVote, Reminder),
     )
 
     def __init__(self, seat: Seat) -> None:
@@ -273,6 +276,9 @@ class Raft(ChainReplica):
             self._on_append_entries(sender, message)
         elif type(message) is LeaderHeartbeat:
             self._on_heartbeat(sender, message)
+        elif type(message) is Reminder:
+            heartbeat = LeaderHeartbeat(message.view, message.block, message.height, self.tree.final.height)
+            self._on_heartbeat(sender, heartbeat)
         elif type(message) is RequestVote or type(message) is TransferVote:
             self._on_request_vote(sender, message)
         elif type(message) is Granted:
@@ -295,7 +301,7 @@ class Raft(ChainReplica):
             self._on_silence()
         elif timer == HEARTBEAT:
             if self.leads:
-                self._broadcast_as_leader(self._heartbeat())
+                self._beat()
         elif timer == _PROPOSE:
             self._propose()
         elif timer == _TRANSFER:
@@ -451,6 +457,15 @@ class Raft(ChainReplica):
     def _heartbeat(self) -> LeaderHeartbeat:
         return LeaderHeartbeat(self.view, self.tip.id, self.tip.height, self.tree.final.height)
 
+    def _beat(self) -> None:
+        """Broadcast a heartbeat, and a reminder of the log's last block if a large one may still be in transit."""
+        final, tip = self.tree.final, self.tip
+        if all(is_cheap_to_repeat(block, self.committee) for block in self.tree.ancestors(tip, final.height)):
+            self._broadcast_as_leader(self._heartbeat())
+            return
+        self._broadcast_as_leader(LeaderHeartbeat(self.view, final.id, final.height, final.height))
+        self.emit(Broadcast(Reminder(self.view, tip.height, tip.id)))
+
     def _broadcast_as_leader(self, message: AppendEntries | LeaderHeartbeat) -> None:
         self.emit(Broadcast(message), SetTimer(HEARTBEAT, self._timeout_ns // HEARTBEATS))
 
@@ -469,7 +484,7 @@ class Raft(ChainReplica):
             self.commit(self.tree.ancestor(self.tip, vote.height))
             self._votes.forget_heights(vote.height)
             if not self._propose():
-                self._broadcast_as_leader(self._heartbeat())
+                self._beat()
 
     # Section 5.3: log replication, all replicas
 

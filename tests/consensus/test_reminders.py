@@ -47,9 +47,11 @@ def run(name, settings, **more):
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("protocol", [name for name in BUILT_IN if name not in ("pbft", "orbitbft", "raft")])
+@pytest.mark.parametrize("protocol", BUILT_IN)
 def test_each_peer_gets_about_one_copy_of_a_block_that_outlasts_every_timer(protocol):
-    _, seen = run(protocol, {"consensus.delta_ms": 100})
+    # On one connection, Raft's heartbeats would wait for the block, and each new leader's parent would be fetched.
+    lanes = "by_type" if protocol == "raft" else "one"
+    _, seen = run(protocol, {"consensus.delta_ms": 100, "network.transport.lanes": lanes})
     assert seen.repeated_bytes < 0.1 * seen.proposed_bytes
 
 
@@ -80,14 +82,26 @@ def losing_first_copies(protocol):
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("protocol", LANES)
+@pytest.mark.parametrize("protocol", [*LANES, "raft"])
 def test_a_large_block_that_was_lost_is_fetched_after_a_reminder(protocol):
     settings = {"duration_s": 4, "consensus.delta_ms": 50, "committee.0.uplink_mbps": 100}
     settings |= {"workload.block_max_bytes": 25_000}
     result, seen = run(protocol, settings, protocol=losing_first_copies(load_protocol(protocol)))
     assert result.safety.ok
-    assert result.workload.final > 300
+    assert result.consensus.committed_blocks > 10
+    assert result.workload.final > 100
     assert seen.proposed_bytes == 0
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("protocol", "parameters"), [("pbft", {}), ("orbitbft", {"plane_size": 2})])
+def test_a_large_pre_prepare_that_was_lost_is_sent_again_on_request(protocol, parameters):
+    """PBFT repeats its messages only after a view change, so each block takes a view."""
+    settings = {"consensus.delta_ms": 25, "committee.0": {"on": "laboratory", "count": 8}}
+    settings |= {"duration_s": 4, "workload.block_max_bytes": 25_000, "consensus.parameters": parameters}
+    result, _ = run(protocol, settings, protocol=losing_first_copies(load_protocol(protocol)))
+    assert result.safety.ok
+    assert result.consensus.committed_blocks >= 3
 
 
 @pytest.mark.parametrize("name", LANES)

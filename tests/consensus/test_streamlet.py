@@ -25,6 +25,7 @@ from quorbit.protocol import (
     Reason,
     Rejected,
     ReplicaId,
+    Send,
     SetTimer,
     View,
     Vote,
@@ -166,6 +167,14 @@ def test_a_shorter_chain_gets_no_vote_and_its_leader_hears_of_the_longer_one() -
     assert spoken(tell(replica, 2, proposal(short, GENESIS))) == [Held(short), Broadcast(Echo(qc(FIRST), FIRST))]
     other = child(GENESIS, 2, count=1)
     assert spoken(tell(replica, 2, proposal(other, GENESIS))) == [Held(other)], "once an epoch"
+
+
+def test_a_large_block_is_echoed_only_to_replicas_that_have_not_voted_for_it() -> None:
+    replica, large = started(0), child(GENESIS, 1, count=100_000)
+    along(replica, [large])
+    replica.fire("epoch", EPOCH_NS)
+    _, *echoes = spoken(tell(replica, 2, proposal(child(GENESIS, 2), GENESIS)))
+    assert echoes == [Send(1, Echo(qc(large))), Send(2, Echo(qc(large))), Send(3, Echo(qc(large), large))]
 
 
 def test_an_older_but_equally_long_chain_gets_a_vote() -> None:

@@ -52,7 +52,14 @@ from quorbit.consensus.protocols.monadbft import (
 )
 from quorbit.consensus.protocols.mysticeti import FetchRounds, FetchVertices, Reference, Vertex, Vertices
 from quorbit.consensus.protocols.orbitbft import InPlane
-from quorbit.consensus.protocols.pbft import NewView, Prepared, PrePrepare, StableCheckpoint, ViewChange
+from quorbit.consensus.protocols.pbft import (
+    FetchPrePrepare,
+    NewView,
+    Prepared,
+    PrePrepare,
+    StableCheckpoint,
+    ViewChange,
+)
 from quorbit.consensus.protocols.raft import (
     AppendEntries,
     Behind,
@@ -128,6 +135,7 @@ SAMPLES: dict[type[Message], tuple[Message, int, int]] = {
     Fetch: (Fetch(BLOCK.id, Height(1), Height(0)), 0, 1),
     Ancestors: (Ancestors((CHILD, BLOCK)), 2560, 1),
     PrePrepare: (PrePrepare(View(3), BLOCK), 2048, 1),
+    FetchPrePrepare: (FetchPrePrepare(View(3), Height(1)), 0, 1),
     ViewChange: (CHANGE, 0, 4),
     StableCheckpoint: (StableCheckpoint(CERTIFICATE), 0, 4),
     InPlane: (InPlane(BLOCK.id, PREPREPARED, (), BLOCK.height, PREPREPARED, signature=b"s" * 64), 2048, 2),
