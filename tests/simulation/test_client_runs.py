@@ -321,6 +321,16 @@ def test_clients_suffer_losses_partitions_and_crashes_like_everybody() -> None:
     assert not failed(result)
 
 
+def test_transactions_for_a_crashed_replica_are_lost_and_are_no_growing_backlog() -> None:
+    clients = [{"at": f"lab/{number}", "to": f"replica/{number}", "transactions_per_s": 100} for number in (0, 3)]
+    result, _ = run(clients, duration_s=2.0, fault=[crash(3, 0.0)])
+    workload = result.workload
+    assert 150 < workload.dropped["receiver_down"] < 250
+    assert workload.backlog < 20
+    assert workload.stable is True
+    assert not [text for text in result.warnings if "backlog" in text]
+
+
 @pytest.mark.validate
 def test_forks_lose_no_transaction_and_take_none_twice() -> None:
     """Miners at 200 ms from each other, a block every 500 ms; clients at three places."""
