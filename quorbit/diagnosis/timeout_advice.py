@@ -1,5 +1,6 @@
 """The one rule that advises on Δ after a run: it compares the timeouts with the times that the run's blocks took."""
 
+from bisect import bisect_right
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
@@ -16,7 +17,7 @@ from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.statistics import MS, percentile, reached_at
-from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
+from quorbit.network.arrays import NEVER_NS, BoolArray, FloatArray, IntArray
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import three_digits
@@ -30,6 +31,8 @@ ENOUGH_VIEWS: Final = 10
 MARGIN: Final = 2
 """An advised Δ is this multiple of the blocks' time, and differs from the present one by at least this factor."""
 DELTA, TIMEOUT = "consensus.delta_ms", "consensus.timeout_ms"
+DROPS_OF_FAULTS: Final = frozenset({"receiver_down", "reset", "partition", "fault_loss"})
+"""Reasons for drops that only strike while a fault lasts or soon after, so that other blocks are safe from them."""
 TOO_SHORT: Final = " is too short: "
 
 
@@ -45,20 +48,48 @@ class BlockTimes:
         self.reached_ns = reached_at(held_ns, setup.committee.quorum, setup.committee.stakes)
         self._until_ns = np.minimum(self.reached_ns, metrics.duration_ns)
         self._waited_ms = (self._until_ns - self._log.proposed_ns) / MS
+        self._may_be_lost = overlaps(self._log.proposed_ns, self._until_ns, _lossy_periods_ns(setup))
         self.arrived = self._is_undisturbed(self._until_ns) & (self.reached_ns != NEVER_NS)
         self.took_ms = self._waited_ms[self.arrived]
 
     def are_late(self) -> bool:
         """Return True if many blocks outlasted the timeout, or a part of it in a view that timed out."""
+        return self.find_late_sample() is not None
+
+    def find_late_sample(self) -> FloatArray | None:
+        """Return the times of a sample of blocks of which many were late, or None if there is no such sample."""
         changes = [(at_ns, at_ns) for at_ns in self._log.view_changes_ns.values()]
         is_overtaken = overlaps(self._log.proposed_ns, self._until_ns, changes)
         limits_ms = np.where(is_overtaken, self.timeout_ms / 2, self.timeout_ms)
         limits_ms[self._timed_out_needlessly()] = self.allowed_ms
+        is_late = self._waited_ms > limits_ms
+        is_spared = self.arrived & ~self._may_be_lost
+        is_spared &= ~self._is_recovering(is_spared & ~is_late)
+        # The backlog of a fault can make all later blocks late, which the healthy ones before it must not outnumber.
+        for sample in (self._since_last_fault(is_spared), is_spared):
+            if self._are_many(is_late[sample]):
+                return self._waited_ms[sample]
         # A lost or withheld block comes after a timer or never, so only the fastest is sure to show the network.
-        took_ms = self.took_ms.min(initial=np.inf) if _may_lose_blocks(self._setup) else self.took_ms
-        late = np.sum(took_ms > limits_ms[self.arrived])
+        is_surely_late = self.took_ms.min(initial=np.inf) > limits_ms[self.arrived]
+        return self.took_ms if self._are_many(is_surely_late) else None
+
+    def _are_many(self, is_late: BoolArray) -> bool:
         fewest = FEW_VIEW_CHANGES if self._log.commits else 1
-        return bool(late >= max(fewest, FEW_PER_BLOCK * len(self.took_ms)))
+        return bool(is_late.sum() >= max(fewest, FEW_PER_BLOCK * len(is_late)))
+
+    def _is_recovering(self, is_timely: BoolArray) -> BoolArray:
+        """Mark the blocks between a fault's end and the next timely block, which shows that the fault delayed them."""
+        proposed_ns = self._log.proposed_ns
+        timely_ns = np.sort(proposed_ns[is_timely]).tolist()
+        ends_ns = [end_ns for _, end_ns in passing_faults_ns(self._setup) if timely_ns and end_ns < timely_ns[-1]]
+        recoveries = [(end_ns, timely_ns[bisect_right(timely_ns, end_ns)]) for end_ns in ends_ns]
+        return overlaps(proposed_ns, proposed_ns, recoveries)
+
+    def _since_last_fault(self, blocks: BoolArray) -> BoolArray:
+        """Mark those of `blocks` that follow the last end of a fault which enough of them follow to be judged."""
+        last_ns = np.sort(self._log.proposed_ns[blocks])[-FEW_VIEW_CHANGES:].min(initial=NEVER_NS)
+        ends_ns = (end_ns for _, end_ns in passing_faults_ns(self._setup) if end_ns <= last_ns)
+        return blocks & (self._log.proposed_ns >= max(ends_ns, default=0))
 
     def missing_ms(self) -> float:
         """Return the longest wait for an overdue block that is larger than all that arrived; 0 if there is none."""
@@ -68,7 +99,7 @@ class BlockTimes:
         is_larger = sizes > sizes[is_delivered].max(initial=-1)
         stayed_up = self._metrics.base & log.up_within(end_ns, end_ns)
         has_quorum = stayed_up @ (committee.stakes or [1] * log.n) >= committee.quorum
-        could_arrive = log.published & has_quorum & self._is_undisturbed(self._until_ns)
+        could_arrive = log.published & has_quorum & self._is_undisturbed(self._until_ns) & ~self._may_be_lost
         is_missing = is_larger & could_arrive & (self._waited_ms > self.timeout_ms)
         # A replica may discard the block of an earlier view, whose arrival is then not recorded.
         seen_until_ns = np.array([log.view_changes_ns.get(View(block.view + 1), end_ns) for block in log.blocks])
@@ -120,12 +151,15 @@ def _timeout_ms(setup: Setup) -> float:
     return (epoch_length_ns(setup.scenario, setup.facts) or view_ns_of(setup.scenario, setup.facts)) / MS
 
 
-def _may_lose_blocks(setup: Setup) -> bool:
+def _lossy_periods_ns(setup: Setup) -> list[tuple[int, int]]:
+    """Return the periods in which the network or a fault may lose, delay or withhold the block of a live leader."""
     network = setup.scenario.network
     if network.loss and network.transport.kind == "none":
-        return True
-    kinds = (FAULTS[fault.kind] for fault in setup.scenario.active_faults)
-    return not all(kind.stops_nodes or kind.harms == "places" for kind in kinds)
+        return [(0, NEVER_NS)]
+    kinds = (FAULTS[fault.kind] for fault in setup.scenario.fault)
+    faults = zip(kinds, setup.world.episodes, strict=True)
+    lossy = (episodes for kind, episodes in faults if not (kind.stops_nodes or kind.harms == "places"))
+    return [(each.window.begin_ns, each.window.end_ns or NEVER_NS) for episodes in lossy for each in episodes]
 
 
 def timeout_warning(
@@ -141,8 +175,10 @@ def timeout_warning(
         return
     times = BlockTimes(setup, metrics)
     timeout = _name_timeout(setup)
-    if times.are_late() or (many and _slow_ms(times) > times.allowed_ms):
-        yield f"{timeout}{TOO_SHORT}{_advise_larger(setup, times)}"
+    if (sample_ms := times.find_late_sample()) is not None:
+        yield f"{timeout}{TOO_SHORT}{_advise_larger(setup, sample_ms, times.allowed_ms)}"
+    elif many and _slow_ms(times.took_ms) > times.allowed_ms:
+        yield f"{timeout}{TOO_SHORT}{_advise_larger(setup, times.took_ms, times.allowed_ms)}"
     elif limit := _advise_lower_limit(setup, times, drops):
         yield f"{timeout}{TOO_SHORT}{limit}"
     elif many:
@@ -171,27 +207,27 @@ def _name_timeout(setup: Setup) -> str:
     return f"the timeout of {_timeout_ms(setup):g} ms that follows from {setting}" if key == DELTA else setting
 
 
-def _slow_ms(times: BlockTimes) -> float:
-    return percentile(np.sort(times.took_ms), 0.9) if len(times.took_ms) else 0
+def _slow_ms(took_ms: FloatArray) -> float:
+    return percentile(np.sort(took_ms), 0.9) if len(took_ms) else 0
 
 
-def _describe(times: BlockTimes) -> str:
-    return f"blocks of live leaders took {three_digits(_slow_ms(times))} ms to reach a quorum (90th percentile)"
+def _describe(took_ms: FloatArray) -> str:
+    return f"blocks of live leaders took {three_digits(_slow_ms(took_ms))} ms to reach a quorum (90th percentile)"
 
 
-def _advise_larger(setup: Setup, times: BlockTimes) -> str:
-    took = _describe(times)
-    delta_ms = MARGIN * max(_slow_ms(times), times.allowed_ms)
+def _advise_larger(setup: Setup, took_ms: FloatArray, allowed_ms: float) -> str:
+    took = _describe(took_ms)
+    delta_ms = MARGIN * max(_slow_ms(took_ms), allowed_ms)
     # Views that fail quickly keep TCP's windows open, which a longer timeout ends. The first block had no such help.
-    first_ms = times.took_ms[0]
+    first_ms = took_ms[0]
     if first_ms > delta_ms:
         took += f", and the first took {three_digits(first_ms)} ms"
     return f"{took}; try {_option(setup, max(delta_ms, first_ms))}"
 
 
 def _advise_lower_limit(setup: Setup, times: BlockTimes, drops: Collection[str]) -> str:
-    has_routes = {"receiver_down", "reset"}.issuperset(drops) and setup.world.network.contacts is None
-    if not has_routes or _may_lose_blocks(setup) or not (missing_ms := times.missing_ms()):
+    has_routes = DROPS_OF_FAULTS.issuperset(drops) and setup.world.network.contacts is None
+    if not has_routes or not (missing_ms := times.missing_ms()):
         return ""
     option = _option(setup, max(missing_ms, MARGIN * times.allowed_ms))
     return f"the largest block had reached no quorum after {three_digits(missing_ms)} ms; try at least {option}"
@@ -200,14 +236,14 @@ def _advise_lower_limit(setup: Setup, times: BlockTimes, drops: Collection[str])
 def _advise_smaller(setup: Setup, metrics: BlockMetrics, times: BlockTimes) -> Iterator[str]:
     key, value_ms = leader_timeout(setup)
     is_default = key == DELTA and "delta_ms" not in setup.scenario.consensus.model_fields_set
-    if not (is_default and _slow_ms(times) and metrics.block_log.commits):
+    if not (is_default and _slow_ms(times.took_ms) and metrics.block_log.commits):
         return
     views = _count_faulty_leaders(setup, metrics, times)
     delta_ms = _fit(setup, MARGIN * times.took_ms.max())
     if views * times.timeout_ms * MS > metrics.duration_ns / 2 and MARGIN * delta_ms <= value_ms:
         waited = f"replicas waited for faulty leaders for most of the run, in {views:,} views"
         option = _option(setup, delta_ms)
-        yield f"{waited}: {DELTA} was left out and is {value_ms:g}, but {_describe(times)}; try {option}"
+        yield f"{waited}: {DELTA} was left out and is {value_ms:g}, but {_describe(times.took_ms)}; try {option}"
 
 
 def _fit(setup: Setup, delta_ms: float) -> float:

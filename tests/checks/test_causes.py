@@ -173,6 +173,66 @@ def test_blocks_that_a_fault_held_up_are_not_blamed_on_the_timeout(tables):
     assert not advice_on_timeouts(result)
 
 
+HALF = ["replica/0", "replica/1"]
+ENDED = {
+    "partition": fault("partition", HALF, 0.2, 0.7),
+    "loss": fault("loss", "all", 0.2, 0.7, rate=1),
+    "slow": fault("slow", "all", 0.2, 0.7, delay_ms=300),
+    "byzantine": fault("byzantine", HALF, 0.2, 0.7, behaviour="silent"),
+    "outage": fault("outage", ["lab/0", "lab/1"], 0.2, 0.7),
+    "periodic": fault("partition", HALF, 0.2, 0.7, every_s=2.6),
+    "late_crash": fault("crash", HALF, 8, 8.5),
+}
+
+
+def on_narrow_uplinks(protocol, faults, length_s, **settings):
+    """Three copies of a full block take 360 ms to send, and Simplex's timeout is 150 ms."""
+    tables = {
+        "duration_s": length_s,
+        "committee": [{"on": "laboratory", "count": 4, "uplink_mbps": 4}],
+        "network": {"model": "fixed", "delay_ms": 15, "transport": {"kind": "tcp", "warm": True}},
+        "consensus": {"protocol": protocol, "delta_ms": 50},
+        "workload": {"transactions_per_s": 80, "transaction_bytes": 1000, "block_max_bytes": 60_000},
+        "compute": {"signatures": "modelled"},
+        "fault": faults,
+    }
+    return simulate(make_scenario(tables, set=settings))
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("name", ENDED)
+@pytest.mark.ci_cases("partition", "late_crash")
+def test_a_backlog_that_stops_the_chain_after_a_fault_gets_advice_that_works(name):
+    """Before the late crash, over ten times as many blocks are in time as are late after it."""
+    faults = [ENDED[name]]
+    duration_s = ENDED[name]["window_s"][1] + 3
+    stopped = on_narrow_uplinks("simplex", faults, duration_s)
+    assert stopped.workload.backlog > 200
+    (told,) = advice_on_timeouts(stopped)
+    followed = on_narrow_uplinks("simplex", faults, 20, **settings_in(told))
+    assert followed.workload.final_share > 0.9
+    assert not advice_on_timeouts(followed)
+
+
+def test_the_largest_block_gives_a_lower_limit_after_a_partition():
+    """Raft's followers discard a block that comes after they have campaigned."""
+    settings = {"workload": {"block_bytes": 400_000}, "consensus.delta_ms": 20}
+    result = on_narrow_uplinks("raft", [fault("partition", HALF, 0, 0.1)], 2, **settings)
+    (told,) = advice_on_timeouts(result)
+    assert "try at least" in told
+
+
+@pytest.mark.validate
+def test_blocks_that_tcp_delays_until_it_has_recovered_are_not_blamed_on_the_timeout():
+    """They are late for longer than the fault has lasted, and the later ones are in time."""
+    network = {"model": "fixed", "delay_ms": 40, "transport": {"kind": "tcp"}}
+    tables = {"committee": [{"on": "laboratory", "count": 6}], "network": network, "duration_s": 6}
+    tables |= {"consensus": {"protocol": "minimmit", "delta_ms": 150}, "workload": {"transactions_per_s": 50}}
+    result = simulate(make_scenario(tables | {"fault": [fault("slow", "all", 0.5, 2, delay_ms=1500)]}))
+    assert result.consensus.view_changes >= 4
+    assert not advice_on_timeouts(result)
+
+
 def test_a_run_without_a_block_gets_no_advice_on_timeouts():
     result = with_timeout("pbft", 40, fault=[fault("crash", ["replica/0", "replica/1", "replica/2"], 0)])
     assert result.consensus.proposed_blocks == 0
