@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from math import ceil
 from typing import TYPE_CHECKING, Final
 
@@ -51,12 +51,18 @@ def advise_length(needed_s: float, needed_blocks: float | None = None, counted_b
     return f"try --set {count}duration_s={needed_s:.0f}"
 
 
-def find_missed_events(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
-    """Yield a caveat if a run whose length is given in blocks ends before recurring events can show."""
+def find_missed_events(
+    setup: Setup, metrics: BlockMetrics, uncounted: Iterable[tuple[str, float]]
+) -> Iterator[RunCaveat]:
+    """Yield a caveat if a run whose length is given in blocks ends before recurring events can show.
+
+    `uncounted` has those that were beyond the count's bound, each with the time in seconds within which it shows.
+    """
     if given_blocks(setup.scenario) is None:
         return
     counted_s = (metrics.duration_ns - metrics.since_ns) / 1e9
     missed = [(name, needed_s) for name, needed_s in _recurring_events(setup) if counted_s < needed_s]
+    missed += uncounted
     if missed:
         names = " and ".join(dict(missed))
         # A window may well contain one of the events.
@@ -132,19 +138,6 @@ def has_nothing_to_propose(setup: Setup) -> bool:
     scenario, workload = setup.scenario, setup.scenario.workload
     has_load = workload.transactions_per_s or workload.block_bytes or scenario.client
     return not (has_load or getattr(protocol_parameters(scenario, setup.protocol), "propose_empty", True))
-
-
-def unseen_leaders_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
-    """Warn if a run that counts blocks ended before a host group had its turn. Its blocks may be far slower."""
-    rotation = setup.committee.n * setup.facts.views_per_turn
-    if not metrics.between_commits or metrics.block_log.has_stable_leader or len(metrics.block_log.views) > rotation:
-        return
-    groups, weights = setup.world.groups, setup.committee.weights
-    voting = {group for group, weight in zip(groups, weights, strict=False) if weight}
-    if unseen := voting - {groups[proposer] for proposer in metrics.proposers.tolist()}:
-        number = min(unseen)
-        name = setup.scenario.committee[number].name or number
-        yield f'no counted block is from host group "{name}"; duration_blocks = {rotation} covers all leaders'
 
 
 def _is_cut(setup: Setup, intervals: int) -> bool:

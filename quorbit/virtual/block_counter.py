@@ -1,4 +1,7 @@
-"""Ends a run that counts blocks (`duration_blocks` without a block interval).
+"""Begins and ends the count of a run that counts blocks (`duration_blocks` without a block interval).
+
+The count begins when the load has built up, and ends when it has seen everything that repeats. Three blocks cannot show
+whether a backlog will grow, so the count begins on trial, and begins again if it did.
 
 The counter only watches, and ends the run at a time and not amid an event. So the run has the first events of a longer
 one, and the same digest in every engine.
@@ -6,12 +9,16 @@ one, and the same digest in every engine.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from math import ceil
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.consensus.pace import blocks_in_flight
 from quorbit.consensus.replica import Dag
+from quorbit.diagnosis.run_length import ENOUGH_BLOCKS
 from quorbit.node.trace_observers import Observer
+from quorbit.virtual.leader_turns import LeaderTurns
+from quorbit.virtual.load_build_up import BuildUp, find_supply_delays
 from quorbit.world.run_settings import protocol_parameters
 
 if TYPE_CHECKING:
@@ -19,10 +26,17 @@ if TYPE_CHECKING:
     from quorbit.consensus.types import BlockId, ReplicaId, View
     from quorbit.measure.block_log import BlockLog
     from quorbit.network.clock import Action, VirtualClock
+    from quorbit.node.transactions.mempool import Pool
     from quorbit.world.run_settings import Setup
 
 LEAD_IN_BLOCKS: Final = 3
 """Final blocks that no metric counts. The first ones have no load yet, and meet idle links and processors."""
+BUILD_UP_BLOCKS: Final = 100
+"""A growing backlog adds at most this many blocks to the lead-in, or two rotations, so that an overload ends soon."""
+MOST_FURTHER_BLOCKS: Final = 1000
+"""The most blocks that a run adds to its count for what repeats, and to its lead-in for its first transactions."""
+REPEATS: Final = 5
+"""The number of a batch's delays, and of a client's round trips, that a count covers."""
 
 
 class _Pending(NamedTuple):
@@ -34,18 +48,25 @@ class _Pending(NamedTuple):
     committers: set[int]
 
 
+@dataclass
+class _Goal:
+    blocks: int
+    last_view: int | None = None
+    """The value of `LeaderTurns.passed` from which the goal may be reached, once the count has its blocks."""
+
+
 class BlockCounter(Observer):
     """Counts blocks as half of their live replicas commit them, which is when the metrics call them final.
 
     In a DAG, a round of blocks counts as one.
     """
 
-    def __init__(self, setup: Setup, clock: VirtualClock, block_log: BlockLog, wanted: int) -> None:
+    def __init__(self, setup: Setup, clock: VirtualClock, block_log: BlockLog, pool: Pool, wanted: int) -> None:
         self.wanted = wanted
         self.end_lead_in: Action[None] = lambda _, now_ns: None
-        """Called when the lead-in ends, before the other events of that time."""
+        """Called whenever the count begins, before the other events of that time."""
         self.last_final_ns = 0
-        self._setup, self._clock, self._block_log = setup, clock, block_log
+        self._setup, self._clock = setup, clock
         self._honest = setup.honest.intersection(range(block_log.n))
         self._live = self._honest
         self._pending: dict[BlockId, _Pending] = {}
@@ -54,18 +75,19 @@ class BlockCounter(Observer):
         """The end of the lead-in, once it is known."""
         self._early = self._counted = 0
         """The numbers of final blocks that were proposed before that time, and from it on."""
+        self._first_blocks = range(0)
+        """The last blocks before the count first began, numbered as they became final."""
         self._is_dag = isinstance(setup.facts.shape, Dag)
         self._proposers: set[int] = set()
         self._window = blocks_in_flight(setup.protocol, protocol_parameters(setup.scenario, setup.protocol))
         """The blocks that a leader has in flight at once. They commit in bursts, so only whole windows give a rate."""
-        self._views = [0] * block_log.n
-        self._view = 0
-        """The highest view in which a block became final."""
-        self._turns = 0
-        """The views that have passed since the last early block became final."""
-        self._rotation = setup.committee.n * setup.facts.views_per_turn
-        self._last_turn: int | None = None
-        """The value of `_turns` at which the run ends, once it has its blocks."""
+        self._end = self._goal_of(wanted)
+        self._trial = self._goal_of(min(wanted, ENOUGH_BLOCKS))
+        self._turns = LeaderTurns(setup, clock, block_log, wanted + MOST_FURTHER_BLOCKS)
+        self._supply = find_supply_delays(setup)
+        has_load = setup.config.transactions_per_s or setup.scenario.client
+        self._build_up = BuildUp(setup, pool) if has_load else None
+        """None once the count is no longer on trial."""
         self._is_over = False
 
     @property
@@ -78,16 +100,22 @@ class BlockCounter(Observer):
         return max(1, len(self._proposers)) if self._is_dag else 1
 
     @property
-    def _whole_windows(self) -> int:
-        return self._window * ceil(self.wanted / self._window)
+    def _counted_ns(self) -> int:
+        return 0 if self._since_ns is None else max(0, self.last_final_ns - self._since_ns)
 
     @property
     def expected(self) -> int:
-        """An estimate of `counted` at the end. It exceeds `wanted` if a rotation or a window must be finished."""
-        if not (self._turns and self.counted and self._covers_rotations()):
-            return max(self.counted, self._whole_windows)
-        turns = self._last_turn or self._whole_rotations(self._turns * self.wanted / self.counted)
-        return max(self.counted, round(self.counted * turns / self._turns))
+        """An estimate of `counted` at the end. It exceeds `wanted` if the count must see more of what repeats."""
+        if self._is_over:
+            return self.counted
+        blocks = float(self._end.blocks)
+        if self.counted and self._counted_ns:
+            blocks = max(blocks, self.counted * REPEATS * max(self._supply) / self._counted_ns)
+        if self.counted and self._turns.passed:
+            views_per_block = self._turns.passed / self.counted
+            last_view = self._end.last_view or self._turns.last_view(blocks * views_per_block)
+            blocks = max(blocks, last_view / views_per_block)
+        return max(self.counted, min(round(blocks), self._end.blocks + MOST_FURTHER_BLOCKS))
 
     def expected_end_ns(self) -> int:
         """Estimate when the run will end, from its pace so far. Without a pace, that is the present."""
@@ -96,6 +124,16 @@ class BlockCounter(Observer):
         end_ns = self.last_final_ns * (1 + left / done) if done else 0
         return min(max(self._clock.now_ns, round(end_ns)), self._setup.config.duration_ns)
 
+    def list_missed(self) -> list[tuple[str, float]]:
+        """Return what repeats too rarely for a finished count, each with the time in seconds within which it shows."""
+        if not self._is_over:
+            return []
+        delays_ns = {"batch delays": self._supply.batch_ns, "clients' round trips": self._supply.round_trip_ns}
+        needed_ns = {name: REPEATS * each for name, each in delays_ns.items() if REPEATS * each > self._counted_ns}
+        view_ns = self._counted_ns // max(1, self._turns.passed)
+        needed_ns |= {name: views * view_ns for name, views in self._turns.find_missed()}
+        return [(name, each / 1e9) for name, each in needed_ns.items()]
+
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
         if block.id not in self._known:  # another replica may pass a proposal on
             self._known.add(block.id)
@@ -103,7 +141,7 @@ class BlockCounter(Observer):
 
     def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
         if replica in self._honest:
-            self._views[replica] = view
+            self._turns.entered(now_ns, replica, view)
 
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
         self._live -= {replica}
@@ -119,48 +157,62 @@ class BlockCounter(Observer):
         if 2 * len(pending.committers) >= len(pending.live):
             del self._pending[block.id]
             self._proposers.add(block.proposer)
-            self._count(pending, max(now_ns, self._clock.now_ns))
+            self.last_final_ns = max(self.last_final_ns, now_ns, self._clock.now_ns)
+            if self._build_up is not None:
+                self._build_up.record(block, pending.proposed_ns, self.last_final_ns)
+            self._count(pending)
 
-    def _count(self, block: _Pending, final_ns: int) -> None:
-        self.last_final_ns = max(self.last_final_ns, final_ns)
-        self._follow_views(max(self._views[replica] for replica in block.committers))
+    def _count(self, block: _Pending) -> None:
+        self._turns.follow(block.committers)
         if self._since_ns is None or block.proposed_ns < self._since_ns:
             self._early += 1
-            self._turns = 0
+            self._turns.begin_count()
         else:
             self._counted += 1
         if self._since_ns is None:
             self._end_lead_in_if_due()
-        elif not self._is_over and self._has_enough():
+        elif not self._is_over:
+            self._end_count_if_due()
+
+    def _end_lead_in_if_due(self) -> None:
+        least = LEAD_IN_BLOCKS * self._width * self._window
+        is_supplied = self.last_final_ns >= self._supply.first_ns
+        if self._early >= least + (0 if is_supplied else MOST_FURTHER_BLOCKS * self._width):
+            self._first_blocks = range(self._early - least, self._early)
+            self._begin_count()
+
+    def _begin_count(self) -> None:
+        self._early += self._counted
+        self._counted = 0
+        self._end.last_view = self._trial.last_view = None
+        self._turns.begin_count()
+        self._since_ns = self.last_final_ns + 1
+        self._clock.before(self._since_ns, self.end_lead_in)
+
+    def _end_count_if_due(self) -> None:
+        if self._build_up is not None and self._has_reached(self._trial):
+            if self._may_begin_again() and not self._build_up.is_settled(self._first_blocks, self._counted):
+                self._begin_count()
+                return
+            self._build_up = None
+        if self._has_reached(self._end):
             self._is_over = True
             self._clock.end_at(self.last_final_ns)
 
-    def _follow_views(self, view: int) -> None:
-        if view > self._view:
-            # Only the remainder decides who leads, also where a view's number holds a height and a round.
-            self._turns += (view - self._view) % self._rotation
-            self._view = view
-
-    def _end_lead_in_if_due(self) -> None:
-        if self._early >= LEAD_IN_BLOCKS * self._width * self._window:
-            self._since_ns = self.last_final_ns + 1
-            self._clock.before(self._since_ns, self.end_lead_in)
-
-    def _has_enough(self) -> bool:
-        if self.counted < self._whole_windows:
+    def _may_begin_again(self) -> bool:
+        if self._turns.is_timeout_too_short():
             return False
-        if self._last_turn is None:
-            self._last_turn = self._whole_rotations(self._turns) if self._covers_rotations() else 0
-        return self._turns >= self._last_turn
+        added = (self._early + self._counted - self._first_blocks.stop) // self._width
+        return added <= max(BUILD_UP_BLOCKS * self._window, 2 * self._turns.rotation)
 
-    def _whole_rotations(self, turns: float) -> int:
-        return self._rotation * ceil(turns / self._rotation)
-
-    def _covers_rotations(self) -> bool:
-        """Return True if leaders rotate and some may be faulty. A part of a rotation could miss what they cost."""
-        if self._block_log.has_stable_leader:
+    def _has_reached(self, goal: _Goal) -> bool:
+        if self.counted >= goal.blocks + MOST_FURTHER_BLOCKS:
+            return True
+        if self.counted < goal.blocks or self._counted_ns < REPEATS * max(self._supply):
             return False
-        faults = zip(self._setup.scenario.fault, self._setup.world.episodes, strict=True)
-        episodes = (each for fault, episodes in faults if not fault.of_dish for each in episodes)
-        has_begun = any(each.window.begin_ns <= self._clock.now_ns for each in episodes)
-        return has_begun or bool(self._block_log.view_changes_ns)
+        if goal.last_view is None:
+            goal.last_view = self._turns.last_view(self._turns.passed)
+        return self._turns.are_covered(goal.last_view)
+
+    def _goal_of(self, blocks: int) -> _Goal:
+        return _Goal(self._window * ceil(blocks / self._window))

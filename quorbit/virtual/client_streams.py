@@ -81,7 +81,7 @@ def build_clients(
     return [
         (
             _stream(client, seed, number, rules.transaction_bytes),
-            _replica_chooser(client, network, n + number, n, membership),
+            replica_chooser(client, network, n + number, n, membership),
         )
         for number, client in enumerate(rules.clients)
     ]
@@ -112,7 +112,7 @@ def poisson(rng: np.random.Generator, rate_per_s: float, size_bytes: int) -> Str
             yield at_ns, size_bytes
 
 
-def _replica_chooser(
+def replica_chooser(
     client: Submission, network: NetworkModel, source: int, n: int, membership: Membership | None
 ) -> ChooseReplica:
     replica = client.replica

@@ -50,6 +50,14 @@ def uplinks_gbps(world: World) -> list[float]:
     return found
 
 
+def has_unequal_links(world: World, n: int) -> bool:
+    """Return True if the first `n` hosts differ in the rate of their uplink, or of their shell's links."""
+    network = world.scenario.network
+    shell_gbps = {f"sat/{shell.name}": network.isl_rate_of(shell) for shell in world.scenario.shell}
+    shells = ["/".join(endpoint.split("/")[:2]) for endpoint in world.all_delays.endpoints[:n]]
+    return len(set(uplinks_gbps(world)[:n])) > 1 or len({shell_gbps.get(each) for each in shells}) > 1
+
+
 def mesh_factor(scenario: Scenario) -> float:
     """Return how many copies of a message a real node sends for each one that its host sends."""
     network, real = scenario.network, scenario.real_chain

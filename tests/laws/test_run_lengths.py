@@ -7,6 +7,7 @@ import pytest
 
 from quorbit import simulate
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
+from quorbit.scenario.load import changed_scenario
 from tests.cases import SEED, sample
 from tests.laws.harness import SMALL_EXAMPLES, SMALL_PRESETS, Case
 
@@ -54,56 +55,133 @@ def test_a_mined_chains_rates_follow_from_the_blocks_that_were_drawn(case):
 # Law 13: a run of 20 blocks agrees with a long one.
 
 UNPACED = [name for name in BUILT_IN if not load_protocol(name).facts.forks]
+DAGS = ["mysticeti", "mahi_mahi", "autobahn"]
+WINDOWED = ["pbft", "raft"]
 LOADS = [{"block_bytes": 20_000}, {"block_bytes": 300_000}, {"transactions_per_s": 50}, {"transactions_per_s": 600}]
-TWISTS = [
-    {},
-    {},
-    {"network.transport.restart_after_idle": False},
-    {"network.dissemination": "gossip"},
-    {"fault": [{"kind": "crash", "target": "all", "count": 1}]},
-]
+ONE_CRASH = {"fault": [{"kind": "crash", "target": "all", "count": 1}]}
+WARM = {"network.transport.restart_after_idle": False}
+TWISTS = [{}, {}, WARM, {"network.dissemination": "gossip"}, ONE_CRASH]
 STILL = {"network.update_interval_s": inf, "network.reconfiguration_interval_s": inf}
+HEAVY = 0.9
+"""The share of its capacity that a heavily loaded chain carries."""
 
 
-def draw_steady_case(rng):
-    protocol = rng.choice(UNPACED)
-    count = 7 if protocol in ("mysticeti", "mahi_mahi", "autobahn") else rng.choice([7, 10, 13])
-    settings = {
-        "seed": rng.randrange(1000),
-        "committee": [{"on": "orbit", "count": count, "select": "random"}],
-        "consensus": {"protocol": protocol, "delta_ms": 1500},
-        "compute.signatures": "modelled",
-        "network.model": "full",
-        "workload": rng.choice(LOADS),
-    }
-    return Case("smoke", settings | STILL | rng.choice(TWISTS))
+def in_orbit(count, **keys):
+    return {"on": "orbit", "count": count, "select": "random", **keys}
 
 
-def find_disagreements(case):
-    short = simulate(case.changed({"duration_blocks": 20}).load())
-    long = simulate(case.changed({"duration_s": 6 * short.engine.virtual_s}).load())
+def draw_plain(rng, protocol):
+    count = 7 if protocol in DAGS else rng.choice([7, 10, 13])
+    return {"committee": [in_orbit(count)], "workload": rng.choice(LOADS)} | rng.choice(TWISTS)
+
+
+def draw_heavy(rng, protocol):
+    """Full blocks, which `near_capacity` replaces by a load."""
+    limits = [{"compute.execute_us": 1000}, {"committee": [in_orbit(7, uplink_mbps=20)]}, {}]
+    block_bytes = 60_000 if protocol in DAGS else 400_000
+    return {"workload": {"block_bytes": block_bytes}, "consensus.delta_ms": 3000} | WARM | rng.choice(limits)
+
+
+def draw_batches(rng, protocol):
+    batches = {"max_bytes": rng.choice([20_000, 500_000]), "max_delay_ms": rng.choice([300, 1000])}
+    return {"workload": {"transactions_per_s": 300, "batches": batches}}
+
+
+def draw_clients(rng, protocol):
+    """Neighbours make blocks faster than a far client's transactions travel."""
+    places = [f"sat/star/{rng.randrange(6):02}/{rng.randrange(11):02}" for _ in range(2)]
+    clients = [{"at": place, "transactions_per_s": 100} for place in places]
+    committee = rng.choice([in_orbit(7), in_orbit(4, select="compact", near="London")])
+    sharing = "all" if protocol in WINDOWED else rng.choice(["all", "none"])
+    return {"committee": [committee], "client": clients, "workload": {"share": sharing}} | WARM
+
+
+def draw_unequal_hosts(rng, protocol):
+    fast, slow = (3, 4) if protocol in DAGS else (rng.choice([8, 22]), 6)
+    committees = [
+        [in_orbit(fast), in_orbit(slow, uplink_mbps=10)],
+        [in_orbit(fast), in_orbit(slow, compute={"sign_us": 50_000})],
+        [in_orbit(fast + slow, uplink_mbps=[100] * fast + [10] * slow)],
+    ]
+    return {"committee": rng.choice(committees), "workload": rng.choice(LOADS[::2])} | WARM
+
+
+def draw_stakes(rng, protocol):
+    weights = [30, 20, 15, 12, 10, 8, rng.choice([2, 3, 5])]
+    crash = {"kind": "crash", "target": "replica/6"}
+    return {"committee": [in_orbit(7, weight=weights)], "fault": [crash], "workload": rng.choice(LOADS[::2])} | WARM
+
+
+def draw_window(rng, protocol):
+    light = {"workload": rng.choice(LOADS[2:])}
+    return rng.choice([light, draw_heavy(rng, protocol)]) | {"consensus.parameters.window": rng.choice([4, 8])}
+
+
+KINDS = [
+    (draw_heavy, [name for name in UNPACED if name not in DAGS]),
+    (draw_plain, UNPACED),
+    (draw_stakes, UNPACED),
+    (draw_batches, UNPACED),
+    (draw_unequal_hosts, UNPACED),
+    (draw_clients, UNPACED),
+    (draw_window, WINDOWED),
+    (draw_heavy, DAGS),
+]
+
+
+def draw_steady_case(number):
+    """Return a case of each kind in turn, and the share of its capacity that its load takes, or 0 for a light one."""
+    rng = Random(f"{SEED}/{number}")
+    draw, protocols = KINDS[number % len(KINDS)]
+    for protocol in rng.sample(protocols, len(protocols)):
+        settings = {
+            "seed": rng.randrange(1000),
+            "duration_blocks": 20,
+            "committee": [in_orbit(7)],
+            "consensus": {"protocol": protocol, "delta_ms": 1500},
+            "compute.signatures": "modelled",
+            "network.model": "full",
+        }
+        drawn = draw(rng, protocol)
+        case = Case("smoke", settings | STILL | drawn)
+        if case.try_load():  # not all protocols have stakes or batches
+            return (near_capacity(case), HEAVY) if "consensus.delta_ms" in drawn else (case, 0)
+    raise AssertionError(f"no protocol accepts {case}")
+
+
+def near_capacity(case):
+    capacity = simulate(case.load()).consensus.transactions_per_s
+    block_bytes = case.settings["workload"]["block_bytes"]
+    return case.changed({"workload": {"block_max_bytes": block_bytes, "transactions_per_s": round(HEAVY * capacity)}})
+
+
+def find_disagreements(case, utilisation):
+    short = simulate(case.load())
+    long_s = 3 * short.engine.lead_in_s + 6 * short.counted_s
+    long = simulate(changed_scenario(case.load(), [f"duration_s={long_s}"]))
     assert short.engine.counted_blocks >= 20, case
     first = len(short.blocks)
     for column in ("block", "proposed_ns"):
         assert short.blocks[column].to_pylist() == long.blocks[column].to_pylist()[:first], case
+    has_load = "block_bytes" not in case.settings["workload"]
+    rate_error = 2 / sqrt(short.workload.final) if has_load else 0.0  # of a Poisson count, at 95 %
+    time_error = rate_error * utilisation / (1 - utilisation)  # times grow as 1 / (1 - utilisation)
     pairs = {
-        "finality": (short.consensus.finality_ms.p50, long.consensus.finality_ms.p50, 0.0),
-        "throughput": (short.consensus.transactions_per_s, long.workload.steady_transactions_per_s, 0.0),
+        "finality": (short.consensus.finality_ms.p50, long.consensus.finality_ms.p50, time_error),
+        "throughput": (short.consensus.transactions_per_s, long.workload.steady_transactions_per_s, rate_error),
     }
-    if "transactions_per_s" in case.settings["workload"]:
-        error = 2 / sqrt(short.workload.final)  # of a Poisson count, at 95 %
-        pairs["throughput"] = (*pairs["throughput"][:2], error)
-        pairs["latency"] = short.consensus.transaction_latency_ms.mean, long.workload.steady_latency_ms, 0.0
+    if has_load:
+        pairs["latency"] = short.consensus.transaction_latency_ms.mean, long.workload.steady_latency_ms, time_error
     ratios = {name: (own / steady, error) for name, (own, steady, error) in pairs.items()}
     return {name: round(ratio, 2) for name, (ratio, error) in ratios.items() if abs(ratio - 1) > 0.1 + error}
 
 
 @pytest.mark.seeded
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1800)
 def test_twenty_blocks_agree_with_a_long_run():
     """There are two exceptions: 20 blocks meet only five of Alpenglow's leaders, and under a load, default TCP can
     take longer to slip into slow start."""
-    cases = [draw_steady_case(Random(f"{SEED}/{number}")) for number in range(sample(4, 40))]
-    misses = [f"{found}: {case}" for case in cases if (found := find_disagreements(case))]
+    cases = [draw_steady_case(number) for number in range(sample(4, 40))]
+    misses = [f"{found}: {case}" for case, utilisation in cases if (found := find_disagreements(case, utilisation))]
     print(*misses, sep="\n")
     assert len(misses) <= max(1, len(cases) // 10)

@@ -122,11 +122,12 @@ def test_a_fault_of_a_relay_also_needs_whole_rotations():
     assert 0 < counted.call_count <= 2 + result.engine.virtual_s / 7, "only routes within the run are searched"
 
 
-def test_a_host_group_that_never_led_is_named():
+def test_a_host_group_that_twenty_blocks_would_miss_gets_its_turn():
     groups = [{"on": "laboratory", "count": 11}, {"on": "laboratory", "count": 1, "name": "far"}]
-    short, whole = (simulate(counting(each, consensus__protocol="simplex", committee=groups)) for each in (2, 12))
-    assert short.warnings == ['no counted block is from host group "far"; duration_blocks = 12 covers all leaders']
-    assert not whole.warnings
+    result = simulate(counting(2, consensus__protocol="simplex", committee=groups))
+    assert result.engine.counted_blocks == 12
+    assert result.consensus.by_committee["far"].stale_rate.of == 1
+    assert not result.warnings
 
 
 @pytest.mark.parametrize(("share", "stable"), [(1.3, {False}), (0.85, {True, None})])

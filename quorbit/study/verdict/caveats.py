@@ -26,7 +26,7 @@ from quorbit.scenario.quantities import unknown_name_message
 from quorbit.study.design.factors import Design, drop_shared_words, list_levels
 from quorbit.study.design.names import as_line
 from quorbit.study.findings import FAILED, Caveat, RunWarning
-from quorbit.study.metrics.metric import Metric, Numbers
+from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row, mean_block_bytes
 from quorbit.study.verdict.spared_leaders import find_spared_leaders
 from quorbit.time_units import format_duration
@@ -156,7 +156,7 @@ def _measure_progress(metric: Metric, rows: Sequence[Row], key: str, among: OutO
     if not rows:
         return None
     total = sum(row.numbers[among.key] for row in rows)
-    due = sum(_count_due(row.numbers, key, among) for row in rows)
+    due = sum(_count_due(row, key, among) for row in rows)
     overloaded = among.things == "transactions" and 2 * sum(row.overloaded for row in rows) > len(rows)
     overloaded |= all(_is_busy(row) and 1 - _last_final_share(row) >= STOPPED_TAIL_SHARE for row in rows)
     is_steady = metric.key.startswith("running.") and all(row.numbers.get("running.warm_up_s") for row in rows)
@@ -165,18 +165,27 @@ def _measure_progress(metric: Metric, rows: Sequence[Row], key: str, among: OutO
     return _Progress(share, due / total, overloaded, is_steady, _needed_blocks(rows))
 
 
-def _count_due(numbers: Numbers, key: str, among: OutOf) -> float:
+def _count_due(row: Row, key: str, among: OutOf) -> float:
     """Estimate how many of a run's blocks or transactions had enough time to become final before the run ended.
 
-    `numbers` has the run's metrics by name. `key` names the count of finished items, and `among.key` the count of all
-    items.
+    `key` names the count of finished items, and `among.key` the count of all items.
     """
-    if among.things == "transactions":  # a transaction waits for a block, then for its finality
-        pace_ms = numbers.get("consensus.block_interval_ms.mean", 0.0) + numbers.get("consensus.finality_ms.p50", 0.0)
+    numbers = row.numbers
+    if among.things == "transactions":
+        pace_ms = _transaction_pace_ms(row)
     else:
         pace_ms = numbers.get(key.removesuffix("count") + "p50", 0.0)
     under_way = pace_ms / 1e3 / (counted_s(numbers) or float("inf"))
     return max(0.0, numbers[among.key] * (1 - under_way) - 1)
+
+
+def _transaction_pace_ms(row: Row) -> float:
+    """Return the time that a transaction needs without an overload: to its replica, for a block, and to finality."""
+    numbers = row.numbers
+    wait_ms = numbers.get("consensus.block_interval_ms.mean", 0.0)
+    if "engine.counted_blocks" in numbers and not row.overloaded:  # steady, also with batches or unshared mempools
+        wait_ms = max(wait_ms, numbers.get("workload.in_mempool_ms.mean", 0.0))
+    return numbers.get("workload.to_replica_ms.p50", 0.0) + wait_ms + numbers.get("consensus.finality_ms.p50", 0.0)
 
 
 def _describe_incomplete(progress: Mapping[str, _Progress], among: OutOf) -> Iterator[Caveat]:
