@@ -45,9 +45,11 @@ def estimate_backlog_growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) 
     Return None if no transaction was submitted.
     """
     growth = _growth_in_second_half(metrics.whole, pool, metrics.since_ns, reached_ns)
-    if growth is not None and growth.stable is not False and metrics.between_commits:
-        return _growth_with_full_blocks(metrics, pool) or growth
-    return growth
+    if growth is None or growth.stable is False or not metrics.between_commits:
+        return growth
+    if growth.stable is None and 2 * metrics.since_ns > reached_ns:  # a long lead-in has the commits that it lacks
+        growth = _growth_in_second_half(metrics.whole, pool, 0, reached_ns)
+    return _growth_with_full_blocks(metrics, pool) or growth
 
 
 def _growth_with_full_blocks(metrics: BlockMetrics, pool: Pool) -> Growth | None:

@@ -16,13 +16,13 @@ if TYPE_CHECKING:
     from quorbit.node.transactions.mempool import Pool
     from quorbit.world.run_settings import Setup
 
-_LIGHT: Final = 1.5
-"""A load is light if its backlog ends below this multiple of that after the first blocks."""
+_LIGHT: Final = 0.5
+"""A load is light if its backlog gains less than this share after the first blocks."""
 _GROWTH: Final = 0.1
 """A backlog has stopped growing if it gains less than this share while the run's length doubles. It approaches its
 steady value geometrically, so what is still missing then is about the square of this."""
 _NOISE: Final = 2.5
-"""Growth must also exceed this many standard deviations of a Poisson count."""
+"""Two backlogs differ only by more than this many standard deviations of a Poisson count."""
 _SLOWDOWN: Final = 20
 """A chain at a share u of its capacity is up to 1 / (1 - u) times as slow as without a load. One that has slowed down
 by more than this is at its limit, and each further block may take longer than the last."""
@@ -111,19 +111,19 @@ class BuildUp:
         at_first = fmean(backlogs[number] for number in first)
         before_count = fmean(backlogs[:-counted][-len(first) :])
         at_last = fmean(backlogs[-len(first) :])
-        if readings[-counted].is_full and _exceeds(before_count, at_last):
+        if readings[-counted].is_full and _exceeds(before_count, at_last, _GROWTH):
             return False  # the chain was working off what had piled up during its start
         if 2 * sum(each.is_full for each in readings[-counted:]) > counted:
             return True
-        if at_last <= _LIGHT * at_first or self._has_slowed_down(first):
+        if not _exceeds(at_last, at_first, _LIGHT) or self._has_slowed_down(first):
             return True
         quarter, half = len(readings) // 4, len(readings) // 2
-        return not _exceeds(fmean(backlogs[half:]), fmean(backlogs[quarter:half]))
+        return fmean(backlogs[half:]) <= (1 + _GROWTH) * fmean(backlogs[quarter:half])
 
     def _has_slowed_down(self, first: range) -> bool:
         waits_ns = [each.longest_wait_ns for each in self._readings]
         return median(waits_ns[len(waits_ns) // 2 :]) > _SLOWDOWN * median(waits_ns[number] for number in first)
 
 
-def _exceeds(backlog: float, other: float) -> bool:
-    return backlog - other > max(_GROWTH * other, _NOISE * sqrt(max(0.0, backlog)))
+def _exceeds(backlog: float, other: float, share: float) -> bool:
+    return backlog - other > max(share * other, _NOISE * sqrt(max(0.0, backlog)))

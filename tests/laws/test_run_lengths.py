@@ -179,8 +179,9 @@ def find_disagreements(case, utilisation):
 @pytest.mark.seeded
 @pytest.mark.timeout(1800)
 def test_twenty_blocks_agree_with_a_long_run():
-    """There are two exceptions: 20 blocks meet only five of Alpenglow's leaders, and under a load, default TCP can
-    take longer to slip into slow start."""
+    """There are three exceptions. 20 blocks meet only five of Alpenglow's leaders. Under a load, default TCP can take
+    longer to slip into slow start. And a DAG's slowest lane may not carry its share of what full blocks reach, so
+    that there is no steady value."""
     cases = [draw_steady_case(number) for number in range(sample(4, 40))]
     misses = [f"{found}: {case}" for case, utilisation in cases if (found := find_disagreements(case, utilisation))]
     print(*misses, sep="\n")

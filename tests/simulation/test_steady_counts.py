@@ -103,6 +103,16 @@ def test_an_overload_ends_soon_and_warns(keys, most_blocks):
     assert result.workload.stable is False
 
 
+@pytest.mark.validate
+def test_an_overload_shows_in_the_lead_in_if_the_count_has_too_few_commits():
+    """Autobahn commits many rounds at once. Its load is dealt evenly, and one lane carries under half of its share."""
+    keys = {"consensus__protocol": "autobahn", "network__transport": WARM_TCP}
+    keys |= {"committee__uplink_mbps": [100, 100, 100, 0.5], "workload__block_max_bytes": 10_000}
+    result = simulate(counting(4, workload__transactions_per_s=800, **keys))
+    assert result.engine.lead_in_s > result.counted_s
+    assert result.workload.stable is False
+
+
 # The end
 
 
