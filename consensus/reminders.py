@@ -8,7 +8,7 @@ block on the same connection. A peer that gets it without the block has therefor
 from __future__ import annotations
 
 from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block, Message
-from quorbit.consensus.replica import Seat
+from quorbit.consensus.replica import Replica, Seat
 from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
 
 
@@ -23,6 +23,11 @@ class Reminder(Message, frozen=True, array_like=True, tag="reminders.Reminder"):
 def is_cheap_to_repeat(block: Block, committee: Committee) -> bool:
     """Return True if the copies of `block` for all peers together are no larger than the first answer to a fetch."""
     return block.payload.size_bytes * (committee.n - 1) <= MIN_ANSWER_BYTES
+
+
+def needs_reminder(replica: Replica, block: Block) -> bool:
+    """Return True if `replica` should name `block`, and not repeat it. A variant's `messages` may lack `Reminder`."""
+    return Reminder in replica.messages and not is_cheap_to_repeat(block, replica.committee)
 
 
 class ReminderPace:

@@ -32,7 +32,7 @@ from quorbit.consensus.protocols.autobahn_messages import (
     FetchBatches,
     Tip,
 )
-from quorbit.consensus.reminders import Reminder, ReminderPace, is_cheap_to_repeat
+from quorbit.consensus.reminders import Reminder, ReminderPace, needs_reminder
 from quorbit.consensus.replica import Recovered, Replica, Seat
 from quorbit.consensus.storage import GrowingMap, Storage
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
@@ -316,7 +316,7 @@ class LaneReplica(Replica):
         deltas = min(for_size, BACKOFF_DELTAS * (1 + self._repeats), TURN_DELTAS)
         block = self._last.block
         # A peer can fetch the batch only with its signed car, which this replica has from its own first broadcast.
-        reminds = block.id in self.lanes.cars and not is_cheap_to_repeat(block, self.committee)
+        reminds = block.id in self.lanes.cars and needs_reminder(self, block)
         message = Reminder(block.view, block.height, block.id) if reminds else self._last
         self.emit(Broadcast(message), SetTimer(_LANE, deltas * self.delta_ns))
 

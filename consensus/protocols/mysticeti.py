@@ -53,7 +53,7 @@ from quorbit.consensus.protocols.mysticeti_messages import (
     Vertices,
 )
 from quorbit.consensus.protocols.mysticeti_sync import DagReplica
-from quorbit.consensus.reminders import Reminder, is_cheap_to_repeat
+from quorbit.consensus.reminders import Reminder, needs_reminder
 from quorbit.consensus.replica import Dag, ProtocolFacts, Recovered, Seat
 from quorbit.consensus.types import BlockId, Committee, Height, View
 
@@ -217,7 +217,7 @@ class Mysticeti(DagReplica):
         """Broadcast this replica's `vertex` again, or only its name if it is large."""
         block = vertex.block
         reminder = Reminder(block.view, block.height, BlockId(vertex.name.vertex))
-        self.emit(Broadcast(vertex if is_cheap_to_repeat(block, self.committee) else reminder))
+        self.emit(Broadcast(reminder if needs_reminder(self, block) else vertex))
 
     def _on_added(self) -> None:
         self.emit(SetTimer(_NEXT, 0))

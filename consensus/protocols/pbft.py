@@ -55,7 +55,7 @@ from quorbit.consensus.messages import (
     genesis_certificate,
 )
 from quorbit.consensus.pacemaker import BftParameters, WindowPace, timeout_ns
-from quorbit.consensus.reminders import Reminder, is_cheap_to_repeat
+from quorbit.consensus.reminders import Reminder, needs_reminder
 from quorbit.consensus.replica import AllToAll, ProtocolFacts, Recovered, Seat
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
@@ -557,9 +557,8 @@ class Pbft(ChainReplica):
             self.emit(Broadcast(self._view_change()))
         for height, block in self.accepted.items():
             if block.proposer == self.me and block.view == self.view:
-                is_cheap = is_cheap_to_repeat(block, self.committee)
                 reminder = Reminder(self.view, height, block.id)
-                self.emit(Broadcast(PrePrepare(self.view, block) if is_cheap else reminder))
+                self.emit(Broadcast(reminder if needs_reminder(self, block) else PrePrepare(self.view, block)))
             self.emit(Broadcast(Vote(PREPARE, self.view, height, block.id)))
             if self._is_prepared(height) or self.tree.is_final(block):
                 self.emit(Broadcast(Vote(COMMIT, self.view, height, block.id)))

@@ -60,7 +60,7 @@ from quorbit.consensus.effects import Adopted, Broadcast, CancelTimer, Entered, 
 from quorbit.consensus.key_roles import PROTOCOL_RULE, Refines
 from quorbit.consensus.messages import GENESIS, Ancestors, Block, Fetch, Message, Vote
 from quorbit.consensus.pacemaker import BftParameters, WindowPace, timeout_ns
-from quorbit.consensus.reminders import Reminder, is_cheap_to_repeat
+from quorbit.consensus.reminders import Reminder, needs_reminder
 from quorbit.consensus.replica import ProtocolFacts, Recovered, Seat, Star
 from quorbit.consensus.tally import Tally
 from quorbit.consensus.types import BlockId, Committee, Height, Leaders, ReplicaId, View
@@ -460,7 +460,7 @@ class Raft(ChainReplica):
     def _beat(self) -> None:
         """Broadcast a heartbeat, and a reminder of the log's last block if a large one may still be in transit."""
         final, tip = self.tree.final, self.tip
-        if all(is_cheap_to_repeat(block, self.committee) for block in self.tree.ancestors(tip, final.height)):
+        if not any(needs_reminder(self, block) for block in self.tree.ancestors(tip, final.height)):
             self._broadcast_as_leader(self._heartbeat())
             return
         self._broadcast_as_leader(LeaderHeartbeat(self.view, final.id, final.height, final.height))
