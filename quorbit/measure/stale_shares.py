@@ -21,6 +21,8 @@ UNEVEN_FACTOR: Final = 3
 """Losses are uneven if some replicas' stale rate is at least this many times that of the other honest replicas."""
 FALSE_ALARM: Final = 0.001
 """The probability that losses count as uneven although all blocks go stale alike, and independently."""
+ENOUGH_STALE: Final = 30
+"""A count of fewer stale blocks is uncertain by more than a third."""
 TOLERATED_FACTOR: Final = 1.25
 """An estimate may be off by this factor. Its bias reaches 15 %, which enough blocks would always reveal."""
 FALSE_CONTRADICTIONS: Final = 0.01

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from quorbit.measure.stale_shares import contradicts_estimate
+from quorbit.measure.stale_shares import ENOUGH_STALE, contradicts_estimate
 from quorbit.report.number_format import (
     counted,
     describe_interval,
@@ -30,8 +30,6 @@ NOTABLY_MORE: Final = 0.02
 MOST_CHANGES: Final = 3
 FEWEST_COUNTED, ADVISED_COUNTED = 20, 40
 """A table's stale rate is given from the first number of its own blocks, and the advised run aims at the second."""
-ENOUGH_STALE: Final = 30
-"""A count of fewer stale blocks is uncertain by more than a third."""
 
 
 def has_sampled_losses(consensus: ConsensusMetrics) -> bool:

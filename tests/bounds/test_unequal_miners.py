@@ -1,10 +1,13 @@
 """Twenty blocks give the stale rate also if its cause is a miner that finds none of them, or other traffic."""
 
+from itertools import permutations
+
 import msgspec
 import pytest
 
 from quorbit import make_scenario, simulate
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters
+from quorbit.measure.stale_shares import ENOUGH_STALE
 
 pytestmark = pytest.mark.validate
 
@@ -12,7 +15,7 @@ FAST = {"on": "laboratory", "count": 9}
 SLOW = {"on": "laboratory", "count": 1, "weight": 0.5}
 
 
-def mine(committee, blocks=20, interval_s=10, **more):
+def run(committee, blocks=20, interval_s=10, **more):
     tables = {
         "duration_blocks": blocks,
         "consensus": {"protocol": "longest_chain", "delta_ms": 60_000, "parameters": {"block_interval_s": interval_s}},
@@ -21,7 +24,15 @@ def mine(committee, blocks=20, interval_s=10, **more):
         "compute": {"signatures": "modelled"},
         "workload": {"block_bytes": 10_000},
     }
-    return simulate(make_scenario(tables | more)).consensus
+    return simulate(make_scenario(tables | more))
+
+
+def mine(*arguments, **more):
+    return run(*arguments, **more).consensus
+
+
+def refusals(result):
+    return [each for each in result.warnings if " estimated: " in each]
 
 
 @pytest.mark.parametrize(
@@ -46,18 +57,54 @@ def test_one_slow_host_of_a_named_group_counts_as_if_it_had_its_own():
 
 
 def test_a_rare_miner_whose_cpu_hardly_keeps_up_has_only_the_count():
-    assert mine([FAST, SLOW | {"compute": {"verify_us": 1.8e6}}], interval_s=2).stale_rate.estimated is None
+    result = run([FAST, SLOW | {"compute": {"verify_us": 1.8e6}}], interval_s=2)
+    assert result.consensus.stale_rate.estimated is None
+    assert refusals(result) == [
+        "the stale rate is not estimated: blocks queue at the miners' CPUs; count it in a longer run"
+    ]
 
 
-def test_sample_blocks_wait_for_the_transactions_of_clients_too():
-    load = {
-        "workload": {"transaction_bytes": 10_000, "block_max_bytes": 10_000},
-        "client": [{"at": f"lab/{number}", "transactions_per_s": 6} for number in range(4)],
+def test_a_run_that_has_counted_enough_is_not_told_to_count():
+    result = run([FAST | {"count": 2}, SLOW | {"name": "slow", "compute": {"verify_us": 1.8e6}}], 300, interval_s=2)
+    assert result.consensus.stale_rate.count >= ENOUGH_STALE
+    assert refusals(result) == ["no host group's stale rate is estimated: blocks queue at the miners' CPUs"]
+
+
+def test_a_run_that_listed_delays_keep_too_short_has_an_estimate_once_it_is_longer(tmp_path):
+    pairs = list(permutations(range(10), 2))
+    rows = [f"{at_s},{a},{b},{ms}\n" for at_s, ms in ((0, 10), (50, 12)) for a, b in pairs]
+    (tmp_path / "delays.csv").write_text("".join(["at_s,source,target,one_way_ms\n", *rows]))
+    network = {"model": "matrix", "file": str(tmp_path / "delays.csv"), "transport": {"kind": "tcp", "warm": True}}
+    short, longer = (run([FAST, SLOW | {"uplink_mbps": 0.04}], blocks, network=network) for blocks in (20, 40))
+    assert short.consensus.stale_rate.estimated is None
+    assert refusals(short)[0].endswith("lengthen it")
+    assert not refusals(longer)
+    assert longer.consensus.stale_rate.estimated == pytest.approx(84 / 2012, rel=0.15), "the count of a long run"
+
+
+def with_clients(transactions_per_s, **workload):
+    return {
+        "interval_s": 2,
+        "workload": {"transaction_bytes": 10_000, "block_max_bytes": 10_000, **workload},
+        "client": [{"at": f"lab/{number}", "transactions_per_s": transactions_per_s} for number in range(4)],
     }
-    group = FAST | {"count": 4, "uplink_mbps": 2}
-    own, sampled = (mine([group | name], interval_s=2, **load).stale_rate.estimated for name in ({}, {"name": "all"}))
+
+
+@pytest.mark.parametrize(("mempool_bytes", "is_busy"), [(10**9, True), (30_000, False)], ids=["shared", "dropped"])
+def test_sample_blocks_wait_for_the_transactions_that_mempools_take(mempool_bytes, is_busy):
+    group, load = FAST | {"count": 4, "uplink_mbps": 2}, with_clients(6, mempool_max_bytes=mempool_bytes)
+    own, sampled = (mine([group | name], **load).stale_rate.estimated for name in ({}, {"name": "all"}))
     assert sampled == pytest.approx(own, rel=0.2)
-    assert sampled > 0.07, "idle uplinks give 4.7 %"
+    assert (sampled > 0.07) is is_busy, "idle uplinks give 4.7 %"
+
+
+def test_a_miner_whose_uplink_its_client_overloads_has_only_the_count():
+    """It loses nearly all its blocks, but finds none in this run, and over an idle uplink it would lose few."""
+    narrow = SLOW | {"name": "narrow", "weight": 0.01, "uplink_mbps": 1}
+    result = run([FAST | {"count": 3}, narrow], **with_clients(6))
+    assert result.consensus.by_committee["narrow"].stale_rate.of == 0
+    assert result.consensus.by_committee["narrow"].stale_rate.estimated is None
+    assert "the clients' transactions" in refusals(result)[0]
 
 
 class MoreParameters(LongestChain):

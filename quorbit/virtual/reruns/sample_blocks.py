@@ -19,22 +19,18 @@ from quorbit.bounds.fork_rates import find_cut_off_miners, why_no_races
 from quorbit.bounds.simulated_races import MiningRules
 from quorbit.bounds.stale_races import NEVER_S, Losses, Samples, predict_losses
 from quorbit.consensus.effects import Broadcast, Held, SetTimer
-from quorbit.consensus.messages import GENESIS, Message
+from quorbit.consensus.messages import GENESIS, Message, Payload
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters, Mined, mined
 from quorbit.consensus.replica import Recovered, Replica
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_log import NOT_YET
+from quorbit.measure.stale_shares import ENOUGH_STALE
+from quorbit.measure.throughput import FULL
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.scenario.dishes import SLOT_S
 from quorbit.virtual.assemble import assemble
 from quorbit.virtual.reruns.miner_strata import has_rare_miners, stratify
-from quorbit.virtual.reruns.sample_checks import (
-    are_crowded,
-    are_lost,
-    rests_on_few_samples,
-    waits_for_cpus,
-    with_client_traffic,
-)
+from quorbit.virtual.reruns.sample_checks import are_crowded, are_lost, rests_on_few_samples, waits_for_cpus
 from quorbit.world.fault_windows import episodes_of
 
 if TYPE_CHECKING:
@@ -63,6 +59,10 @@ MOST_INTERMITTENT_POWER: Final = 0.25
 class _NoEstimateError(Exception):
     """Says why a few blocks, sampled or mined, do not give the stale rate."""
 
+    def __init__(self, why: str, remedy: str = "count it in a longer run") -> None:
+        super().__init__(why)
+        self.remedy = remedy
+
 
 class _Planned(NamedTuple):
     """A sample block: its time, its miner, and the share of all hash power that it stands for."""
@@ -81,58 +81,77 @@ def with_predicted_losses(result: Result, setup: Setup) -> Result:
     by_group = _asks_for_prediction(setup)
     if result.partial or not own.committed_blocks or not (by_group or is_short):
         return result
-    if why := why_no_races(setup.scenario, setup.protocol):
-        return _without_prediction(result, why)
-    rules = _rules_of(setup)
-    if rules is None:
-        return _without_prediction(result, "the miners break ties in different ways")
-    if waits_for_cpus(result, setup, rules):
-        return _without_prediction(result, "blocks queue at the miners' CPUs; count it in a longer run")
+    try:
+        rules = _checked_rules(result, setup)
+    except _NoEstimateError as error:
+        return _with_refusal(result, error, by_group=by_group)
     try:
         samples, losses = _sample_losses(result, setup, rules, by_group=by_group)
-    except _NoEstimateError as error:
-        return _without_prediction(_with_estimates(result, None, None), str(error))
+    except _NoEstimateError as error:  # the run's own blocks are no better
+        return _with_refusal(_with_estimates(result, None, None), error, by_group=by_group)
     if not by_group:  # `predicted` remains the formula's
         return _with_estimates(result, *_rates_of_chain(samples, losses))
     return msgspec.structs.replace(result, consensus=_with_losses(own, samples, losses, np.array(setup.world.groups)))
 
 
+def _checked_rules(result: Result, setup: Setup) -> MiningRules:
+    """Return the settings that decide races. Raises `_NoEstimateError` if sample blocks would miss other causes."""
+    if why := why_no_races(setup.scenario, setup.protocol):
+        raise _NoEstimateError(why, remedy="")
+    rules = _rules_of(setup)
+    if rules is None:
+        raise _NoEstimateError("the miners break ties in different ways", remedy="")
+    if waits_for_cpus(result, setup, rules):
+        raise _NoEstimateError("blocks queue at the miners' CPUs")
+    return rules
+
+
 def _sample_losses(result: Result, setup: Setup, rules: MiningRules, *, by_group: bool) -> tuple[Samples, Losses]:
     strata, mines = stratify(setup, by_group=by_group), rules.power > 0
     count = SAMPLES if by_group else FEW_SAMPLES
-    world = _sampled_world(setup.world, result, count * _round_s(result, rules, strata))
+    needed_s = count * _round_s(result, rules, strata)
+    world = _sampled_world(setup.world, needed_s)
     intermittent = _find_intermittent(world, rules.power)
     if intermittent.any():
-        world = _sampled_world(setup.world, result, INTERMITTENT_S, INTERMITTENT_S)
+        world = _sampled_world(setup.world, INTERMITTENT_S, INTERMITTENT_S)
         intermittent |= _find_intermittent(world, rules.power)
+    elif setup.scenario.client:
+        world = _world_with_clients(setup.world, result, needed_s)
     if rules.power[intermittent].sum() > MOST_INTERMITTENT_POWER:
-        raise _NoEstimateError("over a quarter of the power is out of contact at times")
-    samples = _take_samples(world, setup.protocol, rules, strata, intermittent, count)
+        raise _NoEstimateError("over a quarter of the power is out of contact at times", remedy="")
+
+    def take_samples(world: World) -> Samples:
+        planned = _schedule_samples(world, rules, strata, intermittent, count)
+        return _send_samples(world, setup.protocol, planned, _mean_payload(result), mines, intermittent)
+
+    samples = take_samples(world)
     if not intermittent.any() and are_crowded(samples, strata, mines):
-        if _is_timed(world):
-            raise _NoEstimateError("the run is too short to send sample blocks one after another; lengthen it")
-        world = _sampled_world(setup.world, result, WIDER_SPACING * world.scenario.duration_s)
-        samples = _take_samples(world, setup.protocol, rules, strata, intermittent, count)
+        samples = take_samples(_with_wider_spacing(world))
     if are_lost(samples, mines & ~intermittent):
-        raise _NoEstimateError("some blocks reach a miner very late or never; count it in a longer run")
-    if setup.scenario.client and not intermittent.any():
-        samples = with_client_traffic(samples, result, strata, rules)
+        raise _NoEstimateError("some blocks reach a miner very late or never")
     losses = predict_losses(samples, rules, intermittent)
     steady = ~intermittent[samples.miner]
     if rests_on_few_samples(losses.stale[steady], strata[samples.miner[steady]]):
-        why = "it would rest on a few sample blocks, such as those that met an outage; count it in a longer run"
-        raise _NoEstimateError(why)
+        raise _NoEstimateError("it would rest on a few sample blocks, such as those that met an outage")
     return samples, losses
 
 
-def _take_samples(
-    world: World, protocol: type[Replica], rules: MiningRules, strata: IntArray, intermittent: BoolArray, count: int
-) -> Samples:
+def _with_wider_spacing(world: World) -> World:
+    if world.scenario.client:  # they may overload a link, and no spacing would then help
+        raise _NoEstimateError("blocks queue behind one another and the clients' transactions")
+    if _is_timed(world):
+        raise _NoEstimateError("the run is too short to send sample blocks one after another", "lengthen it")
+    return _sampled_world(world, WIDER_SPACING * world.scenario.duration_s)
+
+
+def _schedule_samples(
+    world: World, rules: MiningRules, strata: IntArray, intermittent: BoolArray, count: int
+) -> list[_Planned]:
     planned = sorted(_plan_samples(rules.power, strata, intermittent, world.network.duration_ns, count))
-    if any(fault.of_dish for fault in world.scenario.fault):
-        in_slots = sorted(_across_dish_slots(planned, strata, rules))
-        planned = [each for each in in_slots if each.at_ns < world.network.duration_ns]
-    return _send_samples(world, protocol, planned, rules.power > 0, intermittent)
+    if not any(fault.of_dish for fault in world.scenario.fault):
+        return planned
+    in_slots = sorted(_across_dish_slots(planned, strata, rules))
+    return [each for each in in_slots if each.at_ns < world.network.duration_ns]
 
 
 def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, float]:
@@ -143,11 +162,11 @@ def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, fl
     rules, groups = _rules_of(setup), np.array(setup.world.groups)
     assert rules is not None, "the run itself has predicted rates"
     duration_s, intermittent = rules.interval_s * count, np.zeros(setup.hosts, dtype=np.bool_)
-    world = _sampled_world(setup.world, result, duration_s, duration_s)
+    world = _sampled_world(setup.world, duration_s, duration_s)
     strata, mines = stratify(setup, by_group=True), rules.power > 0
     per_stratum = math.ceil(count * len(np.unique(groups[mines])) / len(np.unique(strata[mines])))
     planned = sorted(_plan_samples(rules.power, strata, intermittent, world.network.duration_ns, per_stratum))
-    samples = _send_samples(world, setup.protocol, planned, mines, intermittent)
+    samples = _send_samples(world, setup.protocol, planned, _mean_payload(result), mines, intermittent)
     if are_lost(samples, mines):
         return {}
     shares = _with_losses(result.consensus, samples, predict_losses(samples, rules, intermittent), groups).by_committee
@@ -174,10 +193,12 @@ def _asks_for_prediction(setup: Setup) -> bool:
     return bool(named or parameters.build_ms or parameters.slot_ms)
 
 
-def _without_prediction(result: Result, why: str) -> Result:
-    return msgspec.structs.replace(
-        result, warnings=[*result.warnings, f"no host group's stale rate is estimated: {why}"]
-    )
+def _with_refusal(result: Result, error: _NoEstimateError, *, by_group: bool) -> Result:
+    """Add a warning that says why there is no estimate. A run that has counted enough needs no remedy."""
+    subject = "no host group's stale rate is estimated" if by_group else "the stale rate is not estimated"
+    needs_remedy = error.remedy and result.consensus.stale_rate.count < ENOUGH_STALE
+    warning = f"{subject}: {error}; {error.remedy}" if needs_remedy else f"{subject}: {error}"
+    return msgspec.structs.replace(result, warnings=[*result.warnings, warning])
 
 
 def _rules_of(setup: Setup) -> MiningRules | None:
@@ -209,25 +230,48 @@ def _round_s(result: Result, rules: MiningRules, strata: IntArray) -> float:
 
 
 def _is_timed(world: World) -> bool:
-    """Return True if faults, or listed contacts or delays, tie the samples to the run's own period."""
-    network = world.scenario.network
+    """Return True if faults, or listed contacts, delays or transactions, tie the samples to the run's own period."""
+    scenario, network = world.scenario, world.scenario.network
     is_listed = (network.file and not world.delays.constant) or network.bookings
-    return bool(is_listed) or any(not fault.of_dish for fault in world.scenario.active_faults)
+    has_trace = any(client.trace for client in scenario.client)
+    return bool(is_listed) or has_trace or any(not fault.of_dish for fault in scenario.active_faults)
 
 
-def _sampled_world(world: World, result: Result, least_s: float, most_s: float = np.inf) -> World:
-    """Return the world for the samples: with blocks of the run's mean size, and a duration in these limits."""
-    scenario, workload = world.scenario, world.scenario.workload
-    if workload.block_bytes is None:
-        size_bytes = round(np.mean(result.blocks["payload_bytes"].to_numpy()))
-        sizes = {"block_bytes": size_bytes, "block_max_bytes": size_bytes} if size_bytes else {}
-        workload = workload.model_copy(update={"transactions_per_s": 0.0, "block_bytes_of": None, **sizes})
-    timed = _is_timed(world)
-    duration_s = scenario.duration_s if timed else min(max(scenario.duration_s, least_s), most_s)
-    changed = {"workload": workload, "client": (), "duration_s": duration_s}
-    scenario = scenario.model_copy(update=changed)
-    episodes = world.episodes if timed else episodes_of(scenario, world.directory, world.constellation)
-    return replace(world, scenario=scenario, episodes=episodes)
+def _sampled_world(world: World, least_s: float, most_s: float = np.inf) -> World:
+    """Return a world without transactions, and with a duration in these limits."""
+    scenario = world.scenario
+    workload = scenario.workload.model_copy(update={"transactions_per_s": 0.0})
+    idle = replace(world, scenario=scenario.model_copy(update={"workload": workload, "client": ()}))
+    return _with_duration(idle, min(max(scenario.duration_s, least_s), most_s))
+
+
+def _world_with_clients(world: World, result: Result, duration_s: float) -> World:
+    """Return a world in which sample blocks share the links with the clients' transactions, as mined ones do.
+
+    No sample empties a mempool. So mempools have no limit, and clients send only as much as the run's mempools took.
+    """
+    scenario = world.scenario
+    taken = 1 - result.workload.dropped.get(FULL, 0) / max(1, result.workload.submitted)
+    clients = tuple(
+        each.model_copy(update={"transactions_per_s": each.transactions_per_s and taken * each.transactions_per_s})
+        for each in scenario.client
+        if taken
+    )
+    workload = scenario.workload.model_copy(update={"mempool_max_bytes": None})
+    loaded = replace(world, scenario=scenario.model_copy(update={"workload": workload, "client": clients}))
+    return _with_duration(loaded, duration_s)
+
+
+def _with_duration(world: World, duration_s: float) -> World:
+    if _is_timed(world):
+        return world
+    scenario = world.scenario.model_copy(update={"duration_s": duration_s})
+    return replace(world, scenario=scenario, episodes=episodes_of(scenario, world.directory, world.constellation))
+
+
+def _mean_payload(result: Result) -> Payload:
+    count, size_bytes = (round(np.mean(result.blocks[name].to_numpy())) for name in ("transactions", "payload_bytes"))
+    return Payload(0, count, size_bytes)
 
 
 def _times_ns(count: int, duration_ns: int, phase: float) -> list[int]:
@@ -271,13 +315,18 @@ def _across_dish_slots(planned: Sequence[_Planned], strata: IntArray, rules: Min
 
 
 def _send_samples(
-    world: World, protocol: type[Replica], planned: Sequence[_Planned], mines: BoolArray, intermittent: BoolArray
+    world: World,
+    protocol: type[Replica],
+    planned: Sequence[_Planned],
+    payload: Payload,
+    mines: BoolArray,
+    intermittent: BoolArray,
 ) -> Samples:
     """Simulate the spread of the sample blocks. One that never arrives takes `NEVER_S`."""
     times_ns: dict[int, list[int]] = defaultdict(list)
     for each in planned:
         times_ns[each.miner].append(each.at_ns)
-    machine, end_ns = assemble(world, _sender_of(protocol, times_ns)), world.network.duration_ns
+    machine, end_ns = assemble(world, _sender_of(protocol, times_ns, payload)), world.network.duration_ns
     while machine.clock.run(end_ns, 10_000):
         pass
     block_log = machine.watch.block_log
@@ -302,7 +351,7 @@ def _wait_for_contact_s(reachability: Reachability, sample: _Planned, steady: Bo
     return (at_ns - sample.at_ns) / SECOND_NS if at_ns <= end_ns else NEVER_S
 
 
-def _sender_of(protocol: type[Replica], times_ns: Mapping[int, Sequence[int]]) -> type[Replica]:
+def _sender_of(protocol: type[Replica], times_ns: Mapping[int, Sequence[int]], payload: Payload) -> type[Replica]:
     """Return a protocol in which each replica publishes blocks at its given times, and reports those that arrive."""
 
     class SampleSender(Replica):
@@ -313,7 +362,7 @@ def _sender_of(protocol: type[Replica], times_ns: Mapping[int, Sequence[int]]) -
             self.emit(*(SetTimer(str(number), at_ns) for number, at_ns in enumerate(own_ns, start=1)))
 
         def on_timer(self, timer: str) -> None:
-            self.emit(Broadcast(mined(GENESIS, self.me, int(timer), self.payload_for(GENESIS))))
+            self.emit(Broadcast(mined(GENESIS, self.me, int(timer), payload)))
 
         def on_message(self, sender: ReplicaId, message: Message) -> None:
             assert isinstance(message, Mined), "nothing else is sent"

@@ -1,4 +1,4 @@
-"""Tells whether sample blocks stand for a run's blocks. They are evenly spaced, and meet no other work."""
+"""Tells whether sample blocks stand for a run's blocks. They are evenly spaced, and none is executed."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import numpy as np
 
 from quorbit.bounds.simulated_races import MiningRules
 from quorbit.bounds.stale_races import NEVER_S, Samples
-from quorbit.measure.stale_shares import TOLERATED_FACTOR
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 
 if TYPE_CHECKING:
@@ -50,23 +49,6 @@ def are_crowded(samples: Samples, strata: IntArray, mines: BoolArray) -> bool:
         if arrived.any() and np.median(spread_s[arrived]) > np.diff(samples.sent_s[own]).mean():
             return True
     return False
-
-
-def with_client_traffic(samples: Samples, result: Result, strata: IntArray, rules: MiningRules) -> Samples:
-    """Lengthen the delays to those of the run's own blocks, if these were notably slower among its transactions."""
-    miners = result.blocks["proposer"].to_numpy()
-    held_ns = result.arrivals["held_ns"].to_numpy().reshape(len(miners), -1)
-    delay_s = (held_ns - result.blocks["proposed_ns"].to_numpy()[:, None]) / SECOND_NS
-    if rules.slot_s:  # a block's times then include its building
-        delay_s = np.maximum(0.0, delay_s - rules.build_s[miners, None])
-    mines = rules.power > 0
-    own_s = np.average(delay_s[:, mines], axis=1, weights=rules.power[mines])
-    sampled_s = np.average(samples.delay_s[:, mines], axis=1, weights=rules.power[mines])
-    arrived = np.isfinite(own_s)
-    of_stratum_s = {each: sampled_s[strata[samples.miner] == each].mean() for each in np.unique(strata[mines])}
-    expected_s = np.sum([of_stratum_s[each] for each in strata[miners[arrived]]])
-    factor = own_s[arrived].sum() / expected_s if expected_s else 1.0
-    return samples._replace(delay_s=factor * samples.delay_s) if factor > TOLERATED_FACTOR else samples
 
 
 def rests_on_few_samples(stale: FloatArray, strata: IntArray) -> bool:
