@@ -18,6 +18,12 @@ def has_own_parameters(scenario: Scenario) -> bool:
     return any(shared | (table.parameters or {}) != shared for table in scenario.committee)
 
 
+def waits_for_transactions(scenario: Scenario) -> bool:
+    """Return True if some leader proposes an empty block only as a heartbeat. Finality then includes idle time."""
+    own = (scenario.consensus.parameters | (table.parameters or {}) for table in scenario.committee)
+    return not all(parameters.get("propose_empty", True) for parameters in own)
+
+
 def keys_of_parameter(scenario: Scenario, name: str) -> list[str]:
     """Return the keys that must be set to change a shared parameter."""
     if name in _in_every_table(scenario):

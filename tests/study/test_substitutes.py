@@ -158,6 +158,14 @@ def test_a_sensitivity_study_judges_the_estimate():
 
 
 @pytest.mark.validate
+def test_a_sensitivity_study_of_several_variants_has_a_table_for_each_figure():
+    tables = make_tables(Invented(sensitivity=True).seen)
+    titles = ["Estimated stale rate (%)", "Counted stale rate (%)", "Median propagation time (ms)"]
+    assert [table.title for table in tables] == titles
+    assert tables[2].texts[0] == ["As written", "9", "9"]
+
+
+@pytest.mark.validate
 def test_worlds_draw_the_estimate_in_place_of_the_count(tmp_path):
     file = tmp_path / "ground.toml"
     file.write_text('committee = [{ on = "terrestrial", cities = { Tokyo = 2, London = 2 } }]')

@@ -69,8 +69,24 @@ class Table:
 def make_tables(findings: Findings) -> list[Table]:
     """Build the tables of a study. For a saturation study, the table lists only each variant's maximum throughput."""
     if findings.sensitivity:
-        return [_tabulate_effects(findings, each) for each in findings.sensitivity]
+        return [table for each in findings.sensitivity for table in _tabulate_sensitivity(findings, each)]
     return [_tabulate_knees(findings)] if findings.capacities else _tabulate_variants(findings)
+
+
+def _tabulate_sensitivity(findings: Findings, found: Sensitivity) -> list[Table]:
+    """Build the table of effects. If its columns are variants, each metric beside the main one gets its own table."""
+    tables = [_tabulate_effects(findings, found)]
+    if len(found.labels) > 1:
+        tables += [_tabulate_beside(findings, found, name, measure) for name, measure in findings.beside.items()]
+    return tables
+
+
+def _tabulate_beside(findings: Findings, found: Sensitivity, name: str, measure: Measure) -> Table:
+    capitalise = findings.design.capitalise
+    heading, values = _format_values(findings, name, measure)
+    effects = (each for each in (found.as_written, *found.effects) if each.variants)
+    rows = [[Cell(capitalise(each.change)), *(values[variant] for variant in each.variants)] for each in effects]
+    return Table(["Change", *map(capitalise, found.labels)], rows, ", ".join(filter(None, (heading, found.subject))))
 
 
 def _tabulate_effects(findings: Findings, found: Sensitivity) -> Table:

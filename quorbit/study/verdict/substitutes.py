@@ -6,18 +6,26 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from quorbit.measure.stale_shares import contradicts_estimate
+from quorbit.scenario import Scenario
+from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.study.design.names import as_line
 from quorbit.study.findings import Caveat, Findings
-from quorbit.study.metrics.defaults import COUNTED_STALE, PROPAGATION
+from quorbit.study.metrics.defaults import COUNTED_STALE, FINALITY, PROPAGATION, RUNNING_FINALITY
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row
 
+_LATENCIES: Final = {
+    FINALITY: "consensus.transaction_latency_ms.p50",
+    RUNNING_FINALITY: "running.transaction_latency_ms.p50",
+}
+"""These apply only to a quiet chain, whose finality includes empty blocks that wait for the next heartbeat."""
 SUBSTITUTES: Final = {
     COUNTED_STALE: "consensus.stale_rate.estimated",
     "consensus.fork_rate.value": "consensus.fork_rate.estimated",
     "consensus.transactions_per_s": "running.transactions_per_s",
+    **_LATENCIES,
 }
-"""For each metric that short runs measure poorly, one that answers the same question better."""
+"""For each metric that can mislead, one that answers the same question better."""
 
 
 class Substitution(NamedTuple):
@@ -32,11 +40,20 @@ def names_count(metrics: Iterable[str]) -> bool:
     return any(Metric(key).is_counted_fork_rate for key in metrics if key)
 
 
+def prefers_latency(scenarios: Iterable[Scenario], metrics: Iterable[str]) -> bool:
+    """Return True if some chain is quiet, and finality is not among the `metrics` that a user has named.
+
+    All variants are then judged by latency, because a comparison needs one metric.
+    """
+    named = {Metric(key).key for key in metrics if key}
+    return named.isdisjoint(_LATENCIES) and any(map(waits_for_transactions, scenarios))
+
+
 def choose_substitutes(findings: Findings, rows: Sequence[Row]) -> Substitution:
-    """Replace each metric whose substitute all runs have, unless it is a count that was asked for or that disagrees."""
+    """Replace each metric whose substitute the runs have, unless it is a count that was asked for or that disagrees."""
     chosen = Substitution({}, [], [])
     for key in _list_candidates(findings):
-        if not has_substitute(key, rows):
+        if not has_substitute(key, rows, wants_latency=findings.wants_latency):
             continue
         is_count = Metric(key).is_counted_fork_rate
         if is_count and findings.wants_count and (findings.theory or findings.shown_columns):
@@ -52,13 +69,19 @@ def choose_substitutes(findings: Findings, rows: Sequence[Row]) -> Substitution:
     return chosen
 
 
-def has_substitute(key: str, rows: Sequence[Row]) -> bool:
-    """Return True if every run with a value of the metric `key` also has one of its substitute."""
+def has_substitute(key: str, rows: Sequence[Row], *, wants_latency: bool) -> bool:
+    """Return True if every run with a value of the metric `key` also has one of its substitute.
+
+    For a latency, one run of each variant is enough: a quiet chain's runs may well have no transaction.
+    """
     if key not in SUBSTITUTES:
         return False
     metric, substitute = Metric(key), Metric(SUBSTITUTES[key])
-    values = [row.value_of(substitute) for row in rows if row.value_of(metric) is not None]
-    return bool(values) and None not in values
+    measured = [row for row in rows if row.value_of(metric) is not None]
+    covered = [row for row in measured if row.value_of(substitute) is not None]
+    if key in _LATENCIES:
+        return wants_latency and bool(covered) and {row.variant for row in covered} == {row.variant for row in measured}
+    return bool(covered) and len(covered) == len(measured)
 
 
 def _list_candidates(findings: Findings) -> list[str]:
