@@ -3,11 +3,13 @@
 from itertools import permutations
 
 import msgspec
+import numpy as np
 import pytest
 
 from quorbit import make_scenario, simulate
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters
 from quorbit.measure.stale_shares import ENOUGH_STALE
+from quorbit.virtual.reruns.sample_checks import rests_on_few_samples
 
 pytestmark = pytest.mark.validate
 
@@ -54,6 +56,13 @@ def test_one_slow_host_of_a_named_group_counts_as_if_it_had_its_own():
     listed = FAST | {"name": "all", "count": 10, "uplink_mbps": [1000] * 9 + [0.1], "weight": [1] * 9 + [0.1]}
     apart = [FAST | {"uplink_mbps": 1000}, SLOW | {"name": "slow", "uplink_mbps": 0.1, "weight": 0.1}]
     assert mine([listed]).stale_rate.estimated == pytest.approx(mine(apart).stale_rate.estimated, rel=0.1)
+
+
+def test_a_stratum_that_adds_little_need_not_be_precise():
+    uneven, slow = [0.01] * 11 + [0.2], [0.7] * 12
+    stale, power, strata = np.array(uneven + slow), np.repeat([0.9, 0.1], 12) / 12, np.repeat([0, 1], 12)
+    assert rests_on_few_samples(stale[:12], power[:12], strata[:12])
+    assert not rests_on_few_samples(stale, power, strata)
 
 
 def test_a_rare_miner_whose_cpu_hardly_keeps_up_has_only_the_count():

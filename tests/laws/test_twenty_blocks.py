@@ -23,9 +23,12 @@ NETWORKS = (
 BROADCASTS = (
     {},
     {"dissemination": "gossip", "gossip": {"peers": 3}},
-    {"dissemination": "gossip", "gossip": {"peers": 3, "push": 0, "lazy": 3}},
+    {"dissemination": "gossip", "gossip": {"peers": 3, "push": 0, "lazy": 8}},
 )
 CPU_COSTS = ({"verify_us": 100_000}, {}, {"hash_us_per_mb": 2e6}, {"execute_us": 1000}, {})
+NARROW, SLOW = {"uplink_mbps": 1}, {"compute": {"sign_us": 200_000, "verify_us": 20_000}}
+UNLIKE_HOSTS = (({}, {}), (SLOW, NARROW), (SLOW, SLOW), ({}, NARROW | SLOW), (SLOW, NARROW))
+"""How one or two unnamed miners differ, in networks without and with a transport. An uplink's rate needs one."""
 
 
 def draw(number):
@@ -33,18 +36,25 @@ def draw(number):
     rng = rng_for("fork estimates", number)
     count = rng.randint(5, 9)
     satellites = [f"sat/s1/{each // 11:02}/{each % 11:02}" for each in rng.sample(range(66), count)]
+    weights, usual = rng.choices((1, 2, 5, 20), k=count), count - rng.randint(1, 2)
+    executes = "execute_us" in CPU_COSTS[number % 5]  # sample blocks do not, so unlike miners may have only the count
+    unlike = {} if executes else UNLIKE_HOSTS[number // 4][number % 2]
+    committee = [
+        {"on": "orbit", "select": satellites[:usual], "weight": weights[:usual]},
+        {"on": "orbit", "select": satellites[usual:], "weight": weights[usual:]} | unlike,
+    ]
     still = {"update_interval_s": math.inf, "reconfiguration_interval_s": math.inf}
     tables = {
         "constellation": "iridium",
         "duration_blocks": 20,
         "consensus": {"protocol": "longest_chain", "delta_ms": 5000, "parameters": {"block_interval_s": 10}},
-        "committee": [{"on": "orbit", "select": satellites, "weight": rng.choices((1, 2, 5, 20), k=count)}],
+        "committee": committee,
         "network": still | NETWORKS[number % 4] | BROADCASTS[number % 3],
         "compute": {"signatures": "modelled"} | CPU_COSTS[number % 5],
         "workload": {"block_bytes": rng.choice((5_000, 20_000, 40_000))},
     }
     delay_s = simulate(make_scenario(tables)).propagation.mean_weighted_ms / 1e3
-    tables["consensus"]["parameters"]["block_interval_s"] = round(delay_s / rng.uniform(0.08, 0.3), 3)
+    tables["consensus"]["parameters"]["block_interval_s"] = round(delay_s / rng.uniform(0.1, 0.45), 3)
     return tables
 
 

@@ -56,9 +56,10 @@ def test_people_see_the_latency_and_programs_keep_finality():
         ({"columns": {"Time": FINALITY}}, FINALITY),
         ({"settings": (), "vary": ("consensus.parameters.propose_empty=true,false",)}, LATENCY),
         ({"idle": lambda job: job.repetition == 2}, LATENCY),
-        ({"idle": lambda job: job.variant == "jolteon"}, FINALITY),
+        ({"idle": lambda job: job.variant == "jolteon"}, LATENCY),
+        ({"idle": lambda job: True}, FINALITY),
     ],
-    ids=["empty_blocks", "named", "column", "one_variant", "a_run_without_load", "a_variant_without_load"],
+    ids=["empty_blocks", "named", "column", "one_variant", "a_run_without_load", "a_variant_without_load", "no_load"],
 )
 def test_which_metric_is_judged(given, judged):
     assert Invented(**given).seen.metric == judged

@@ -72,16 +72,15 @@ def choose_substitutes(findings: Findings, rows: Sequence[Row]) -> Substitution:
 def has_substitute(key: str, rows: Sequence[Row], *, wants_latency: bool) -> bool:
     """Return True if every run with a value of the metric `key` also has one of its substitute.
 
-    For a latency, one run of each variant is enough: a quiet chain's runs may well have no transaction.
+    One latency is enough, since runs without transactions would otherwise bring back the finality of empty blocks.
     """
     if key not in SUBSTITUTES:
         return False
     metric, substitute = Metric(key), Metric(SUBSTITUTES[key])
-    measured = [row for row in rows if row.value_of(metric) is not None]
-    covered = [row for row in measured if row.value_of(substitute) is not None]
+    values = [row.value_of(substitute) for row in rows if row.value_of(metric) is not None]
     if key in _LATENCIES:
-        return wants_latency and bool(covered) and {row.variant for row in covered} == {row.variant for row in measured}
-    return bool(covered) and len(covered) == len(measured)
+        return wants_latency and any(each is not None for each in values)
+    return bool(values) and None not in values
 
 
 def _list_candidates(findings: Findings) -> list[str]:

@@ -130,9 +130,11 @@ def _sample_losses(result: Result, setup: Setup, rules: MiningRules, *, by_group
     if are_lost(samples, mines & ~intermittent):
         raise _NoEstimateError("some blocks reach a miner very late or never")
     losses = predict_losses(samples, rules, intermittent)
-    steady = ~intermittent[samples.miner]
-    if rests_on_few_samples(losses.stale[steady], strata[samples.miner[steady]]):
-        raise _NoEstimateError("it would rest on a few sample blocks, such as those that met an outage")
+    groups = np.array(setup.world.groups)[samples.miner] if by_group else np.zeros_like(samples.miner)
+    for group in np.unique(groups):  # only the rates that the result has must be precise
+        own = (groups == group) & ~intermittent[samples.miner]
+        if rests_on_few_samples(losses.stale[own], samples.power[own], strata[samples.miner[own]]):
+            raise _NoEstimateError("it would rest on a few sample blocks, such as those that met an outage")
     return samples, losses
 
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup
 
 MOST_SAMPLING_ERROR: Final = 0.25
-"""The largest standard error, as a share of a stratum's rate, with which that rate is still estimated."""
+"""The largest standard error, as a share of a rate, with which that rate is still estimated."""
 MOST_EXECUTION_WAIT: Final = 0.1
 """The share of a block's mean delay that it may wait for the execution of others."""
 MOST_CHECKING: Final = 0.5
@@ -51,13 +51,14 @@ def are_crowded(samples: Samples, strata: IntArray, mines: BoolArray) -> bool:
     return False
 
 
-def rests_on_few_samples(stale: FloatArray, strata: IntArray) -> bool:
-    """Return True if the mean of some stratum's samples, which are in order of time, is too uncertain.
+def rests_on_few_samples(stale: FloatArray, power: FloatArray, strata: IntArray) -> bool:
+    """Return True if the weighted mean of these samples is too uncertain. Those of a stratum are in order of time.
 
     The error is estimated from successive differences, because each miner has its fixed number of samples in a row.
     """
+    variance = 0.0
     for stratum in np.unique(strata):
-        own = stale[strata == stratum]
-        if len(own) > 1 and np.sqrt(np.mean(np.diff(own) ** 2) / 2 / len(own)) > MOST_SAMPLING_ERROR * own.mean():
-            return True
-    return False
+        own = strata == stratum
+        if own.sum() > 1:
+            variance += power[own].sum() ** 2 * np.mean(np.diff(stale[own]) ** 2) / 2 / own.sum()
+    return bool(np.sqrt(variance) > MOST_SAMPLING_ERROR * (power * stale).sum())
