@@ -30,6 +30,7 @@ from quorbit.consensus.protocols.autobahn import (
     Tip,
     surviving,
 )
+from quorbit.consensus.reminders import Reminder
 from quorbit.protocol import (
     GENESIS,
     Block,
@@ -169,6 +170,14 @@ def test_a_batch_that_nobody_acknowledges_is_sent_again() -> None:
     replica = Autobahn(seat(0, AutobahnParameters()))
     first = said(replica.start({}, 0), Car)
     assert said(replica.fire("lane", 2 * DELTA_NS), Car) == first
+
+
+def test_a_reminder_of_a_batch_that_has_arrived_is_acknowledged_again() -> None:
+    replica, (car,) = member(), lane(1, 1)
+    reminder = Reminder(car.block.view, car.block.height, car.block.id)
+    acknowledgements = said(tell(replica, 1, car), Acknowledge)
+    assert said(tell(replica, 1, reminder), Acknowledge) == acknowledgements != []
+    assert tell(replica, 2, reminder) == [Rejected(ReplicaId(2), Reason.MALFORMED)]
 
 
 def test_who_holds_a_lane_up_to_a_batch_acknowledges_it() -> None:

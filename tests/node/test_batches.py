@@ -196,6 +196,15 @@ def test_answers_that_wait_for_a_slow_uplink_are_not_requested_again_and_lost_on
     assert missed <= sum(target == 3 for _, _, target, _ in witness.sent["batch"]) < 2 * missed
 
 
+def test_after_lost_requests_one_cut_answer_leads_to_all_other_batches():
+    """Replica 3 misses ten batches from each peer. One batch per timeout would take over ten seconds."""
+    faults = '{kind="crash",target="replica/3",window_s=[0.5,5]}'
+    faults += ',{kind="outgoing_loss",target="replica/3",rate=1,window_s=[5,6.5]}'
+    load = "workload.transactions_per_s=7", "workload.transaction_bytes=100000", "workload.batches.max_bytes=100000"
+    pace = "consensus.protocol=raft", "consensus.delta_ms=500", "consensus.parameters.block_interval_ms=500"
+    assert_committed_once(watch("duration_s=11", f"fault=[{faults}]", *load, *pace), until_ms=8000)
+
+
 @pytest.mark.quick_cases(2)
 @pytest.mark.parametrize(
     "setting",
