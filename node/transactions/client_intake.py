@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
 
+from quorbit.consensus.messages import MIN_ANSWER_BYTES
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Bus
 from quorbit.network.clock import Clock
@@ -270,10 +271,29 @@ class Intake:
         known = self._lanes.known(replica, batch.lane)
         known.add(batch.first, batch.end)
         gap = known.gap()
-        if gap is not None and (known.requested_ns is None or now_ns >= known.requested_ns + self._retry_timeout_ns):
+        if gap is None:
+            return
+        missing = Batch(batch.lane, *gap)
+        if known.requested_ns is None or self._is_answer_lost(missing, known.requested_ns, batch, now_ns):
             known.requested_ns = now_ns
-            request = Request(Batch(batch.lane, *gap), replica)
-            self._transmit(replica, batch.lane % len(self._hosts), REQUEST, REQUEST_BYTES, request, now_ns)
+            self._transmit(
+                replica, batch.lane % len(self._hosts), REQUEST, REQUEST_BYTES, Request(missing, replica), now_ns
+            )
+
+    def _is_answer_lost(self, missing: Batch, requested_ns: int, arrived: Batch, now_ns: int) -> bool:
+        """Return True if a request for `missing` may be repeated, now that a later batch has `arrived`.
+
+        A large answer may still wait for its sender's uplink. It is lost only if a batch that left after it arrives.
+        """
+        overdue_ns = requested_ns + self._retry_timeout_ns
+        lane = self._lanes.lanes.get(arrived.lane)
+        if (
+            lane is None
+            or not arrived.first < arrived.end <= len(lane)
+            or self._size_bytes(missing) <= MIN_ANSWER_BYTES
+        ):
+            return now_ns >= overdue_ns
+        return lane.entered_ns[arrived.end - 1] >= overdue_ns
 
     def _send(self, batch: Batch, target: int | None, now_ns: int) -> None:
         self._transmit(batch.lane % len(self._hosts), target, BATCH, self._size_bytes(batch), batch, now_ns)

@@ -473,3 +473,23 @@ def test_the_digest_is_the_same_in_every_process_and_another_for_another_seed() 
     one, other = digests("0")
     assert one != other
     assert digests("4242") == [one, other]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("loss", [False, True])
+def test_shared_transactions_that_wait_for_an_uplink_are_not_requested_again_and_lost_ones_are(loss):
+    """Replica 3 misses 500 kB. Either its holder's uplink is full, or its requests are lost for three seconds."""
+    faults = [crash(3, 1, 11)]
+    faults += [{"kind": "outgoing_loss", "target": "replica/3", "rate": 1, "window_s": [11, 14]}] * loss
+    _, diary = run(
+        [{"at": "lab/1", "to": "replica/1", "transactions_per_s": 10}],
+        duration_s=20,
+        committee=[{"on": "laboratory", "count": 4, "uplink_mbps": [1000, 1, 1000, 1000]}],
+        network={"model": "fixed", "delay_ms": 10, "transport": {"kind": "none" if loss else "tcp"}},
+        consensus={"timeout_ms": 10**6, "parameters": {"block_interval_ms": 10**5}},
+        workload={"transaction_bytes": 5000},
+        fault=faults,
+    )
+    answers_ns = [at_ns for at_ns, _, _, kind, size in diary.passages if kind == "batch" and size > 200_000]
+    assert len(answers_ns) == 1
+    assert answers_ns[0] > (14e9 if loss else 11e9)
