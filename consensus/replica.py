@@ -326,6 +326,8 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
     a parameter `confirmations`."""
     timeout_follows_pace: bool = False
     """True if a view does not time out while its leader waits for the block interval, however long that is."""
+    paced_by_delta: bool = False
+    """True if the time between blocks grows with Δ, unless a parameter sets it. A larger Δ then lowers the capacity."""
 
     @property
     def has_leaders(self) -> bool:

@@ -307,6 +307,7 @@ class Alpenglow(ChainReplica):
         shape=TwoPaths(),
         by_stake=True,
         timeout_deltas=3.0,
+        paced_by_delta=True,
         timeout_follows_pace=True,
         one_vote_per=("view",),
         aggregates=True,

@@ -110,6 +110,7 @@ class Streamlet(ChainReplica):
         by_stake=True,
         timeout_deltas=EPOCH_DELTAS,
         timeout_follows_pace=True,
+        paced_by_delta=True,
         one_vote_per=("view",),
         final_phase=PHASE,
     )

@@ -30,6 +30,8 @@ ENOUGH_VIEWS: Final = 10
 """Number of views after which any protocol should have a final block."""
 MARGIN: Final = 2
 """An advised Δ is this multiple of the blocks' time, and differs from the present one by at least this factor."""
+PACED_MARGIN: Final = 1.25
+"""The margin where Δ also sets the time between blocks. With more, the blocks could be too rare for the load."""
 DELTA, TIMEOUT = "consensus.delta_ms", "consensus.timeout_ms"
 DROPS_OF_FAULTS: Final = frozenset({"receiver_down", "reset", "partition", "fault_loss"})
 """Reasons for drops that only strike while a fault lasts or soon after, so that other blocks are safe from them."""
@@ -176,7 +178,8 @@ def timeout_warning(
     times = BlockTimes(setup, metrics)
     timeout = _name_timeout(setup)
     if (sample_ms := times.find_late_sample()) is not None:
-        yield f"{timeout}{TOO_SHORT}{_advise_larger(setup, sample_ms, times.allowed_ms)}"
+        advice = _advise_longer_slots(setup, metrics, times) or _advise_larger(setup, sample_ms, times.allowed_ms)
+        yield f"{timeout}{TOO_SHORT}{advice}"
     elif many and _slow_ms(times.took_ms) > times.allowed_ms:
         yield f"{timeout}{TOO_SHORT}{_advise_larger(setup, times.took_ms, times.allowed_ms)}"
     elif limit := _advise_lower_limit(setup, times, drops):
@@ -223,6 +226,23 @@ def _advise_larger(setup: Setup, took_ms: FloatArray, allowed_ms: float) -> str:
     if first_ms > delta_ms:
         took += f", and the first took {three_digits(first_ms)} ms"
     return f"{took}; try {_option(setup, max(delta_ms, first_ms))}"
+
+
+def _advise_longer_slots(setup: Setup, metrics: BlockMetrics, times: BlockTimes) -> str:
+    """Advise the Δ at which a slot just holds the largest block, if Δ paces a chain that must carry a load."""
+    scenario, log = setup.scenario, metrics.block_log
+    has_load = scenario.workload.transactions_per_s or scenario.client
+    if not (setup.facts.paced_by_delta and has_load) or setup.pace.interval_s or len(times.took_ms) < 2:
+        return ""
+    sizes = np.array([block.payload.size_bytes for block in log.blocks])[times.arrived]
+    # The later blocks of a turn have queued behind its first one.
+    took_ms = max(times.took_ms[sizes == sizes.max()].min(), _slow_ms(times.took_ms) / setup.facts.views_per_turn)
+    if took_ms <= times.timeout_ms:
+        return ""
+    slot_ms = min(times.timeout_ms, float(np.median(np.diff(np.sort(log.proposed_ns)))) / MS)
+    needed_ms = PACED_MARGIN * (took_ms + broadcast_ms(scenario, setup.world.delays)[1])  # with the votes
+    option = _option(setup, times.allowed_ms * needed_ms / slot_ms)
+    return f"the largest blocks took at least {three_digits(took_ms)} ms to reach a quorum; try {option}"
 
 
 def _advise_lower_limit(setup: Setup, times: BlockTimes, drops: Collection[str]) -> str:

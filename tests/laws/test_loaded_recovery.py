@@ -45,3 +45,4 @@ def test_a_chain_at_a_third_of_its_capacity_resumes_or_gets_advice_that_works(pr
     assert result.outcome.kind == "healthy", result.warnings
     assert result.ok, result.safety.violations
     assert result.workload.final > load_per_s * WINDOW_S[1]
+    assert result.workload.steady_transactions_per_s > 0.8 * load_per_s, result.warnings
