@@ -29,9 +29,9 @@ from quorbit.measure.throughput import FULL
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.scenario.dishes import SLOT_S
 from quorbit.virtual.assemble import assemble
-from quorbit.virtual.reruns.miner_strata import has_rare_miners, stratify
 from quorbit.virtual.reruns.sample_checks import are_crowded, are_lost, rests_on_few_samples, waits_for_cpus
 from quorbit.world.fault_windows import episodes_of
+from quorbit.world.host_strata import has_rare_miners, stratify
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics

@@ -1,4 +1,4 @@
-"""Sorts miners into strata, whose blocks spread alike because they have similar link rates and equal processors.
+"""Sorts hosts into strata, whose blocks spread alike because they have similar link rates and equal processors.
 
 A few blocks from all miners together would miss the one slow host, or give it far too much weight.
 """
