@@ -124,7 +124,7 @@ def find_few_blocks(setup: Setup, metrics: BlockMetrics, counted: int | None) ->
         remedy = "give it a load, or set consensus.parameters.propose_empty = true"
     elif metrics.duration_ns >= setup.config.duration_ns and (scenario.duration_blocks or _is_cut(setup, wanted)):
         summary = f"the run reached its limit of {format_duration(scenario.duration_s)}"
-        detail = detail if final < wanted else f"its {final:,} {unit} end within a rotation or a window"
+        detail = detail if final < wanted else f"its {final:,} {unit} do not yet show the steady chain"
         remedy = "give a longer duration_s in the same file or --set as duration_blocks"
     elif counted is None and not setup.facts.forks and 2 * final < wanted:
         summary = "with a block interval, duration_blocks counts intervals, which held far fewer blocks"

@@ -192,7 +192,9 @@ class BlockCounter(Observer):
     def _end_count_if_due(self) -> None:
         if self._build_up is not None and self._has_reached(self._trial):
             if self._may_begin_again() and not self._build_up.is_settled(self._first_blocks, self._counted):
-                self._begin_count()
+                # Near its limit, a run keeps the blocks that it has, and ends with the note on that limit.
+                if self.last_final_ns + 2 * self._counted_ns <= self._setup.config.duration_ns:
+                    self._begin_count()
                 return
             self._build_up = None
         if self._has_reached(self._end):

@@ -14,6 +14,7 @@ from quorbit.consensus.types import ReplicaId, View
 from quorbit.diagnosis.timeout_advice import FEW_PER_BLOCK, FEW_VIEW_CHANGES
 from quorbit.network.arrays import NEVER_NS
 from quorbit.world.host_rates import has_unequal_links
+from quorbit.world.host_strata import stratify
 from quorbit.world.run_settings import protocol_parameters, view_ns_of
 
 if TYPE_CHECKING:
@@ -68,10 +69,12 @@ class LeaderTurns:
         view = max(self._views[replica] for replica in committers)
         if view <= self._view:
             return
-        # Only the remainder decides who leads, also where a view's number holds a height and a round.
-        self.passed += (view - self._view) % self.rotation
+        entered = sorted(each for each in self._entered_ns if each <= view)
+        # A view's number may hold a height and a round, so only its remainder tells the place in the rotation.
+        rotations = len(entered) // self._setup.committee.n
+        self.passed += rotations * self.rotation + (view - self._view) % self.rotation
         self._view = view
-        for reached in sorted(each for each in self._entered_ns if each <= view):
+        for reached in entered:
             self._began_ns.append(self._entered_ns.pop(reached))
             if self._minorities:
                 self._leaders.append(self._setup.terms(0).leaders(self._setup.committee, reached))
@@ -162,8 +165,18 @@ def _hosts_differ(setup: Setup) -> bool:
     return len(set(setup.world.groups[:n])) > 1 or has_unequal_links(setup.world, n)
 
 
+def _sort_hosts(setup: Setup) -> list[set[int]]:
+    """Return the sets of replicas that have similar link rates, and the same processor, location and parameters."""
+    strata = stratify(setup, by_group=False)
+    kinds = defaultdict[object, set[int]](set)
+    for replica in range(setup.committee.n):
+        table = setup.scenario.committee[setup.world.groups[replica]]
+        kinds[strata[replica], table.on, repr(table.parameters)].add(replica)
+    return list(kinds.values())
+
+
 def _find_minorities(setup: Setup) -> Iterator[_Minority]:
-    """Yield the victims of each kind of fault, and the smallest host group, if leaders take turns by their stake."""
+    """Yield the victims of each kind of fault, and each kind of host, if leaders take turns by their stake."""
     stakes, parameters = setup.committee.stakes, protocol_parameters(setup.scenario, setup.protocol)
     if stakes is None or setup.config.recent_voters or not leaders_rotate(setup.protocol, parameters):
         return
@@ -172,11 +185,8 @@ def _find_minorities(setup: Setup) -> Iterator[_Minority]:
         stake = sum(stakes[replica] for replica in replicas if replica < len(stakes))
         return _Minority(frozenset(replicas), stake / sum(stakes), since_ns)
 
-    groups = defaultdict[int, set[int]](set)
-    for replica, stake in enumerate(stakes):
-        if stake:
-            groups[setup.world.groups[replica]].add(replica)
-    found = [min((minority_of(each, 0) for each in groups.values()), key=lambda each: each.share)]
+    found = [minority_of(each, 0) for each in _sort_hosts(setup)]
+    found.remove(max(found, key=lambda each: each.share))  # its share follows from the others'
     victims = defaultdict[str, set[int]](set)
     firsts_ns: dict[str, int] = {}
     for kind, struck, since_ns in _list_faults(setup):

@@ -92,6 +92,7 @@ class BuildUp:
         self._final = 0
         self._proposed_ns = 0
         self._readings: list[_Reading] = []
+        self._before_first_count: float | None = None
 
     def record(self, block: Block, proposed_ns: int, final_ns: int) -> None:
         self._final += block.payload.count
@@ -107,22 +108,25 @@ class BuildUp:
         """
         readings, pool = self._readings, self._pool
         backlogs = [pool.arrived(each.final_ns) - pool.lost(each.final_ns) - each.gone for each in readings]
-        # A count of whole rotations ends with the leaders that ended its lead-in, so these backlogs are comparable.
         at_first = fmean(backlogs[number] for number in first)
+        # Slow leaders make the backlog a sawtooth. A count of whole rotations ends in the phase in which it began.
         before_count = fmean(backlogs[:-counted][-len(first) :])
         at_last = fmean(backlogs[-len(first) :])
+        if self._before_first_count is None:
+            self._before_first_count = before_count
         if readings[-counted].is_full and _exceeds(before_count, at_last, _GROWTH):
             return False  # the chain was working off what had piled up during its start
         if 2 * sum(each.is_full for each in readings[-counted:]) > counted:
             return True
-        if not _exceeds(at_last, at_first, _LIGHT) or self._has_slowed_down(first):
+        is_heavy = _exceeds(at_last, at_first, _LIGHT) and _exceeds(at_last, self._before_first_count, _GROWTH)
+        if not is_heavy or self._has_slowed_down(len(first)):
             return True
         quarter, half = len(readings) // 4, len(readings) // 2
         return fmean(backlogs[half:]) <= (1 + _GROWTH) * fmean(backlogs[quarter:half])
 
-    def _has_slowed_down(self, first: range) -> bool:
+    def _has_slowed_down(self, first: int) -> bool:
         waits_ns = [each.longest_wait_ns for each in self._readings]
-        return median(waits_ns[len(waits_ns) // 2 :]) > _SLOWDOWN * median(waits_ns[number] for number in first)
+        return median(waits_ns[len(waits_ns) // 2 :]) > _SLOWDOWN * median(waits_ns[:first])
 
 
 def _exceeds(backlog: float, other: float, share: float) -> bool:

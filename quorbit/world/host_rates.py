@@ -44,7 +44,7 @@ def uplinks_gbps(world: World) -> list[float]:
     }
     found = []
     for member, endpoint in enumerate(world.all_delays.endpoints):
-        mbps = own_mbps.get(member)
+        mbps = own_mbps.get(member) if network.limits_hosts else None
         gbps = usual_gbps if mbps is None else mbps / 1e3
         found.append(min(gbps, dish_mbps.get(endpoint, inf) / 1e3))
     return found

@@ -78,6 +78,22 @@ def test_the_count_leaves_out_a_backlog_from_cold_connections():
 
 
 @pytest.mark.validate
+@pytest.mark.parametrize("first_leader", range(7))
+def test_a_light_load_keeps_its_lead_in_with_a_crashed_leader(first_leader):
+    keys = {"consensus__protocol": "jolteon", "consensus__first_leader": first_leader, "committee__count": 7}
+    result = simulate(counting(20, fault=[{"kind": "crash", "target": "replica/3"}], **keys))
+    assert lead_in_blocks(result) <= LEAD_IN_BLOCKS + 4  # with those in flight, and a lost one
+
+
+@pytest.mark.validate
+def test_a_limit_during_the_build_up_leaves_the_run_its_blocks():
+    result = simulate(counting(20, duration_s=36, workload__transactions_per_s=900, **BUSY))
+    assert result.engine.counted_blocks >= 20
+    (note,) = notes(result, "few_blocks")
+    assert "do not yet show the steady chain" in note
+
+
+@pytest.mark.validate
 def test_unshared_mempools_get_their_rotations():
     clients = [{"at": f"lab/{number}", "transactions_per_s": 10} for number in range(30)]
     keys = {"consensus__protocol": "jolteon", "committee__count": 30, "client": clients, "workload": {"share": "none"}}
@@ -108,7 +124,7 @@ def test_an_overload_shows_in_the_lead_in_if_the_count_has_too_few_commits():
     """Autobahn commits many rounds at once. Its load is dealt evenly, and one lane carries under half of its share."""
     keys = {"consensus__protocol": "autobahn", "network__transport": WARM_TCP}
     keys |= {"committee__uplink_mbps": [100, 100, 100, 0.5], "workload__block_max_bytes": 10_000}
-    result = simulate(counting(4, workload__transactions_per_s=800, **keys))
+    result = simulate(counting(20, workload__transactions_per_s=800, **keys))
     assert result.engine.lead_in_s > result.counted_s
     assert result.workload.stable is False
 
@@ -194,10 +210,26 @@ def test_a_faulty_replica_leads_in_proportion_to_its_stake(protocol, first_leade
 
 
 @pytest.mark.validate
-def test_the_smallest_host_group_leads_in_proportion_to_its_stake():
-    groups = [{"on": "laboratory", "count": 6, "weight": 8}, {"on": "laboratory", "count": 1, "weight": 2}]
-    result = simulate(counting(5, consensus__protocol="simplex", committee=groups))
-    assert result.consensus.by_committee["1"].stale_rate.of / result.engine.counted_blocks == pytest.approx(0.04, 0.05)
+@pytest.mark.parametrize("uplinks_mbps", [[100] * 6 + [1], [100] * 4 + [1, 100, 10]], ids=str)
+def test_slow_hosts_lead_in_proportion_to_their_stake(uplinks_mbps):
+    keys = {"consensus__protocol": "jolteon", "consensus__delta_ms": 3000, "network__transport": WARM_TCP}
+    keys |= {"committee__count": 7, "committee__weight": STAKES, "committee__uplink_mbps": uplinks_mbps}
+    scenario = counting(5, workload={"block_bytes": 50_000}, **keys)
+    short, long = simulate(scenario), simulate(with_duration_s(scenario, 150))
+    assert short.consensus.transactions_per_s == pytest.approx(long.workload.steady_transactions_per_s, rel=0.1)
+
+
+def test_a_small_group_of_like_hosts_and_unused_uplinks_do_not_lengthen_the_count():
+    groups = [{"on": "laboratory", "count": 3, "weight": 100}, {"on": "laboratory", "count": 1, "weight": 1}]
+    result = simulate(counting(4, consensus__protocol="simplex", committee=groups))
+    assert (result.engine.counted_blocks, result.warnings) == (4, [])
+    unused = counting(2, consensus__protocol="simplex", committee__uplink_mbps=[1, 1, 1, 100])
+    assert simulate(unused).engine.counted_blocks == 2
+
+
+def test_a_chain_that_commits_once_per_rotation_has_seen_its_rotations():
+    crash = [{"kind": "crash", "target": "replica/3"}]
+    assert not notes(simulate(counting(3, consensus__protocol="jolteon", fault=crash)), "missed_events")
 
 
 def test_a_stake_that_would_take_too_long_to_lead_gets_the_note_at_once():
