@@ -457,14 +457,21 @@ class Raft(ChainReplica):
     def _heartbeat(self) -> LeaderHeartbeat:
         return LeaderHeartbeat(self.view, self.tip.id, self.tip.height, self.tree.final.height)
 
+    def _heartbeat_for_all(self) -> LeaderHeartbeat:
+        """Return a heartbeat that names no large block, which it might overtake."""
+        if not self._has_large_block_in_flight():
+            return self._heartbeat()
+        final = self.tree.final
+        return LeaderHeartbeat(self.view, final.id, final.height, final.height)
+
+    def _has_large_block_in_flight(self) -> bool:
+        return any(needs_reminder(self, block) for block in self.tree.ancestors(self.tip, self.tree.final.height))
+
     def _beat(self) -> None:
-        """Broadcast a heartbeat, and a reminder of the log's last block if a large one may still be in transit."""
-        final, tip = self.tree.final, self.tip
-        if not any(needs_reminder(self, block) for block in self.tree.ancestors(tip, final.height)):
-            self._broadcast_as_leader(self._heartbeat())
-            return
-        self._broadcast_as_leader(LeaderHeartbeat(self.view, final.id, final.height, final.height))
-        self.emit(Broadcast(Reminder(self.view, tip.height, tip.id)))
+        """Broadcast a heartbeat after a silence, and a reminder of the log's last block if that does not name it."""
+        self._broadcast_as_leader(self._heartbeat_for_all())
+        if self._has_large_block_in_flight():
+            self.emit(Broadcast(Reminder(self.view, self.tip.height, self.tip.id)))
 
     def _broadcast_as_leader(self, message: AppendEntries | LeaderHeartbeat) -> None:
         self.emit(Broadcast(message), SetTimer(HEARTBEAT, self._timeout_ns // HEARTBEATS))
@@ -484,7 +491,7 @@ class Raft(ChainReplica):
             self.commit(self.tree.ancestor(self.tip, vote.height))
             self._votes.forget_heights(vote.height)
             if not self._propose():
-                self._beat()
+                self._broadcast_as_leader(self._heartbeat_for_all())
 
     # Section 5.3: log replication, all replicas
 
