@@ -184,8 +184,9 @@ def test_one_very_slow_uplink_does_not_cut_the_rotation_short():
 
 
 @pytest.mark.validate
-def test_a_chain_whose_timeout_is_too_short_ends_within_its_rotation_and_gets_advice():
-    keys = {"consensus__protocol": "hotstuff", "committee__count": 30, "committee__uplink_mbps": 12}
+@pytest.mark.parametrize(("protocol", "count", "mbps"), [("tendermint", 10, 3), ("hotstuff", 30, 12)])
+def test_a_chain_whose_timeout_is_too_short_ends_within_its_rotation_and_gets_advice(protocol, count, mbps):
+    keys = {"consensus__protocol": protocol, "committee__count": count, "committee__uplink_mbps": mbps}
     keys |= {"network__transport": {"kind": "tcp"}, "workload": {"block_bytes": 200_000}}
     result = simulate(counting(5, **keys))
     assert result.engine.counted_blocks == 5
