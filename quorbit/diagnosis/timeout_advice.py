@@ -239,7 +239,8 @@ def _advise_longer_slots(setup: Setup, metrics: BlockMetrics, times: BlockTimes)
     took_ms = max(times.took_ms[sizes == sizes.max()].min(), _slow_ms(times.took_ms) / setup.facts.views_per_turn)
     if took_ms <= times.timeout_ms:
         return ""
-    slot_ms = min(times.timeout_ms, float(np.median(np.diff(np.sort(log.proposed_ns)))) / MS)
+    gaps_ms = np.diff(np.sort(log.proposed_ns / MS))
+    slot_ms = min(times.timeout_ms, float(np.median(gaps_ms)))
     needed_ms = PACED_MARGIN * (took_ms + broadcast_ms(scenario, setup.world.delays)[1])  # with the votes
     option = _option(setup, times.allowed_ms * needed_ms / slot_ms)
     return f"the largest blocks took at least {three_digits(took_ms)} ms to reach a quorum; try {option}"
