@@ -1,15 +1,20 @@
-"""Compares the write latency of Quorbit's Raft with that of etcd, at each of five satellites.
+"""Compares Quorbit's Raft with etcd: the latency of single writes at five satellites, or both under load.
 
 `python -m benchmarks.etcd` runs the scenario `raft_in_orbit` without its faults: first Quorbit's Raft in virtual time,
 then etcd under `quorbit emulate`, with one writer at each member, once with its files in memory and once on the disk.
 Replica 0 leads in all of them. It needs etcd (Debian: etcd-server).
+
+`python -m benchmarks.etcd uplinks` raises the load on three replicas with narrow uplinks beyond saturation, in three
+minutes. It replaces the stored measurement.
 """
 
 from __future__ import annotations
 
+import argparse
 import json
 import sys
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
@@ -17,6 +22,7 @@ from typing import Final
 
 import numpy as np
 
+from benchmarks.narrow_uplinks import etcd_load
 from quorbit.emulate.emulation import Emulation
 from quorbit.scenario import load_scenario
 from quorbit.virtual.simulation import simulate
@@ -63,8 +69,8 @@ def etcd_ms(folder: Path) -> list[float]:
     return [median(each["ms"] for each in own if each["at_s"] > until_s - WRITING_S) for own in writes]
 
 
-def main() -> None:
-    """Print the table."""
+def compare_single_writes() -> None:
+    """Print the table of each replica's write latency."""
     plan = build_world(load_scenario("raft_in_orbit")).delays
     delay_ns = plan.at(0).delay_ns
     there_and_back = delay_ns[:, LEADER] + delay_ns[LEADER]
@@ -81,5 +87,21 @@ def main() -> None:
         print(f"{name:<24}" + "".join(f"{value:>12.1f}" for value in row))
 
 
+def main(words: Sequence[str]) -> None:
+    """Run the emulation and the simulation, and print the comparison."""
+    parser = argparse.ArgumentParser(prog="python -m benchmarks.etcd", description=__doc__)
+    parser.add_argument("network", nargs="?", choices=("orbit", "uplinks"), default="orbit")
+    parser.add_argument("--stored", action="store_true", help="uplinks: only simulate, beside the stored measurement")
+    options = parser.parse_args(words)
+    if options.stored and options.network != "uplinks":
+        parser.error("only uplinks has a stored measurement")
+    if options.network == "orbit":
+        compare_single_writes()
+        return
+    if not options.stored:
+        etcd_load.measure(Path("runs", "etcd-uplinks"))
+    print(*etcd_load.compare(), sep="\n")
+
+
 if __name__ == "__main__":
-    main()
+    main(sys.argv[1:])

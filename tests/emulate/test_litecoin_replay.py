@@ -2,7 +2,8 @@
 
 import pytest
 
-from benchmarks.litecoin import NETWORKS, Outcome, describe, replay
+from benchmarks.litecoin import NETWORKS, describe
+from benchmarks.mining_replay import Outcome, replay
 from quorbit import load_scenario
 from quorbit.emulate.event_times import EventRow
 

@@ -1,0 +1,1 @@
+"""Real programs under load on narrow uplinks, beside simulations of the same scenario files."""
