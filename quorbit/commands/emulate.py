@@ -96,9 +96,8 @@ def _emulate_programs(
     with ProgressLine("building the network") as line:
         world = build_world(scenario, line.begin)
         line.begin("finding routes for the whole run")
-        emulation = Emulation(world, folder)
-    # Warnings about Δ concern only simulated protocols.
-    warn(warning for warning in world.warnings if not warning.startswith("consensus."))
+        emulation = Emulation(world, folder, tell=partial(print, file=sys.stderr, flush=True))
+    warn(emulation.warnings)
     folder.mkdir(parents=True, exist_ok=True)
     if out is None:
         link_latest(folder)
@@ -115,7 +114,7 @@ def _emulate_programs(
             print(error, file=sys.stderr)
             return MISTAKE
         _store(folder, result)
-    warn(warning for warning in result.warnings if warning not in world.warnings)
+    warn(warning for warning in result.warnings if warning not in emulation.warnings)
     return _print_result(result, folder, as_json)
 
 

@@ -27,17 +27,18 @@ RUNNING_FILE: Final = "running.json"
 _TABLES: Final = ("links", "loads", "log_events")
 _FORMAT: Final = StoredFormat(
     "emulation",
-    6,
+    7,
     {
         1: unchanged,
         2: lambda found: {**found, "log_events": log_events_table(())},
         3: unchanged,
         4: unchanged,
         5: unchanged,
+        6: unchanged,
     },
 )
 """The stored format and its migrations. Version 2 added a digest that detects another run's tables; 3 added
-log events, and 4 to 6 new keys of the scenario."""
+log events, 4 to 6 new keys of the scenario, and 7 the congestion control."""
 _FILES: Final = RunFiles(EMULATION_FILE, _FORMAT, _TABLES, "quorbit emulate")
 
 
@@ -99,6 +100,8 @@ class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
     """Reason why the run says nothing about its network, and what to change; null for a valid run."""
     never_started: str | None = None
     """Names of the programs that were never started, or "the run", and what they waited for; null if all were."""
+    congestion_control: str | None = None
+    """Congestion control that the programs' TCP got; null in the results of releases up to 1.5.0."""
     lost: Mapping[str, int]
     """Number of packets that never arrived, by reason."""
     programs: Sequence[ProgramReport]

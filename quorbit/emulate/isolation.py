@@ -42,6 +42,8 @@ class MemberNetwork:
     offload: bool
     """True if segmentation offload is on, so that large TCP segments and UDP datagrams are forwarded unsplit."""
     device: str = TUN_DEVICE
+    congestion_control: str | None = None
+    """The congestion control for TCP between members, if the kernel has it; None for this machine's default."""
 
 
 @dataclass(frozen=True)

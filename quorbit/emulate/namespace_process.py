@@ -6,7 +6,7 @@ its standard input, a socket, is closed, which happens however the run ends.
 It receives one JSON object per message: first the fields of `isolation.MemberNetwork`; then {"start": PROGRAM} per
 program, with the fields of `isolation.StartedProgram`; finally {"stop": SECONDS}. It sends:
 
-- {"ready": PID} with the TUN descriptor, or {"failed": STEP, "errno"}
+- {"ready": PID, "congestion_control"} with the TUN descriptor, or {"failed": STEP, "errno"}
 - {"ended": NAME, "code", "cpu_s"} for each program that exits
 - at the end, {"worked": {NAME: CPU SECONDS}} for programs still running, and {"overflowed": PACKETS} for the drops at
   its device
@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import ctypes
 import fcntl
+import ipaddress
 import json
 import os
 import select
@@ -39,7 +40,10 @@ IFF_TUN, IFF_NO_PI, IFF_VNET_HDR, IFF_UP = 0x1, 0x1000, 0x4000, 0x1
 CHECKSUMS, SEGMENTS, DATAGRAMS = 0x1, 0x2 | 0x4, 0x20 | 0x40
 """TUN offload flags: checksums, TCP segmentation and UDP segmentation."""
 SIOCSIFFLAGS, SIOCSIFADDR, SIOCSIFNETMASK, SIOCSIFMTU = 0x8914, 0x8916, 0x891C, 0x8922
-RTM_NEWLINK, NLM_F_REQUEST, IFLA_TXQLEN = 16, 0x1, 13
+RTM_NEWLINK, RTM_NEWROUTE, IFLA_TXQLEN = 16, 24, 13
+NLM_F_REQUEST, NLM_F_ACK, NLM_F_REPLACE = 0x1, 0x4, 0x100
+RT_TABLE_MAIN, RTPROT_KERNEL, RT_SCOPE_LINK, RTN_UNICAST = 254, 2, 253, 1
+RTA_DST, RTA_OIF, RTA_METRICS, RTAX_CC_ALGO = 1, 4, 8, 16
 INTERFACE = b"orbit0"
 LONGEST_MESSAGE = 1 << 20
 
@@ -107,10 +111,39 @@ def lengthen_queue(packets: int) -> None:
     """Set the transmit queue length of the emulated host's network device to `packets`."""
     # This uses netlink, because the ioctl requires root on the real host.
     link = struct.pack("BxHiII", socket.AF_UNSPEC, 0, socket.if_nametoindex(INTERFACE.decode()), 0, 0)
-    attribute = struct.pack("HHI", 8, IFLA_TXQLEN, packets)
-    header = struct.pack("IHHII", 16 + len(link) + len(attribute), RTM_NEWLINK, NLM_F_REQUEST, 1, 0)
+    ask_netlink(RTM_NEWLINK, 0, link + attribute(IFLA_TXQLEN, struct.pack("I", packets)))
+
+
+def choose_congestion_control(network: dict[str, Any]) -> str:
+    """Give TCP between the members the congestion control that `network` asks for, and return the one that it got."""
+    with socket.socket() as probe:
+        default = probe.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).rstrip(b"\0").decode()
+    wanted: str = network["congestion_control"] or default
+    if wanted == default:
+        return default
+    # A namespace's default must be in the machine's tcp_allowed_congestion_control, but a route may have any.
+    subnet = ipaddress.IPv4Interface((network["address"], network["bits"])).network
+    route = struct.pack(
+        "BBxxBBBB4x", socket.AF_INET, network["bits"], RT_TABLE_MAIN, RTPROT_KERNEL, RT_SCOPE_LINK, RTN_UNICAST
+    )
+    route += attribute(RTA_DST, subnet.network_address.packed)
+    route += attribute(RTA_OIF, struct.pack("I", socket.if_nametoindex(INTERFACE.decode())))
+    route += attribute(RTA_METRICS, attribute(RTAX_CC_ALGO, wanted.encode() + b"\0"))
+    return wanted if ask_netlink(RTM_NEWROUTE, NLM_F_REPLACE, route) else default
+
+
+def attribute(kind: int, value: bytes) -> bytes:
+    """Encode an attribute of a netlink message."""
+    return struct.pack("HH", 4 + len(value), kind) + value + bytes(-len(value) % 4)
+
+
+def ask_netlink(kind: int, flags: int, body: bytes) -> bool:
+    """Send a request to the kernel's routing interface, and return whether it was carried out."""
+    header = struct.pack("IHHII", 16 + len(body), kind, NLM_F_REQUEST | NLM_F_ACK | flags, 1, 0)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as control:
-        control.send(header + link + attribute)
+        control.send(header + body)
+        (error,) = struct.unpack_from("i", control.recv(4096), len(header))
+    return not error
 
 
 def configure_namespace() -> None:
@@ -243,7 +276,8 @@ def run_init(orders: socket.socket, network: dict[str, Any], own_id: int) -> Non
     _LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     configure_namespace()
     device = open_device(network)
-    socket.send_fds(orders, [json.dumps({"ready": own_id}).encode()], [device])
+    news = {"ready": own_id, "congestion_control": choose_congestion_control(network)}
+    socket.send_fds(orders, [json.dumps(news).encode()], [device])
     os.close(device)
     Member(orders).run()
 

@@ -11,6 +11,7 @@ import os
 import select
 import time
 from collections.abc import Callable, Sequence
+from socket import IPPROTO_TCP, IPPROTO_UDP
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -23,6 +24,7 @@ from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 
 _HEADER: Final = 10
 """Bytes that the kernel puts before each packet: see `virtio_net_hdr`."""
+_PROTOCOL: Final = _HEADER + 9
 _DESTINATION: Final = slice(_HEADER + 16, _HEADER + 20)
 _TCP_CHECKSUM: Final = 16
 """Offset of the checksum in a TCP header. It differs in UDP, so it identifies the protocol."""
@@ -76,6 +78,14 @@ class Packet(NamedTuple):
     sent_ns: int
     unseen_ns: int
     """Upper bound on the time that the packet waited at its device before it was read."""
+
+    @property
+    def connection(self) -> bytes:
+        """The destination's address and, for TCP and UDP, both ports."""
+        content = self.content
+        has_ports = content[_PROTOCOL] in (IPPROTO_TCP, IPPROTO_UDP)
+        ports = _HEADER + 4 * (content[_HEADER] & 0xF)
+        return content[_DESTINATION] + content[ports : ports + 4 * has_ports]
 
 
 class PacketForwarder:

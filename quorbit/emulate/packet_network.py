@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from quorbit.emulate.host_uplinks import HostUplinks
 from quorbit.emulate.packet_forwarder import InOrder
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
@@ -14,12 +16,16 @@ from quorbit.network.delivery.forwarding import Direct, Forwarding
 from quorbit.network.model import DeliveryParts
 from quorbit.network.routes.precomputed_delays import EVERYBODY, Timetable
 from quorbit.node.random_streams import numpy_random, python_random
-from quorbit.world.network_objects import build_delay_map
+from quorbit.world.host_rates import host_limits_of
+from quorbit.world.network_objects import build_delay_map, network_model_of
 from quorbit.world.run_settings import conditions_of
 
 if TYPE_CHECKING:
     from quorbit.network.delivery.queued_links import Fabric
+    from quorbit.scenario import Scenario
     from quorbit.world.build import World
+
+MTU_BYTES: Final = 1500
 
 
 def still_forwarding_of(world: World, clock: VirtualClock) -> Forwarding:
@@ -41,16 +47,30 @@ class PacketNetwork:
     """The links, where packets cross them one by one."""
     whole: bool
     """True if large segments can be forwarded unsplit, because no loss or fault acts on individual packets."""
+    lost: Counter[str]
+    """The packets that were dropped at their host's uplink, by reason."""
 
 
 def packet_network_of(world: World, clock: VirtualClock) -> PacketNetwork:
     """Build the network model that delays and drops an emulation's IP packets, as a simulation does with messages."""
-    network, conditions, seed = world.network, conditions_of(world), world.scenario.seed
+    conditions, seed = conditions_of(world), world.scenario.seed
+    network = network_model_of(_with_packet_size(world.scenario), world.all_delays)
     # Finding routes takes long enough to make packets late, so all are found before the start.
     channel, faults, _ = channels(conditions, network.timetable(EVERYBODY), partial(numpy_random, seed))
     parts = DeliveryParts(clock, channel, lambda each, _: Direct(clock, InOrder(each)), python_random(seed, "jitter"))
     forwarding, _, fabric = network.delivery(parts)
     struck = any(isinstance(fault, RandomFault) for fault in faults.values())
-    return PacketNetwork(
-        with_duplicates(forwarding, faults.values()), faults, fabric, not conditions.loss and not struck
-    )
+    forwarding, lost = with_duplicates(forwarding, faults.values()), Counter[str]()
+    if (limits := host_limits_of(world)) is not None:
+        forwarding = uplinks = HostUplinks(forwarding, clock, limits)
+        lost = uplinks.lost
+    return PacketNetwork(forwarding, faults, fabric, not conditions.loss and not struck, lost)
+
+
+def _with_packet_size(scenario: Scenario) -> Scenario:
+    """Return the scenario in which links switch the packets of a large segment one by one, as under a transport."""
+    network = scenario.network
+    if network.transport.kind == "none":
+        return scenario
+    network = network.model_copy(update={"mtu_bytes": min(network.mtu_bytes, MTU_BYTES)})
+    return scenario.model_copy(update={"network": network})

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from quorbit.scenario.checks.programs import check_program
@@ -20,46 +19,29 @@ if TYPE_CHECKING:
 
 SUPPORTS: Final = frozenset(
     {
-        Feature.CONTACT_PLAN,
+        *(Feature.CONTACT_PLAN, Feature.FULL_NETWORK, Feature.TRANSPORT),
         *(Feature.ROUTED_DELAYS, Feature.QUEUED_LINKS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER),
         *(Feature.MESSAGE_LOSS, Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.DUPLICATES),
     }
 )
 """Features that act on the programs and their packets."""
-_OF_REPLICAS: Final = frozenset(
+UP_TO_PROGRAMS: Final = frozenset(
     {
-        Feature.SIGNATURE_TIME,
-        Feature.PAYLOAD_TIME,
-        Feature.UNEQUAL_CPUS,
-        Feature.UNEQUAL_PARAMETERS,
-        Feature.RECENT_VOTERS,
+        *(Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.UNEQUAL_CPUS, Feature.UNEQUAL_PARAMETERS),
+        *(Feature.RECENT_VOTERS, Feature.CLIENTS, Feature.BATCHES),
+        *(Feature.MULTICAST, Feature.FLOODING, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),
+        *(Feature.SHREDS, Feature.COMPACT_BLOCKS, Feature.LANES),
     }
 )
-UP_TO_PROGRAMS: Final = _OF_REPLICAS | {
-    *(Feature.MULTICAST, Feature.FLOODING, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),
-    *(Feature.SHREDS, Feature.COMPACT_BLOCKS, Feature.TRANSPORT, Feature.LANES),
-}
-"""Features of simulated replicas. A program does these things itself, so the scenario's keys for them are unused."""
+"""Features of simulated replicas, which a program has or lacks by itself; see `keys_left_to_programs`."""
 
 _REFUSALS: Final = {
-    Feature.FULL_NETWORK: 'real programs bring their own TCP or QUIC: for the queues, use "links"',
     Feature.BLOCK_COUNT: f"Quorbit cannot count the blocks of real programs: {IN_SECONDS}",
-    Feature.CLIENTS: "real programs take no modelled clients: leave them out",
     Feature.BYZANTINE: "real programs cannot be made to misbehave: use another kind",
     Feature.STORE_AND_FORWARD: (
         "real programs give up long before a contact comes: leave it out, or run a protocol with --bus mqtt"
     ),
 }
-
-
-def unused_keys(scenario: Scenario) -> Iterator[str]:
-    """Yield a warning for each `[network]` setting that emulation ignores because real programs decide how
-    they send."""
-    for use in features_of(scenario).outside(SUPPORTS | _OF_REPLICAS):
-        reason = "the programs decide themselves how they send their messages"
-        if use.feature is Feature.TRANSPORT:
-            reason = "the programs use this machine's own TCP or QUIC, with its settings"
-        yield f"{use.name} is not used: {reason}"
 
 
 def check_for_emulation(scenario: Scenario) -> None:

@@ -74,8 +74,8 @@ class CompactTable(Table):
     reference_bytes: Annotated[NonNegativeInteger, Label("Reference size"), _COMPACT] = 6
     """Size in bytes of the reference to one transaction."""
     misses: Annotated[Share, Label("Receivers with missing transactions", "%"), _COMPACT] = 0.0
-    """Share of receivers that lack some transactions of a block. It is drawn anew for each copy, so a replica with
-    several senders waits less often than a real node, which lacks the same transactions in every copy."""
+    """Share of receivers that lack some transactions of a block. It is drawn once for each block and receiver, so a
+    replica with several senders lacks the same transactions in every copy."""
     missing: Annotated[Shares, Label("Missing share of a block", "%"), _COMPACT, _MISSES] = (0.1,)
     """Share of the block's bytes that such a receiver lacks. Given a list, one entry is drawn at random each time."""
     request_bytes: Annotated[NonNegativeInteger, Label("Request size"), _COMPACT, _REQUESTS] = 64

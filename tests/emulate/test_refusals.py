@@ -48,7 +48,7 @@ def test_other_systems_are_told_that_they_need_linux(monkeypatch: pytest.MonkeyP
     ("programs", "more", "sentence"),
     [
         ([], {}, "program: missing"),
-        ([SLEEP], {"client": [{"at": "sat/s1/00/00", "transactions_per_s": 1}]}, "no modelled clients"),
+        ([SLEEP], {"fault": [{"kind": "blackhole", "target": "plane/s1/1"}]}, "does not support traffic dropped"),
         ([SLEEP], {"fault": [{"kind": "byzantine", "behaviour": "silent", "target": "replica/0"}]}, "cannot be made"),
         ([SLEEP, SLEEP], {}, "is taken"),
         ([SLEEP | {"at": "replica/9"}], {}, "replica"),

@@ -22,6 +22,7 @@ from quorbit.emulate.emulation import GRACE_S, LOGS_UNREAD, Emulation
 from quorbit.emulate.emulation_result import EmulationResult
 from quorbit.emulate.program_logs import ProgramLogs
 from quorbit.network.delay_map import DelayMap
+from quorbit.report.page.emulation_page import emulation_facts
 from quorbit.scenario import make_scenario
 from quorbit.world.build import build_world
 from tests.realtime.emulations import PROGRAMS, PYTHON, emulated, in_orbit, need_isolation
@@ -109,6 +110,21 @@ def test_loss_and_rates_are_the_scenarios(tmp_path: Path) -> None:
     assert result.lost["loss"] > 0
     # 28 bytes each way at 10 kbps.
     assert median(took_s) * 1e3 - round_trip_ms(world.delays, 4) == pytest.approx(2 * 28 * 8 / 10, abs=OWN_MS)
+
+
+@pytest.mark.validate
+@pytest.mark.tolerant
+def test_tcp_keeps_the_uplink_and_the_summary_names_its_congestion_control(tmp_path):
+    """Reno is in every kernel, and is hardly any machine's default."""
+    stream = {"name": "stream", "command": [PYTHON, str(PROGRAMS / "stream.py"), "{number}", "{address:1}"]}
+    tables = in_orbit(2, 60, stream, network={"model": "full", "transport": {"control": "reno"}})
+    tables["committee"][0]["uplink_mbps"] = 1
+    result, _ = emulated(tables, tmp_path, tries=1)
+    sender, receiver = (json.loads(program.printed) for program in result.programs)
+    assert sender["control"] == receiver["control"] == result.congestion_control == "reno"
+    assert ("TCP", "congestion control reno") in emulation_facts(result)
+    # Headers take 52 of a packet's 1,500 bytes. A busy machine can only lower the rate.
+    assert sender["mbps"] < 1448 / 1500
 
 
 SLOTS = {
@@ -230,6 +246,18 @@ def test_times_may_count_from_when_all_programs_are_ready(tmp_path: Path) -> Non
     answered = [((sent_s > begin + 0.2) & (sent_s < begin + 0.8)).any() for begin in np.arange(-3, 5) + result.ready_s]
     assert answered == [True, True, True, False, True, False, True, True]
     assert 0 < result.packets < 2 * len(sent_s), "those before do not count"
+
+
+@pytest.mark.validate
+@pytest.mark.tolerant
+def test_a_long_wait_names_the_members_that_are_not_ready(tmp_path, capsys, monkeypatch):
+    need_isolation()
+    monkeypatch.setattr("quorbit.emulate.emulation.FIRST_TOLD_S", 0.0)
+    slow = {"name": "slow", "command": ["sh", "-c", "sleep {number}; echo up"], "ready": "up", "at": "replica/1"}
+    (tmp_path / "slow.toml").write_text(make_scenario(in_orbit(2, 5, slow, times_from="ready")).toml())
+    main(["emulate", str(tmp_path / "slow.toml"), "--out", str(tmp_path / "run")])
+    waits = [line for line in capsys.readouterr().err.splitlines() if line.startswith("waiting")]
+    assert waits == ['waiting for slow to print "up" at member 1']
 
 
 @pytest.mark.validate

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import tomllib
 from collections import Counter
 
 import pytest
 
-from quorbit.emulate.requirements import check_for_emulation, unused_keys
+from quorbit.emulate.keys_left_to_programs import unused_keys
+from quorbit.emulate.requirements import check_for_emulation
 from quorbit.launch.supported_on_nodes import check_for_nodes
-from quorbit.scenario import ScenarioError, features, make_scenario
+from quorbit.scenario import ScenarioError, features, load_scenario, make_scenario
 from quorbit.scenario.features import ALL_ENGINES, DETAILS, SWITCHES, Feature, Switch, features_of, scenario_keys
 from quorbit.scenario.reference import scenario_schema
 from quorbit.virtual import assemble
@@ -98,15 +100,31 @@ def test_a_small_committee_has_no_faster_engine_to_rule_out():
     assert (engine.name, engine.ruled_out) == ("events", None)
 
 
+def named_as_unused(scenario):
+    check_for_emulation(scenario)
+    return [warning.partition(" not used: ")[0] for warning in unused_keys(scenario)]
+
+
 def test_emulate_reports_keys_that_programs_do_not_use():
-    assert not list(unused_keys(laboratory(PROGRAM | {"compute.sign_us": 50})))
-    gossip = laboratory(PROGRAM | {"network.dissemination": "gossip"})
-    check_for_emulation(gossip)
-    assert [warning.split(":")[0] for warning in unused_keys(gossip)] == ["network.dissemination is not used"]
+    network_only = {key: value for key, value in LABORATORY.items() if key not in ("consensus", "compute")} | PROGRAM
+    assert named_as_unused(make_scenario(network_only)) == []
+    assert named_as_unused(make_scenario(tomllib.loads(make_scenario(network_only).toml()))) == []
+    clients = {"client": [{"at": "lab/1", "transactions_per_s": 5}], "network.dissemination": "gossip"}
+    assert named_as_unused(laboratory(PROGRAM | clients)) == [
+        "consensus, client, compute and network.dissemination are"
+    ]
+
+
+def test_emulate_reports_the_unused_keys_of_a_preset():
+    of_replicas, of_transport = named_as_unused(load_scenario("cosmos_hub", set=PROGRAM))
+    assert "network.gossip" in of_replicas
+    assert of_transport == "network.transport.warm is"
 
 
 def test_emulate_leaves_the_transport_to_the_kernel():
-    scenario = laboratory(PROGRAM | {"network.transport.kind": "tcp"})
-    check_for_emulation(scenario)
-    (warning,) = unused_keys(scenario)
-    assert warning.startswith("network.transport.kind is not used: the programs use this machine's own TCP or QUIC")
+    tcp = {"network.transport": {"kind": "tcp", "control": "reno"}}
+    assert named_as_unused(laboratory(PROGRAM | tcp)) == ["consensus and compute are"]
+    quic = {"network.transport": {"kind": "quic", "initial_window": 4}}
+    assert 'network.transport.kind = "quic" and network.transport.initial_window are' in named_as_unused(
+        laboratory(PROGRAM | quic)
+    )

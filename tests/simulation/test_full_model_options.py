@@ -107,15 +107,13 @@ def test_what_excludes_a_transport_is_refused_with_a_model_that_takes_it(setting
     assert not allows_full_model(smoke(FULL, setting, f"network.model={model}"))
 
 
-def test_nodes_in_real_time_and_real_programs_get_remedies_that_work():
+def test_nodes_in_real_time_get_remedies_that_work_and_real_programs_need_none():
     full = smoke(FULL, 'program=[{command=["true"]}]')
     assert needs_stepping(full)
     (problem,) = problems_of(check_for_nodes, full)
     assert problem.endswith('use --clock stepped, or use "latency" with network.transport.kind = "tcp"')
     check_for_nodes(changed_scenario(full, ["network.model=latency", "network.transport.kind=tcp"]))
-    (problem,) = problems_of(check_for_emulation, full)
-    assert problem.endswith('use "links"')
-    check_for_emulation(changed_scenario(full, ["network.model=links"]))
+    check_for_emulation(full)
 
 
 def test_a_copy_that_lacks_the_transport_does_not_run_without_it():

@@ -238,7 +238,8 @@ def pair_rows(result: EmulationResult) -> list[tuple[str, ...]]:
 def emulation_facts(result: EmulationResult) -> Iterator[tuple[str, str]]:
     """Yield (label, text) rows for the summary of an emulation.
 
-    The rows give the start-up time, the packet count, how late packets were, packet losses, faults and exit codes.
+    The rows give the start-up time, the congestion control, the packets' number, lateness and losses, faults and
+    exit codes.
     """
     if (pairs := len({(way.source, way.target) for way in result.event_ways})) > MOST_PAIRS:
         yield "events", f"those of {MOST_PAIRS} of {pairs:,} pairs are shown"
@@ -247,6 +248,8 @@ def emulation_facts(result: EmulationResult) -> Iterator[tuple[str, str]]:
     if result.ready_s is not None and any(program.ready is not None for program in result.scenario.program):
         since = "; all times count from then" if result.scenario.times_from == "ready" else ""
         yield "ready", f"after {format_duration(result.ready_s, digits=3)}{since}"
+    if result.congestion_control is not None:
+        yield "TCP", f"congestion control {result.congestion_control}"
     yield "packets", f"{number(result.packets)} in {result.cpu_s:.2f} CPU-s"
     yield "late, ms", describe_lateness(result.lateness_ms, number)
     if result.lost:
