@@ -1,10 +1,13 @@
 """Saturation studies, on cases whose capacity has a closed form."""
 
 import json
+import re
 from pathlib import Path
+from statistics import fmean, geometric_mean
 
 import msgspec
 import pytest
+from pyarrow import parquet
 
 import quorbit
 from quorbit.cli import main
@@ -13,8 +16,10 @@ from quorbit.study.findings import Findings
 from quorbit.study.output.stored_study import STUDY
 from quorbit.study.output.tables import as_markdown
 from quorbit.study.plan import plan_study
-from quorbit.study.runs.row import Row
-from quorbit.study.saturation.knee import LATENCY, THROUGHPUT
+from quorbit.study.runs.row import Row, error_row
+from quorbit.study.runs.run_table import tabulate_runs
+from quorbit.study.saturation.bracket import LATENCY, THROUGHPUT
+from quorbit.study.saturation.loads import RATE
 
 LABORATORY = """
 duration_s = 2
@@ -67,20 +72,20 @@ def _files(tmp_path, monkeypatch):
 def test_the_knee_is_the_known_capacity(settings, capacity, bottleneck, tmp_path):
     study = f"[study]\nscenario = 'lab.toml'\nsaturate = true\nrepeat = 1\nset = {json.dumps(settings)}\n"
     (tmp_path / "study.toml").write_text(study)
-    assert "A real program may saturate" in quorbit.run_study("study.toml", workers=1).markdown()
+    assert "a program's own work" in quorbit.run_study("study.toml", workers=1).markdown()
     (knee,) = json.loads((tmp_path / "studies/study/study.json").read_text())["capacities"]
     assert knee["transactions_per_s"] == pytest.approx(capacity, rel=0.1)
     assert knee["bottleneck"] == bottleneck
 
 
 @pytest.mark.validate
-def test_blocks_that_grow_for_the_whole_run_make_the_knee_uncertain(capsys):
+def test_blocks_that_grow_for_the_whole_run_do_not_hide_the_knee(capsys):
     """A full block would take 50 s to execute, so the runs of 2 s that suit the clients' own load never settle."""
     settings = [CLIENTS, "compute.execute_us=5000", "workload.block_max_bytes=10000000"]
     assert main(["sweep", "lab.toml", "--saturate", "--repeat=1", "--workers=1", "--set", *settings]) == 0
     said = " ".join(capsys.readouterr().out.split())
     assert "the bottleneck is the processor" in said
-    assert "its value is uncertain" in said
+    assert float(re.search(r"saturates at (\d+) tx/s", said)[1]) == pytest.approx(1 / 0.005, rel=0.1)
 
 
 @pytest.mark.validate
@@ -133,7 +138,7 @@ def test_a_slow_start_lengthens_the_runs_and_marks_points_that_still_drain(lost_
     def run(jobs):
         return [_late_starter(job, lost_s) for job in jobs]
 
-    plan = plan_study(Path("lab.toml"), {"saturate": True, "settings": ["duration_s=20"]}).with_loads(run)
+    plan = plan_study(Path("lab.toml"), {"saturate": True, "settings": ["duration_s=20"]}).with_loads(run, 1)
     assert {each.duration_s for each in plan.sweep.variants.values()} == {60 if lost_s else 20}
     rows = run(plan.sweep.jobs(1))
     findings = plan.analyse(rows)
@@ -144,3 +149,137 @@ def test_a_slow_start_lengthens_the_runs_and_marks_points_that_still_drain(lost_
         assert len(shown.caveats) == len(findings.caveats)
     assert not findings.describe_warnings()  # loads with one digest but different latencies do have an effect
     assert "†" not in as_markdown(findings)  # the table of knees has no marked point, so it needs no footnote
+
+
+def _plan_with(carry, *settings, repeat=1):
+    """Search a chain whose throughput is `carry(job, load)`, alone or with further numbers; None refuses the run."""
+
+    def row_of(job):
+        rate = job.scenario.workload.transactions_per_s or 1e9
+        found = carry(job, rate)
+        if found is None:
+            return error_row(job, "refused", outside=False)
+        throughput, more = found if isinstance(found, tuple) else (found, {})
+        numbers = {"engine.virtual_s": job.scenario.duration_s, "workload.submitted_per_s": rate, LATENCY: 100.0}
+        numbers |= {THROUGHPUT: throughput, "consensus.transactions_per_s": throughput, **more}
+        numbers |= {"consensus.committed_blocks": 100, "network.messages": 1000, "network.bytes": 10**6}
+        overloaded = "workload.backlog_growth_per_s" in more
+        names = {"key": job.key, "variant": job.variant, "repetition": job.repetition}
+        return Row(**names, ok=True, digest=job.key, overloaded=overloaded, numbers=numbers)
+
+    def run(jobs):
+        return [row_of(job) for job in jobs]
+
+    given = {"saturate": True, "repeat": repeat, "settings": ["duration_s=20", *settings]}
+    return plan_study(Path("lab.toml"), given).with_trials(run), run
+
+
+def _capacity_with(carry, *settings):
+    plan, run = _plan_with(carry, *settings)
+    (capacity,) = plan.analyse(run(plan.jobs(1))).capacities
+    return capacity
+
+
+def test_each_repetition_has_its_own_knee_and_only_the_first_a_search_for_the_bottleneck():
+    knees, doubled = {1: 80, 2: 190, 3: 56, 4: 400}, set()
+
+    def carry(job, rate):
+        if job.scenario.workload.block_max_bytes > 100_000:
+            doubled.add(job.repetition)
+        return min(rate, knees[job.repetition])
+
+    plan, run = _plan_with(carry, repeat=2)
+    plan = plan.with_loads(run, 4)  # as --until does
+    jobs = [job for number in (1, 2, 3) for job in plan.jobs(number)]  # and then Ctrl-C
+    findings = plan.analyse(run(jobs))
+    assert findings.capacities[0].transactions_per_s == pytest.approx(geometric_mean([80, 190, 56]))
+    assert float(findings.design.values["as written load 0.4"][RATE]) == pytest.approx(0.4 * fmean([80, 190, 56]), 1e-5)
+    table = tabulate_runs(run(jobs), jobs, findings.design).to_pylist()
+    assert [each[RATE] for each in table if each["variant"] == "as written load 0.4"] == [32, 76, 22.4]
+    assert doubled == {1}
+
+
+def test_one_unlucky_run_does_not_end_the_search():
+    def carry(job, rate):
+        return 0.9 * rate if rate == 1000 else min(rate, 3000)
+
+    assert _capacity_with(carry, "workload.batches={}").transactions_per_s == 3000
+
+
+def test_a_failure_in_a_run_that_was_too_short_is_tried_again():
+    def carry(job, rate):
+        return min(rate, 3000) if job.scenario.duration_s > 40 or rate < 300 else 0, {LATENCY: 5000.0}
+
+    assert _capacity_with(carry, "workload.batches={}").transactions_per_s == 3000
+
+
+def test_a_throughput_that_only_the_fast_replicas_raise_is_no_knee():
+    def carry(job, rate):
+        """One of 20 replicas carries 50 per second, and the others 500."""
+        slow = min(rate / 20, 50)
+        growth = {"workload.backlog_growth_per_s": rate / 20 - slow} if rate > 1000 else {}
+        return slow + 19 * min(rate / 20, 500), growth
+
+    assert 1000 <= _capacity_with(carry).transactions_per_s <= 1500
+
+
+@pytest.mark.parametrize("carry", [lambda job, rate: rate if rate < 5000 else None, lambda job, rate: rate / 2])
+def test_an_offered_load_is_no_capacity(carry):
+    """Higher loads are refused, or half of every load is lost."""
+    plan, run = _plan_with(carry, "workload.batches={}")
+    findings = plan.analyse(run(plan.jobs(1)))
+    assert findings.capacities[0].transactions_per_s is None
+    assert "found no knee" in as_markdown(findings)
+    assert "saturates" not in findings.verdict
+
+
+@pytest.mark.parametrize(("fired", "blamed"), [(0, ""), (3, "the protocol's timeouts")])
+def test_timeouts_are_blamed_only_if_they_fired(fired, blamed):
+    def carry(job, rate):
+        return rate if rate <= job.scenario.consensus.delta_ms else (10, {"consensus.view_changes": fired})
+
+    capacity = _capacity_with(carry)
+    assert (capacity.transactions_per_s, capacity.bottleneck) == (pytest.approx(2000, rel=0.15), blamed)
+
+
+def test_a_list_of_uplinks_is_a_link_rate():
+    def carry(job, rate):
+        return min(rate, 100 * min(job.scenario.committee[0].uplink_mbps))
+
+    capacity = _capacity_with(carry, "network.transport.kind=tcp", "committee.uplink_mbps=[2,3,4,5]")
+    assert (capacity.bottleneck, capacity.gain) == ("the link rate", 2)
+
+
+def test_batches_are_never_overloaded_in_a_run_that_counts_blocks():
+    def carry(job, rate):
+        assert job.scenario.duration_blocks is None
+        assert job.scenario.duration_s <= 20
+        return rate if rate <= 500 else 0
+
+    capacity = _capacity_with(carry, "workload.batches={}", "duration_blocks=20", "duration_s=3600")
+    assert capacity.transactions_per_s == pytest.approx(500, rel=0.15)
+
+
+def test_no_warning_names_comparisons_that_are_not_shown():
+    plan, run = _plan_with(lambda job, rate: (min(rate, 100), {LATENCY: 50 + rate * job.repetition % 97}), repeat=3)
+    rows = run([job for number in (1, 2, 3) for job in plan.jobs(number)])
+    findings = plan.analyse(rows)
+    assert "wide" not in {each.kind for each in findings.caveats}
+    assert "wide" in {each.kind for each in reanalyse(findings, rows, [LATENCY]).caveats}  # which does compare them
+
+
+@pytest.mark.validate
+def test_until_searches_its_further_repetitions_and_a_second_call_resumes(monkeypatch):
+    monkeypatch.setattr("quorbit.commands.study_runner._MORE", 1)
+    monkeypatch.setattr("quorbit.commands.study_runner.MOST_REPETITIONS", 3)
+    settings = "network.delay_ms=100 duration_blocks=10 network.transport.kind=tcp committee.uplink_mbps=[1,1,9,9]"
+    command = f"sweep lab.toml --saturate --repeat 2 --until 0.1% --workers 1 --set consensus.protocol=raft {settings}"
+    assert main(command.split()) == 0
+    folder = Path("studies/lab-saturation")
+    table = parquet.read_table(folder / "runs.parquet").to_pylist()
+    knees = [each[RATE] for each in table if each["variant"] == "as written load 1"]
+    assert len(knees) == 3
+    assert max(knees) > 2 * min(knees)  # the drawn leader's uplink decides
+    stored = (folder / "runs.jsonl").read_bytes()
+    assert main(command.split()) == 0
+    assert (folder / "runs.jsonl").read_bytes() == stored

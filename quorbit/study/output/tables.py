@@ -115,12 +115,14 @@ def _tabulate_knees(findings: Findings) -> Table:
     design = findings.design
     heading, values = _format_values(findings, findings.label, findings)
     curves = {design.label(group[0], design.others): group for group in design.groups()}
-    knees = {each.name: (each.transactions_per_s, each.low, each.high) for each in findings.capacities}
+    found = ((each, each.transactions_per_s) for each in findings.capacities)
+    knees = {each.name: (rate, each.low, each.high) for each, rate in found if rate is not None}
     rates, rows = format_estimates(knees, DisplayUnit(1.0, "")), []
     for each in findings.capacities:
-        limit = Cell(each.bottleneck.removeprefix("the ") or "no single one")
+        limit = Cell(each.bottleneck.removeprefix("the ") or ("no single one" if each.name in rates else "–"))
         gain = Cell(f"{100 * (each.gain - 1):.0f}" if each.gain > 1 else "–")
-        rows.append([Cell(each.label or "–"), limit, Cell(*rates[each.name]), gain, values[curves[each.label][0]]])
+        knee = Cell(*rates[each.name]) if each.name in rates else Cell("–")
+        rows.append([Cell(each.label or "–"), limit, knee, gain, values[curves[each.label][0]]])
     low_load = f"{heading} at {design.axis.levels[0].text} load"
     header = ["Variant", "Bottleneck", "Knee (tx/s)", "Gain if doubled (%)", low_load]
     first = 0 if design.others else 1  # a single curve has no name

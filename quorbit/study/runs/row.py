@@ -132,6 +132,8 @@ class Job(msgspec.Struct, frozen=True):
     """The user's metrics to add to `Row.numbers`. `key` must depend on their code."""
     cross_check: CrossCheckPlan | None = None
     """The reruns to make instead of the run. `key` must depend on them."""
+    own_values: Mapping[str, float | None] = {}
+    """The values of `scenario` that were chosen for this repetition and not drawn, by key: its load and its length."""
 
 
 def append_rows(file: Path, rows: Sequence[Row]) -> None:

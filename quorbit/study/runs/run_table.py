@@ -35,6 +35,9 @@ def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> p
     columns["seed"] = [scenario.seed for scenario in drawn]
     columns["start"] = [scenario.start for scenario in drawn]
     columns["first_leader"] = [scenario.consensus.first_leader for scenario in drawn]
+    own = {job.key: job.own_values for job in jobs}
+    for key in dict.fromkeys(key for values in own.values() for key in values):
+        columns[key] = [own[row.key].get(key) for row in rows]
     for name, column in tabulate_factors(design, [row.variant for row in rows]).items():
         columns.setdefault(name, column)
     names = sorted({name for row in rows for name in row.numbers} - columns.keys())

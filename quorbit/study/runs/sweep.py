@@ -39,6 +39,8 @@ class Sweep:
     finish: Mapping[str, Callable[[Scenario], Scenario]] | None = None
     """A function per variant that adjusts the scenario after the draw, for changes that depend on satellite
     positions."""
+    own: Mapping[int, Mapping[str, Scenario]] | None = None
+    """Each repetition's scenarios in place of `variants`, if they differ before the draw, as loads near a knee do."""
 
     @classmethod
     def of(
@@ -67,7 +69,7 @@ class Sweep:
         """Return each variant's scenario as one repetition draws it."""
         found = {}
         seed = next(iter(self.variants.values())).seed
-        for name, scenario in self.variants.items():
+        for name, scenario in (self.variants if self.own is None else self.own[number]).items():
             drawn = repetition(scenario, number, start_of(scenario), self.over, seed)
             if self.finish is not None:
                 drawn = self.finish[name](drawn)

@@ -1,13 +1,15 @@
 """A saturation study: measures latency against throughput at loads around each variant's maximum (the knee).
 
-A search first finds each knee. An ordinary study then runs with the load as one more varied setting.
+A search first finds the knee of each variant in each repetition. An ordinary study then runs with the load, as a
+share of that knee, as one more varied setting.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
-from typing import Final
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from statistics import fmean
+from typing import Final, TypeVar
 
 import msgspec
 
@@ -21,25 +23,30 @@ from quorbit.study.design.names import as_line
 from quorbit.study.findings import Capacity, Caveat, Findings, Measure
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.sweep import Sweep
-from quorbit.study.saturation.knee import THROUGHPUT, Knee, search_knee, with_load
+from quorbit.study.saturation.bottleneck import Bottleneck, search_bottleneck
+from quorbit.study.saturation.bracket import ABOVE, BELOW, THROUGHPUT
+from quorbit.study.saturation.knee import Knee, Search, search_knee
+from quorbit.study.saturation.loads import RATE
 from quorbit.study.verdict.answer import compare_other_keys
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.cross_checks import describe_large_factor
 from quorbit.study.verdict.troubles import describe_outcomes
 from quorbit.time_units import three_digits
 
-LOADS: Final = (0.1, 0.4, 0.7, 0.9, 1.0, 1.2)
-"""The offered loads at which each curve is measured, as multiples of that curve's maximum throughput."""
-RATE: Final = "workload.transactions_per_s"
+LOADS: Final = (0.1, 0.4, 0.7, BELOW, 1.0, ABOVE)
+"""The offered loads at which each curve is measured, as multiples of each repetition's knee."""
 _OF_THE_MODEL: Final = (
-    "These limits follow from the scenario's link rates and CPU costs. A real program may saturate at a very"
-    " different load."
+    "These limits follow from the scenario's link rates and CPU costs. Real programs have mostly come close where"
+    " links were the limit, but a knee that a program's own work sets cannot be predicted."
 )
+_NO_KNEE: Final = "the search found no knee, so the loads are shares of the highest throughput that it saw"
 _BEYOND: Final = "At or beyond the knee: a backlog builds up, so latency depends on the run length."
 _DRAINING: Final = "No steady state: the backlog from the start is still draining, so both values are too high."
 _EXCESS: Final = 0.02
 """The share by which throughput may exceed the offered load in a steady state. A margin for random arrivals
 is added."""
+
+_Found = TypeVar("_Found")
 
 
 def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> None:
@@ -67,90 +74,137 @@ def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> No
             raise scenario.error([Mistake(("workload", "block_max_bytes"), text, workload.block_max_bytes)])
 
 
-def cross_with_loads(sweep: Sweep, old: Design, knees: Mapping[str, Knee]) -> tuple[Sweep, Design]:
-    """Extend a study so that each variant runs at several loads near the highest load that it sustains.
+@dataclass(frozen=True)
+class Curves:
+    """The variants of a saturation study before they get their loads, and what the searches have found for them."""
 
-    `knees` gives that highest load for each variant. Returns extended versions of `sweep` and of the design `old`.
-    """
-    label = Label("Load", PERCENT)
-    levels = [Level(label.value(share), f"{label.value(share)} of the knee", share) for share in LOADS]
-    kept = [index for index, factor in enumerate(old.factors) if len(factor.levels) > 1]
-    variants, indices, values, finish = {}, {}, {}, {}
-    for name, knee in knees.items():
-        for index, share in enumerate(LOADS):
-            rate, new = float(f"{share * knee.transactions_per_s:.3g}"), _name_load(name, share)
-            variants[new] = with_load(sweep.variants[name], rate, knee.duration_s)
-            indices[new] = [*(old.variants[name][factor] for factor in kept), index]
-            values[new] = {**old.values.get(name, {}), RATE: repr(rate)}
-            if sweep.finish is not None:
-                finish[new] = sweep.finish[name]
-    factors = [*(old.factors[index] for index in kept), Factor("load", label, levels, numeric=True)]
-    return Sweep(variants, sweep.over, finish or None), Design(factors, indices, values, main=len(kept))
+    sweep: Sweep
+    design: Design
+    knees: Mapping[int, Mapping[str, Knee]] = field(default_factory=dict)
+    """Each variant's knee, by repetition."""
+    bottlenecks: Mapping[str, Bottleneck] = field(default_factory=dict)
+    """Each variant's bottleneck in the first repetition."""
+
+    def with_knees(self, repetitions: int, run: Callable[[Sequence[Job]], Sequence[Row]]) -> Curves:
+        """Search for the knees that the first `repetitions` still lack. `run` executes jobs."""
+        numbers = range(len(self.knees) + 1, repetitions + 1)
+        variants = self.sweep.variants
+        searches = {(number, name): search_knee(variants[name]) for number in numbers for name in variants}
+        found = _run_searches(self.sweep, searches, run)
+        knees = {**self.knees, **{number: {name: found[number, name] for name in variants} for number in numbers}}
+        if self.bottlenecks:
+            return replace(self, knees=knees)
+        limits = _run_searches(self.sweep, {(1, name): search_bottleneck(knees[1][name]) for name in variants}, run)
+        return replace(self, knees=knees, bottlenecks={name: limits[1, name] for name in variants})
+
+    def sweep_with_loads(self) -> Sweep:
+        """Return the sweep in which each variant runs at each of the `LOADS`, relative to the repetition's knee."""
+        own = {
+            number: {
+                _name_load(name, share): knee.scenario_at(share) for name, knee in knees.items() for share in LOADS
+            }
+            for number, knees in self.knees.items()
+        }
+        finish = {_name_load(name, share): each for name, each in (self.sweep.finish or {}).items() for share in LOADS}
+        return Sweep(own[1], self.sweep.over, finish or None, own)
+
+    def design_with_loads(self, repetitions: Collection[int]) -> Design:
+        """Return the design with the load as its main factor. A variant's rate is the mean of those `repetitions`."""
+        old, label = self.design, Label("Load", PERCENT)
+        levels = [Level(label.value(share), f"{label.value(share)} of the knee", share) for share in LOADS]
+        kept = [index for index, factor in enumerate(old.factors) if len(factor.levels) > 1]
+        indices, values = {}, {}
+        for name in self.sweep.variants:
+            for index, share in enumerate(LOADS):
+                rate = fmean(self.knees[number][name].rate_at(share) for number in repetitions)
+                indices[_name_load(name, share)] = [*(old.variants[name][factor] for factor in kept), index]
+                values[_name_load(name, share)] = {**old.values.get(name, {}), RATE: repr(float(f"{rate:.6g}"))}
+        factors = [*(old.factors[index] for index in kept), Factor("load", label, levels, numeric=True)]
+        return Design(factors, indices, values, main=len(kept))
 
 
 def _name_load(variant: str, share: float) -> str:
     return f"{variant} load {share:g}"
 
 
-def find_knees(sweep: Sweep, run: Callable[[Sequence[Job]], Sequence[Row]]) -> dict[str, Knee]:
-    """Find the highest load that each variant of a study sustains."""
-    # The searches use the first repetition. They advance in lockstep, so that their runs can execute in parallel.
-    searches = {name: search_knee(scenario) for name, scenario in sweep.variants.items()}
-    waiting = {name: next(search) for name, search in searches.items()}
-    found: dict[str, Knee] = {}
-    while waiting:
-        for row in run(replace(sweep, variants=dict(waiting)).jobs(1)):
+def _run_searches(
+    sweep: Sweep, searches: Mapping[tuple[int, str], Search[_Found]], run: Callable[[Sequence[Job]], Sequence[Row]]
+) -> dict[tuple[int, str], _Found]:
+    """Run a search for each (repetition, variant). They advance in lockstep, so that their runs can be parallel."""
+    found: dict[tuple[int, str], _Found] = {}
+    answers: dict[tuple[int, str], Row | None] = dict.fromkeys(searches)
+    while answers:
+        waiting: dict[int, dict[str, Scenario]] = {}
+        for (number, name), row in answers.items():
+            search = searches[number, name]
             try:
-                waiting[row.variant] = searches[row.variant].send(row)
+                scenario = next(search) if row is None else search.send(row)
             except StopIteration as end:
-                found[row.variant] = end.value
-                del waiting[row.variant]
-    return {name: found[name] for name in searches}
+                found[number, name] = end.value
+            else:
+                waiting.setdefault(number, {})[name] = scenario
+        jobs = [job for number in waiting for job in replace(sweep, own=waiting).jobs(number)]
+        answers = {(row.repetition, row.variant): row for row in (run(jobs) if jobs else ())}
+    return found
 
 
-def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]) -> Findings:
-    """Return a copy of a study's `findings` with each variant's maximum throughput added.
-
-    `knees` gives the highest load that each variant sustains. Results at or above that load get a caveat, because a
-    backlog builds up.
-    """
+def add_knees(findings: Findings, curves: Curves, rows: Sequence[Row]) -> Findings:
+    """Return a copy of a study's `findings` with each variant's knee, over the repetitions that `rows` has."""
     design = findings.design
-    throughput = Comparison.of(rows, THROUGHPUT, findings.over, design)
-    points, capacities, tops = {point.name: point for point in throughput.points()}, [], []
-    for name, knee in knees.items():
-        top = max((points[_name_load(name, share)] for share in LOADS), key=lambda point: point.mean or 0.0)
-        tops.append(top.name)
-        label = design.label(top.name, design.others)
-        capacities.append(Capacity(name, label, top.mean or 0.0, top.start, top.end, knee.bottleneck, knee.gain))
-    beyond = [_name_load(name, share) for name in knees for share in LOADS if share >= 1]
-    of_the_model = Caveat("model", [], "the knee is not validated against real programs", _OF_THE_MODEL, marked=False)
-    notes = [Caveat("knee", beyond, "a backlog builds up", _BEYOND), of_the_model]
-    below = {_name_load(name, share) for name in knees for share in LOADS if share < 1}
-    if draining := list(dict.fromkeys(row.variant for row in rows if row.variant in below and is_draining(row))):
-        notes.append(Caveat("draining", draining, "the runs are too short for a steady state", _DRAINING))
-    if rough := [each.label for each in capacities if each.transactions_per_s and not knees[each.name].bracketed]:
-        whose = f" of {join_words(rough)}" if any(rough) else ""
-        text = f"The search did not close in on the knee{whose}, so its value is uncertain. Longer runs may help."
-        notes.append(Caveat("unbracketed", [], "", text, marked=False))
+    at_knee = {_name_load(name, 1): name for name in curves.sweep.variants}
+    knee_rows = [
+        _with_capacity(row, curves.knees[row.repetition][at_knee[row.variant]]) if row.variant in at_knee else row
+        for row in rows
+    ]
+    knees = Comparison.of(knee_rows, THROUGHPUT, findings.over, design)
+    points, capacities = {point.name: point for point in knees.points()}, {}
+    for variant, name in at_knee.items():
+        point, limit, label = points[variant], curves.bottlenecks[name], design.label(variant, design.others)
+        capacities[variant] = Capacity(name, label, point.mean, point.start, point.end, limit.resource, limit.gain)
+    notes = list(_find_caveats(curves, capacities.values(), rows))
 
-    def noted(measure: Measure) -> Measure:
-        return msgspec.structs.replace(measure, caveats=[*measure.caveats, *notes])
+    def noted(measure: Measure) -> list[Caveat]:
+        # The verdict compares knees, so it leaves no comparison of latencies open.
+        return [*(each for each in measure.caveats if each.kind != "wide"), *notes]
 
     # A run beyond the knee may stall, which the footnotes say. Only a violation outweighs the capacities.
-    unsafe = describe_outcomes(throughput, [row for row in rows if row.outcome == UNSAFE])
-    others = compare_other_keys(throughput, tops)
-    described = _describe(design, dict(zip(tops, capacities, strict=True)))
+    unsafe = describe_outcomes(knees, [row for row in rows if row.outcome == UNSAFE])
+    others = compare_other_keys(knees, at_knee)
+    described = _describe(design, capacities)
     sentences = [*unsafe, *described, *others.lines, *describe_large_factor(findings.cross_checks), _OF_THE_MODEL]
     return msgspec.structs.replace(
         findings,
         contrasts=others.contrasts,
-        caveats=[*findings.caveats, *notes],
-        columns={name: noted(measure) for name, measure in findings.columns.items()},
+        caveats=noted(findings),
+        columns={name: msgspec.structs.replace(each, caveats=noted(each)) for name, each in findings.columns.items()},
         sentences=sentences,
         verdict=" ".join(sentences),
         question=findings.question or "How much load does the chain sustain, and at what latency?",
-        capacities=capacities,
+        capacities=list(capacities.values()),
     )
+
+
+def _with_capacity(row: Row, knee: Knee) -> Row:
+    """Return the row of the run at a knee with that knee as its throughput, so that studies' statistics apply."""
+    numbers = {key: value for key, value in row.numbers.items() if key != THROUGHPUT}
+    if knee.capacity_per_s is not None:
+        numbers[THROUGHPUT] = knee.capacity_per_s
+    return msgspec.structs.replace(row, numbers=numbers)
+
+
+def _find_caveats(curves: Curves, capacities: Collection[Capacity], rows: Sequence[Row]) -> Iterator[Caveat]:
+    names = curves.sweep.variants
+    beyond = [_name_load(name, share) for name in names for share in LOADS if share >= 1]
+    yield Caveat("knee", beyond, "a backlog builds up", _BEYOND)
+    yield Caveat("model", [], "a real program's own work may set another knee", _OF_THE_MODEL, marked=False)
+    if draining := list(dict.fromkeys(row.variant for row in rows if row.variant not in beyond and is_draining(row))):
+        yield Caveat("draining", draining, "the runs are too short for a steady state", _DRAINING)
+    searched = [curves.knees[number] for number in {row.repetition for row in rows}]
+    open_ended = {name for knees in searched for name, knee in knees.items() if not knee.bracketed}
+    if rough := [each.label for each in capacities if each.transactions_per_s and each.name in open_ended]:
+        whose = f" of {join_words(rough)}" if any(rough) else ""
+        text = f"The search did not close in on the knee{whose}, so its value is uncertain. Longer runs may help."
+        yield Caveat("unbracketed", [], "", text, marked=False)
 
 
 def is_draining(row: Row) -> bool:
@@ -165,11 +219,14 @@ def is_draining(row: Row) -> bool:
 
 def _describe(design: Design, capacities: Mapping[str, Capacity]) -> Iterator[str]:
     """Yield a line on the best and the worst curve. `capacities` are keyed by a variant of their curves."""
-    ordered = sorted(capacities, key=lambda name: -capacities[name].transactions_per_s)
-    for name in dict.fromkeys([ordered[0], ordered[-1]]):
-        each = capacities[name]
+    rates = {name: rate for name, each in capacities.items() if (rate := each.transactions_per_s) is not None}
+    ordered = sorted(rates, key=lambda name: -rates[name])
+    for name in dict.fromkeys([*ordered[:1], *ordered[-1:]]):
+        resource = capacities[name].bottleneck
         which = f" (the {'highest' if name == ordered[0] else 'lowest'} of {len(ordered)})" if ordered[2:] else ""
-        limit = f"the bottleneck is {each.bottleneck}" if each.bottleneck else "no single resource is the bottleneck"
-        clause = f"the chain saturates at {three_digits(each.transactions_per_s)} tx/s{which}; {limit}"
-        clause = clause if each.transactions_per_s else "nothing becomes final at any load"
+        limit = f"the bottleneck is {resource}" if resource else "no single resource is the bottleneck"
+        clause = f"the chain saturates at {three_digits(rates[name])} tx/s{which}; {limit}"
+        clause = clause if rates[name] else "nothing becomes final at any load"
         yield as_line(design, clause, [name], without=design.main)
+    if unknown := [name for name in capacities if name not in rates]:
+        yield as_line(design, _NO_KNEE, unknown, without=design.main)

@@ -1,187 +1,164 @@
-"""Searches for the knee, the highest load that a scenario sustains, and for the resource that limits this load.
+"""Searches for the knee: the highest load that a scenario carries.
 
-A first run with full blocks estimates the capacity and the necessary run length. The search then doubles the load until
-the chain falls behind, and narrows the result by bisection. To find the bottleneck, it doubles each resource in turn
-and sees which one raises the throughput of full blocks the most. With clients, the search starts from their own load,
-and twice the failing load fills the blocks.
+A run with full blocks gives a first guess, where there can be one. The search then tries loads until it has one on each
+side of the knee. It lengthens its runs as they show the latency, and discards the failures of runs that were too short.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Generator, Iterator, Mapping
-from dataclasses import dataclass
-from typing import Any, Final, TypeAlias, TypeVar
+from collections.abc import Generator
+from dataclasses import dataclass, replace
+from typing import Final, TypeAlias, TypeVar
 
-from quorbit.consensus.float_sums import sum_in_order
 from quorbit.scenario import Scenario
-from quorbit.scenario.base import Table
 from quorbit.study.runs.row import Row
+from quorbit.study.saturation.bracket import ABOVE, LATENCY, WIDE_STEP, Bracket, Trial, throughput_of
+from quorbit.study.saturation.loads import can_fill_blocks, offered_rate, round_rate, with_full_blocks, with_load
 
-THROUGHPUT: Final = "workload.steady_transactions_per_s"
-LATENCY: Final = "workload.steady_latency_ms"
 LEAST_BLOCKS: Final = 30
-"""The number of final blocks that a run needs to count as having reached a steady state."""
-SUSTAINED: Final = 0.95
-"""A chain keeps up if its throughput is at least this share of the offered load."""
-BRACKET: Final = 1.25
-"""The precision of the search for the highest sustainable load. The search ends when the lowest failing load is at most
-this many times the highest sustained load."""
-LEAST_GAIN: Final = 1.1
-"""A resource counts as the bottleneck only if doubling the resource multiplies the throughput by at least
-this factor."""
-MOST_STEPS: Final = 12
-TIMEOUTS: Final = "the protocol's timeouts"
-_RATES: Final = ("isl_rate_gbps", "terrestrial_rate_gbps", "up", "down")
-_WINDOWS: Final = ("initial_window", "buffer_mb")
+LEAST_LATENCIES: Final = 10
+LEAST_TRANSACTIONS: Final = 500
+"""A run has reached a steady state if it has this many final blocks, mean latencies and transactions."""
+MOST_STRETCH: Final = 20
+"""The search makes a scenario's runs at most this many times as long."""
+MOST_STEPS: Final = 20
+_FIRST_S: Final = 1.0
+"""The first length of runs in seconds for a scenario that counts blocks."""
+_MARGIN: Final = 1.2
+"""Runs are lengthened by this factor more than they lack, so that the next one does not lack a little again."""
 
 _Found = TypeVar("_Found")
-_Table = TypeVar("_Table", bound=Table)
 Search: TypeAlias = Generator[Scenario, Row, _Found]
 """A generator that yields each scenario to run, receives that run's results as a `Row`, and returns what it found."""
 
 
 @dataclass(frozen=True)
+class Lengths:
+    """The limits on the length of a search's runs, in seconds."""
+
+    shortest_s: float
+    longest_s: float
+    steady_s: float = 0.0
+    """The length that the highest carried load needs for a steady state."""
+
+    def at(self, rate: float) -> float:
+        """Return the length of a run at `rate` transactions per second."""
+        needed_s = max(self.steady_s, _two_digits(LEAST_TRANSACTIONS / rate) if rate else 0.0)
+        return min(self.longest_s, max(self.shortest_s, needed_s))
+
+    def after(self, carried: Trial) -> Lengths:
+        """Return the lengths that a trial calls for, which has carried the highest load so far."""
+        needed_s = _steady_s(carried.row, carried.duration_s, carried.row.numbers.get(LATENCY, 0.0) / 1e3)
+        is_near = needed_s <= carried.duration_s <= 2 * needed_s
+        return replace(self, steady_s=carried.duration_s if is_near else _two_digits(_MARGIN * needed_s))
+
+    def is_too_short(self, trial: Trial) -> bool:
+        return 2 * trial.duration_s < self.at(trial.rate)
+
+
+@dataclass(frozen=True)
 class Knee:
-    """The result of the search for one variant's maximum sustainable load."""
+    """The result of the search in one repetition of one variant."""
 
-    transactions_per_s: float
-    """The highest throughput that the search saw; 0 if nothing became final."""
-    duration_s: float
-    """The run length that gives a steady state."""
-    bottleneck: str = ""
-    """The limiting resource; empty if doubling no single resource helps."""
-    gain: float = 1.0
-    """The factor by which doubling the `bottleneck` resource raises the throughput."""
-    bracketed: bool = True
-    """True if the search converged: it found a failing load that is at most `BRACKET` times a sustained load, in
-    runs that reached a steady state."""
+    scenario: Scenario
+    """The scenario that the search offered its loads to. It may count more blocks than the variant, or none."""
+    lengths: Lengths
+    bracket: Bracket
+    bracketed: bool
+    """True if the search converged."""
+    with_full_blocks: float = 0.0
+    """The throughput with full blocks; 0 if the scenario has no such run."""
 
+    @property
+    def highest_per_s(self) -> float:
+        """The throughput to which the curve's loads are relative: the capacity, or else the highest that was seen."""
+        trials = [] if self.bracket.carried else self.bracket.failed
+        return max([self.bracket.throughput, *(each.throughput for each in trials)])
 
-def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scenario:
-    """Return a copy that runs for `duration_s` at `rate` transactions per second; None fills every block.
+    @property
+    def capacity_per_s(self) -> float | None:
+        """The knee; 0 if nothing became final. None unless a load was carried and a higher one was not."""
+        is_enclosed = self.bracket.carried is not None and self.bracket.failed
+        return self.highest_per_s if is_enclosed or not self.highest_per_s else None
 
-    Clients share the rate in their own proportions. They cannot fill every block, so None keeps their rates.
-    """
-    if scenario.client:
-        factor = rate / offered_rate(scenario) if rate else 1.0
-        clients = tuple(_scale(each, {"transactions_per_s": factor}) for each in scenario.client)
-        return scenario.model_copy(update={"client": clients, "duration_s": duration_s})
-    workload = scenario.workload
-    full_bytes = workload.block_max_bytes - workload.block_max_bytes % workload.transaction_bytes
-    load = {"transactions_per_s": rate, "block_bytes": None, "block_bytes_of": None}
-    if rate is None:
-        load |= {"block_bytes": full_bytes, "block_max_bytes": full_bytes}
-    return scenario.model_copy(update={"workload": workload.model_copy(update=load), "duration_s": duration_s})
+    def rate_at(self, share: float) -> float:
+        return round_rate(share * self.highest_per_s)
 
-
-def offered_rate(scenario: Scenario) -> float:
-    of_clients = sum_in_order(each.transactions_per_s or 0.0 for each in scenario.client)
-    return scenario.workload.transactions_per_s or of_clients
+    def scenario_at(self, share: float) -> Scenario:
+        """Return the scenario at `share` times the knee. All shares get the same length."""
+        return with_load(self.scenario, self.rate_at(share), self.lengths.at(self.highest_per_s))
 
 
 def search_knee(scenario: Scenario) -> Search[Knee]:
-    """Search for the highest load that a scenario sustains, and for the resource that limits that load.
+    """Search for the highest load that a scenario carries."""
+    longest_s = scenario.duration_s * (1 if scenario.duration_blocks else MOST_STRETCH)
+    if can_fill_blocks(scenario):
+        steady, full = yield from _fill_blocks_until_steady(scenario)
+        if full:
+            knee = yield from close_in(steady, Lengths(steady.duration_s, longest_s), ABOVE * full)
+            return replace(knee, with_full_blocks=full)
+    # An overload can stop the commits, and a run that counts blocks would then go on until its limit.
+    shortest_s = min(_FIRST_S, longest_s) if scenario.duration_blocks else scenario.duration_s
+    in_seconds = scenario.model_copy(update={"duration_blocks": None})
+    rate = max(offered_rate(scenario), LEAST_TRANSACTIONS / shortest_s)
+    return (yield from close_in(in_seconds, Lengths(shortest_s, longest_s), rate, WIDE_STEP))
 
-    This generator runs nothing itself. It yields a scenario, and the caller runs that scenario and sends back the run's
-    summary (`Row`). The generator finally returns a `Knee`.
-    """
-    duration_s, full = yield from _run_until_steady(scenario)
-    sustained, failed, best = 0.0, math.inf, 0.0
-    rate = 1.1 * full or offered_rate(scenario) or 1000.0
-    growth = 4 if scenario.client else 2  # the clients' own load says nothing about the capacity
+
+def close_in(scenario: Scenario, lengths: Lengths, first_rate: float, growth: float = 1.4) -> Search[Knee]:
+    """Try loads from `first_rate` on, until the knee is known. The default `growth` suits a good first guess."""
+    trials: dict[float, Trial] = {}
+    bracket, rate = Bracket.of([]), round_rate(first_rate)
     for _ in range(MOST_STEPS):
-        rate = float(f"{rate:.3g}")
-        row = yield with_load(scenario, rate, duration_s)
-        achieved = _throughput(row)
-        best = max(best, achieved)
-        if achieved and achieved >= SUSTAINED * row.numbers["workload.submitted_per_s"]:
-            sustained = rate
-        else:
-            failed = rate
-        if failed <= BRACKET * sustained or (not best and failed * duration_s < LEAST_BLOCKS):
+        duration_s = lengths.at(rate)
+        trial = Trial(rate, duration_s, (yield with_load(scenario, rate, duration_s)))
+        if not trial.row.numbers:  # a run that was refused or killed is no overload
             break
-        if sustained:
-            rate = growth * sustained if math.isinf(failed) else math.sqrt(sustained * failed)
-        else:
-            rate = max(0.9 * achieved, failed / 4)
-    bracketed = failed <= BRACKET * sustained
-    excess, measure = None, _throughput
-    if scenario.client:
-        if math.isinf(failed):
-            return Knee(best, duration_s, bracketed=False)
-        excess = 2 * failed  # fills every block
-        filled = yield with_load(scenario, excess, duration_s)
-        if _throughput(filled) > BRACKET * _whole_throughput(filled):
-            # Blocks still grow. Each counts before it is executed, so the throughput after the warm-up is too high.
-            measure, bracketed = _whole_throughput, False
-        full = measure(filled)
-    if best > BRACKET * full and measure is _throughput:  # smaller blocks do better than full ones
-        return Knee(best, duration_s, TIMEOUTS if _has_timeouts(row) or not full else "", bracketed=bracketed)
-    gains = {"": LEAST_GAIN}
-    for resource, doubled in _double_each_resource(scenario) if full else ():
-        gains[resource] = measure((yield with_load(doubled, excess, duration_s))) / full
-    resource = max(gains, key=gains.__getitem__)
-    return Knee(best, duration_s, resource, gains[resource] if resource else 1.0, bracketed)
-
-
-def _run_until_steady(scenario: Scenario) -> Search[tuple[float, float]]:
-    """Find a run length at which the throughput with full blocks is steady. Returns (seconds, throughput).
-
-    This generator yields up to three ever longer scenarios. The caller runs each one and sends back the run's summary.
-    A scenario that counts blocks keeps its length.
-    """
-    duration_s = scenario.duration_s
-    for attempts_left in (0,) if scenario.duration_blocks else (2, 1, 0):
-        row = yield with_load(scenario, None, duration_s)
-        blocks = row.numbers.get("consensus.committed_blocks", 0.0)
-        lacking = max(LEAST_BLOCKS / max(blocks, 8), 10 * _startup_s(row, duration_s) / duration_s)
-        if lacking <= 1 or not attempts_left:
+        trials[rate] = trial
+        if Bracket.of(trials.values()).carried is trial:
+            lengths = lengths.after(trial)
+        bracket = Bracket.of(each for each in trials.values() if each.is_carried or not lengths.is_too_short(each))
+        following = bracket.choose_rate(growth)
+        if following is None and bracket.carried and lengths.is_too_short(bracket.carried):
+            following = bracket.carried.rate
+        if following is None:
+            return Knee(scenario, lengths, bracket, bracketed=True)
+        if following * lengths.longest_s < LEAST_BLOCKS:  # so few transactions tell nothing
             break
-        duration_s = float(f"{1.2 * lacking * duration_s:.2g}")
-    return duration_s, _throughput(row)
+        rate = round_rate(following)
+    return Knee(scenario, lengths, bracket, bracketed=False)
+
+
+def _fill_blocks_until_steady(scenario: Scenario) -> Search[tuple[Scenario, float]]:
+    """Find a run length at which the throughput with full blocks is steady. Returns (scenario, throughput)."""
+    row = yield with_full_blocks(scenario)
+    if blocks := scenario.duration_blocks:  # its lead-in makes it steady
+        stretch = min(MOST_STRETCH, LEAST_TRANSACTIONS / (row.numbers.get("workload.final") or math.inf))
+        return scenario.model_copy(update={"duration_blocks": math.ceil(blocks * max(1, stretch))}), throughput_of(row)
+    longest_s = MOST_STRETCH * scenario.duration_s
+    for _ in range(2):
+        needed_s = _steady_s(row, scenario.duration_s, _startup_s(row, scenario.duration_s))
+        if needed_s <= scenario.duration_s or scenario.duration_s >= longest_s:
+            break
+        scenario = scenario.model_copy(update={"duration_s": min(longest_s, _two_digits(_MARGIN * needed_s))})
+        row = yield with_full_blocks(scenario)
+    return scenario, throughput_of(row)
+
+
+def _steady_s(row: Row, duration_s: float, wait_s: float) -> float:
+    """Return the length that a run needs for a steady state, if its transactions wait for `wait_s`."""
+    blocks = max(8.0, row.numbers.get("consensus.committed_blocks", 0.0))  # fewer give no pace
+    return max(duration_s * LEAST_BLOCKS / blocks, LEAST_LATENCIES * wait_s)
 
 
 def _startup_s(row: Row, duration_s: float) -> float:
     """Estimate the warm-up time of a run with full blocks: at least the median finality time."""
     # The estimate is the time lost before throughput is steady, as with cold connections. It sets the warm-up of later
     # runs: at 70 % load, the start-up backlog is gone after 3.3 times the lost time.
-    steady = _throughput(row)
+    steady = throughput_of(row)
     lost_s = duration_s * (1 - row.numbers["consensus.transactions_per_s"] / steady) if steady else 0.0
     return max(lost_s, row.numbers.get("consensus.finality_ms.p50", 0.0) / 1e3)
 
 
-def _throughput(row: Row) -> float:
-    return row.numbers.get(THROUGHPUT, 0.0) if row.ok else 0.0
-
-
-def _whole_throughput(row: Row) -> float:
-    return row.numbers.get("consensus.transactions_per_s", 0.0) if row.ok else 0.0
-
-
-def _has_timeouts(row: Row) -> bool:
-    return bool(row.numbers.get("consensus.view_changes"))
-
-
-def _double_each_resource(scenario: Scenario) -> Iterator[tuple[str, Scenario]]:
-    """Yield (resource name, scenario) pairs. Each scenario is a copy in which that one resource is doubled."""
-    yield "the block size", _scale(scenario, {"block_max_bytes": 2})
-    yield "the link rate", _scale(scenario, dict.fromkeys(_RATES, 2))
-    costs = [name for name in type(scenario.compute).model_fields if "_us" in name]
-    yield "the processor", _scale(scenario, dict.fromkeys(costs, 0.5))
-    windows = _scale(scenario, dict.fromkeys(_WINDOWS, 2))
-    if windows != scenario:
-        yield "the transport's window", windows
-
-
-def _scale(table: _Table, factors: Mapping[str, float]) -> _Table:
-    """Return a copy of `table` in which the keys named in `factors` are multiplied, in nested tables too."""
-
-    def scaled(name: str, value: Any) -> object:
-        if isinstance(value, Table):
-            return _scale(value, factors)
-        if isinstance(value, tuple):
-            return tuple(scaled(name, each) for each in value)
-        return value * factors[name] if name in factors and value is not None else value
-
-    return table.model_copy(update={name: scaled(name, value) for name, value in table})
+def _two_digits(value: float) -> float:
+    return float(f"{value:.2g}")

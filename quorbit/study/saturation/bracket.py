@@ -1,0 +1,112 @@
+"""Judges the trial runs of a search for the knee, and chooses the next load from them."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from quorbit.study.runs.row import Row
+
+THROUGHPUT: Final = "workload.steady_transactions_per_s"
+LATENCY: Final = "workload.steady_latency_ms"
+SHORTFALL: Final = 0.05
+"""A chain falls behind if its throughput lacks this share of the load, beyond the scatter of random arrivals."""
+CLEAR_SHORTFALL: Final = 0.12
+"""A smaller shortfall may be that of an unlucky run, so a higher load has to confirm it."""
+LEAST_GROWTH: Final = 0.01
+"""A chain also falls behind if its backlog grows significantly, and by this share of the load. Where each replica has a
+queue of its own, as in a DAG, the slowest one overflows long before the total throughput shows it."""
+BELOW: Final = 0.9
+ABOVE: Final = 1.2
+"""The loads that test a supposed knee, as multiples of it. The curve has both, and can reuse their runs."""
+BRACKET: Final = 1.15
+"""The search ends when a load that fails is at most this many times one that is carried."""
+_SLACK: Final = 1.04
+"""The factor by which two measurements of one capacity may differ."""
+WIDE_STEP: Final = 4
+"""The factor between a load and the next, as long as nothing tells where the knee is."""
+
+
+def throughput_of(row: Row) -> float:
+    return row.numbers.get(THROUGHPUT, 0.0) if row.ok else 0.0
+
+
+@dataclass(frozen=True)
+class Trial:
+    """A run at `rate` transactions per second, which lasted `duration_s` or counted blocks within that limit."""
+
+    rate: float
+    duration_s: float
+    row: Row
+
+    @property
+    def throughput(self) -> float:
+        """The steady throughput, without the excess of a backlog that drains."""
+        return min(throughput_of(self.row), self.rate)
+
+    @property
+    def is_carried(self) -> bool:
+        growth_per_s = self.row.numbers.get("workload.backlog_growth_per_s", 0.0)
+        return not self.lacks(SHORTFALL) and not (self.row.overloaded and growth_per_s > LEAST_GROWTH * self.rate)
+
+    def lacks(self, share: float) -> bool:
+        """Return True if the throughput is below the load by more than `share` and two standard deviations."""
+        offered = self.row.numbers.get("workload.submitted_per_s")
+        if not offered or not self.throughput:
+            return True
+        # The load is a Poisson count over the whole run, and the throughput one over its last two thirds.
+        deviation = math.sqrt(0.5 / (offered * self.row.numbers["engine.virtual_s"]))
+        return throughput_of(self.row) < (1 - share - 2 * deviation) * offered
+
+
+@dataclass(frozen=True)
+class Bracket:
+    """The trials on both sides of the knee."""
+
+    carried: Trial | None
+    """The highest load that was carried."""
+    failed: list[Trial]
+    """The higher loads, from the lowest up. A failure below `carried` has been refuted."""
+
+    @classmethod
+    def of(cls, trials: Iterable[Trial]) -> Bracket:
+        ordered = sorted(trials, key=lambda each: each.rate)
+        carried = next((each for each in reversed(ordered) if each.is_carried), None)
+        return cls(carried, [each for each in ordered if carried is None or each.rate > carried.rate])
+
+    @property
+    def throughput(self) -> float:
+        """The higher throughput of the two trials next to the knee."""
+        return max((each.throughput for each in (self.carried, *self.failed[:1]) if each), default=0.0)
+
+    def choose_rate(self, growth: float) -> float | None:
+        """Return the next load to try, or None if the knee is known. It rises by `growth` until one has failed."""
+        low = self.carried.rate if self.carried else 0.0
+        if not self.failed:
+            return growth * low
+        high, plateau = self.failed[0].rate, self._find_plateau()
+        if plateau and low * _SLACK < BELOW * plateau:
+            return max(BELOW * plateau, 0.0 if low else high / WIDE_STEP)
+        if not low:
+            return high / (2 if self.throughput else WIDE_STEP)
+        if high <= BRACKET * low or high <= _SLACK * ABOVE * plateau:
+            return None if self._is_confirmed() else ABOVE * high
+        return ABOVE * plateau if plateau else math.sqrt(low * high)
+
+    def _find_plateau(self) -> float:
+        """Return the throughput under overload if it may be the capacity, and otherwise 0.
+
+        It is not if an overload lowers it, as when batches starve the votes, or raises it, as when the fast replicas of
+        a DAG go on while the slow ones fall behind.
+        """
+        first, *others = (each.throughput for each in self.failed[:2])
+        if self.carried and first * _SLACK < self.carried.throughput:
+            return 0.0
+        return first if all(first / _SLACK <= each <= first * _SLACK for each in others) else 0.0
+
+    def _is_confirmed(self) -> bool:
+        """Return True if the lowest failure is clear, or if a load not far above it has failed too."""
+        first, *others = self.failed
+        return first.lacks(CLEAR_SHORTFALL) or any(each.rate <= ABOVE**2 * first.rate for each in others)
