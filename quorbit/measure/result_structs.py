@@ -56,8 +56,8 @@ class AtMost(NamedTuple):
 class OutOf(NamedTuple):
     """An annotation for a statistic that covers only finished items, such as the latency of committed transactions.
 
-    `key` names the metric that counts all items, finished or not. `things` is the items' name in reports, such as
-    "transactions".
+    `key` names the metric that counts all items, finished or not; with a leading dot, an attribute of the same struct.
+    `things` is the items' name in reports, such as "transactions".
     """
 
     key: str

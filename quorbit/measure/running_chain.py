@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import numpy as np
 
 from quorbit.consensus.replica import Checkpoints
+from quorbit.measure.client_latency import ClientMetrics
 from quorbit.measure.confirmation import LatencyParts
 from quorbit.measure.result_structs import LESS, MORE, NEITHER, OF_TRANSACTIONS, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, summary
@@ -40,6 +41,11 @@ class RunningChain(ReportPart, frozen=True, kw_only=True):
     """`workload.confirmation_ms` after the warm-up."""
     median_parts_ms: Annotated[LatencyParts | None, Unit("ms"), LESS] = None
     """`workload.median_parts_ms` after the warm-up."""
+    by_client: Mapping[str, ClientMetrics] | None = None
+    """The latency of each client, by the number of its `[[client]]` table. A study keeps the clients 0 to 99. Only with
+    clients."""
+    slowest_client: ClientMetrics | None = None
+    """The client with the highest median latency, or one of whose transactions none became final. Only with clients."""
     depth: Annotated[int | None, Unit("blocks"), NEITHER] = None
     """Depth at which a block counts as final, itself included. It is a setting; only for longest chains."""
 

@@ -15,6 +15,7 @@ from quorbit.measure.statistics import NORMAL_95, Summary, median_width
 from quorbit.measure.throughput import format_growth
 from quorbit.node.transactions.client_intake import KINDS
 from quorbit.report.chain_sentences import real_chain_rows
+from quorbit.report.client_rows import MOST_IN_DETAIL, client_rows
 from quorbit.report.head_sentences import head_row
 from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import (
@@ -441,6 +442,8 @@ def _add_workload(table: Table, result: Result) -> None:
             f"{describe_throughput(result)}, "
             f"{number(rate * transaction_bytes / 1e6)} MB/s{_of_all_sent(workload.goodput_share)}",
         )
+    for name, text in client_rows(result, MOST_IN_DETAIL):
+        table.add_row(name, text)
     if result.application is not None:
         table.add_row("Application", describe_application(result.application))
     for name, text in membership_rows(result):

@@ -19,6 +19,7 @@ from quorbit.report.answer import (
     shown_propagation,
     violation_text,
 )
+from quorbit.report.client_rows import MOST_IN_SUMMARY, client_rows
 from quorbit.report.committee_table import committee_table
 from quorbit.report.cross_check_sentences import full_run_options, summarise_cross_check
 from quorbit.report.membership_rows import membership_rows
@@ -106,6 +107,7 @@ def _measurements(result: Result) -> Iterator[tuple[str, str]]:
         yield "Confirmation", describe(result.running.confirmation_ms)
     if parts := client_wait_parts(result):
         yield "Parts of the median", ", ".join(f"{label} {time_text(ms)}" for _, label, ms in parts)
+    yield from client_rows(result, MOST_IN_SUMMARY)
     if result.application is not None:
         yield "Application", describe_application(result.application)
     yield from membership_rows(result)

@@ -13,6 +13,7 @@ import numpy as np
 from quorbit.bounds.compare import BlockBounds
 from quorbit.bounds.zero_load import FAR
 from quorbit.measure.block_log import NOT_YET
+from quorbit.measure.latency_windows import LatencyWindow
 from quorbit.measure.message_recorder import Disturbance
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.protocol_values import ValueSeries
@@ -106,6 +107,14 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
         "to leave the committee, or the run ended.",
         "value": "The number.",
     },
+    "transactions": {
+        "begin_ns": "Start of the window. A run has 25 to 200; those in which nothing was submitted have no row.",
+        "end_ns": "End of the window.",
+        "submitted": "Number of transactions that were submitted in the window.",
+        "final": "Number of these that the median replica committed. The others were dropped, or are still pending.",
+        "median_ns": "Median time from submission to that commit; null if none became final.",
+        "longest_ns": "Longest such time; null if none became final.",
+    },
     "records": {
         "replica": "Replica that the event is about.",
         "record": "The event as its node logged it, in MessagePack; `quorbit trace` reads it.",
@@ -162,6 +171,13 @@ def arrivals_table(metrics: BlockMetrics) -> Table:
         pa.array(held, mask=held == NOT_YET),
         pa.array(committed, mask=committed == NOT_YET),
     )
+
+
+def transactions_table(windows: Sequence[LatencyWindow]) -> Table:
+    import pyarrow as pa
+
+    columns = ([getattr(each, name) for each in windows] for name in COLUMNS["transactions"])
+    return _table("transactions", *(pa.array(column, pa.int64()) for column in columns))
 
 
 def links_table(carried: NetworkUsage) -> Table:

@@ -16,7 +16,7 @@ from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.reversals import revenue
 from quorbit.measure.running_chain import measure_running_chain, warm_up_s_of
 from quorbit.measure.statistics import wilson
-from quorbit.result.columns import messages_table, values_table
+from quorbit.result.columns import messages_table, transactions_table, values_table
 from quorbit.result.outcome import beside_main_chain, decide_outcome
 from quorbit.result.stored_run import LazyTable
 from quorbit.stored_format import Migration, unchanged
@@ -240,6 +240,6 @@ MIGRATIONS: Final[Mapping[int, Migration]] = {
     8: _with_stale_blocks,
     9: lambda found: _with_most_utilised_link(found) | {"values": values_table({})},
     10: unchanged,
-    11: _with_estimates,
+    11: lambda found: _with_estimates(found) | {"transactions": transactions_table([])},
 }
 """Maps each earlier version of the result format to the function that upgrades it by one version."""

@@ -33,6 +33,7 @@ _NEVER_NULL: Final[Mapping[str, tuple[str, ...]]] = {
         *("final", "recorded", "stale"),
     ),
     "arrivals": ("row", "replica"),
+    "transactions": ("begin_ns", "end_ns", "submitted", "final"),
     "links": ("from", "to", "messages", "bytes"),
     "loads": ("link", "begin_ns", "end_ns", "messages", "bytes"),
     "replicas": ("replica", "endpoint", "weight", "honest", "final_blocks"),

@@ -59,6 +59,8 @@ class Label:
     values: Mapping[str, str] = field(default_factory=dict, hash=False)
     """Display names of values, such as `{"pbft": "PBFT"}`. They must make sense without the label. A boolean key uses
     the entries "true" and "false". Other values are shown with spaces for underscores."""
+    items: tuple[str, ...] = ()
+    """The names of the items of a list whose positions have a meaning, such as a window's begin and end."""
 
     @property
     def heading(self) -> str:
@@ -186,5 +188,11 @@ def find_label(table: type[BaseModel], key: str) -> Label:
     without_name = ([*plain[:index], *plain[index + 1 :]] for index in range(1, len(plain) - 1))
     for candidate in (plain, *(() if "parameters" in plain else without_name)):
         if (label := labels.get(".".join(candidate))) is not None:
-            return label
+            return _of_item(label, parts[-1])
     return label_from_name(plain[-1])
+
+
+def _of_item(label: Label, last_part: str) -> Label:
+    """Return the label of one item if a key ends in its index, as `window_s.1` does. Otherwise return `label`."""
+    names = {str(index): name for index, name in enumerate(label.items)}
+    return replace(label, text=names[last_part], items=()) if last_part in names else label

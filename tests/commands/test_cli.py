@@ -408,6 +408,7 @@ def test_a_run_prints_a_table_and_leaves_its_artefacts(capsys, tiny, tmp_path, m
         "replicas.parquet",
         "result.json",
         "scenario.toml",
+        "transactions.parquet",
         "values.parquet",
     ]
 

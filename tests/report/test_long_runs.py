@@ -77,7 +77,7 @@ def test_a_table_has_one_unit_that_its_head_names(runs: dict[str, Result]) -> No
 def test_axes_have_the_unit_of_their_range_and_ticks_of_a_clock(runs: dict[str, Result]) -> None:
     plot = runs["hotstuff"].plot
     figures = {name: getattr(plot, name)().axes[0] for name in ("finality", "propagation", "blocks")}
-    along = {name: axes.get_xlabel() for name, axes in figures.items()}
+    along = {name: axes.figure.axes[-1].get_xlabel() for name, axes in figures.items()}
     assert along == {
         "finality": "Time since proposal (h)",
         "propagation": "Time since proposal (min)",

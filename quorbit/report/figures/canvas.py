@@ -164,6 +164,17 @@ def new_figure(width_in: float, height_in: float, *, left_in: float = _MARGINS_I
     return figure, figure.add_axes((left_in / width_in, bottom / height_in, *size))
 
 
+def add_axes_below(axes: Axes, more_in: float) -> Axes:
+    """Add axes with the same x-axis below a figure's only axes. The figure grows by `more_in` inches."""
+    figure = axes.get_figure()
+    assert isinstance(figure, Figure)
+    _, _, top, bottom = _MARGINS_IN
+    _extend_bottom(figure, more_in)
+    axes.tick_params(labelbottom=False)
+    place, height_in = axes.get_position(), figure.get_figheight()
+    return figure.add_axes((place.x0, bottom / height_in, place.width, (more_in - top) / height_in), sharex=axes)
+
+
 def series_style(colour: int, marker: int, dashes: int) -> dict[str, Any]:
     """Return the looks of a data series, from the numbers of its colour, marker and dash pattern. Each wraps around."""
     return {
@@ -261,8 +272,7 @@ def add_legend(axes: Axes, entries: Mapping[str, Artist], **looks: Any) -> Legen
     assert isinstance(figure, Figure)
     marks = list(entries.values())
     legend = partial(axes.legend, marks, legend_labels(entries), **looks)
-    above = legend(ncols=len(marks), loc="lower right", bbox_to_anchor=(1.0, 1.0))
-    if above.get_window_extent().x0 > axes.title.get_window_extent().x1:
+    if (above := _add_legend_above(axes, entries, **looks)) is not None:
         return above
     corner = (0.1 / figure.get_figwidth(), 0.0)
     for columns in range(len(marks), 0, -1):
@@ -271,6 +281,26 @@ def add_legend(axes: Axes, entries: Mapping[str, Artist], **looks: Any) -> Legen
             _extend_bottom(figure, below.get_window_extent().height / figure.dpi)
             break
     return below
+
+
+def _add_legend_above(axes: Axes, entries: Mapping[str, Artist], **looks: Any) -> Legend | None:
+    """Add a one-row legend beside the title of the axes. Return None, and add nothing, if it does not fit."""
+    place = {"ncols": len(entries), "loc": "lower right", "bbox_to_anchor": (1.0, 1.0)}
+    legend = axes.legend(list(entries.values()), legend_labels(entries), **place, **looks)
+    if legend.get_window_extent().x0 > axes.title.get_window_extent().x1:
+        return legend
+    legend.remove()
+    return None
+
+
+def add_legends(panels: Mapping[Axes, Mapping[str, Artist]]) -> None:
+    """Add a legend above each of a figure's stacked panels. Those that do not fit there share one below the figure."""
+    *upper, lowest = panels
+    left_over: dict[str, Artist] = {}
+    for axes in upper:
+        if _add_legend_above(axes, panels[axes]) is None:
+            left_over |= panels[axes]
+    add_legend(lowest, left_over | dict(panels[lowest]))
 
 
 @styled

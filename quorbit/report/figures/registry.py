@@ -82,8 +82,9 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
         is_informative=lambda result: len(result.replicas) > 1,
     ),
     "blocks": FigureEntry(
-        "Block latency over time",
-        "The latency of each block, against the time of its proposal.",
+        "Latency over time",
+        "The latency of each block, against the time of its proposal. Below it, if transactions have submission times, "
+        "is their latency against that time. Shading from the top is the share of them that did not become final.",
         blocks,
         lambda result: len(result.blocks) > 0,
         blocks_summary,

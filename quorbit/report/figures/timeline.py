@@ -19,7 +19,8 @@ from quorbit.report.figures.canvas import (
     LOST,
     PAPER,
     VOTE,
-    add_legend,
+    add_axes_below,
+    add_legends,
     fault_spans_s,
     label_faults,
     new_figure,
@@ -28,12 +29,18 @@ from quorbit.report.figures.canvas import (
     styled,
 )  # fmt: skip
 from quorbit.report.figures.scales import LOG_SCALE_RATIO, format_axis_ticks, limits_for_equal_values, with_unit
+from quorbit.report.figures.transaction_latency import (
+    LATENCY_PANEL_IN,
+    draw_transaction_latency,
+    transaction_latency_summary,
+)
 from quorbit.report.membership_rows import epoch_starts_s
 from quorbit.report.number_format import counted, format_seconds, format_time_range
 from quorbit.result.outcome import on_main_chain, unsent_blocks
 from quorbit.time_units import clock_unit, format_duration, unit_of
 
 if TYPE_CHECKING:
+    from matplotlib.artist import Artist
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
@@ -59,7 +66,10 @@ LONG_PAUSE: Final = 0.25
 
 @styled
 def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
-    """Draw each block's latency against the time of its proposal, with faults, view changes and link changes."""
+    """Draw each block's latency against the time of its proposal, with faults, view changes and link changes.
+
+    A run with transactions has their latency in a second panel.
+    """
     figure, axes = new_figure(width_in, 2.7)
     at_s, took_ms = block_durations(result)
     tree = block_tree(result)
@@ -98,9 +108,21 @@ def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
     if result.engine.lead_in_s:
         axes.axvspan(0, result.engine.lead_in_s / clock.s, color=DIM, alpha=0.14, lw=0, label="lead-in")
     since = f" since {flown_s:,.10g} s of flight" if (flown_s := result.scenario.flown_s) else ""
-    axes.set_xlabel(f"Time{since} ({clock.name})")
-    _legend(axes)
+    panels = [axes, _add_transactions(axes, result)] if len(result.transactions) else [axes]
+    panels[-1].set_xlabel(f"Time{since} ({clock.name})")
+    _legend(*panels)
     return figure
+
+
+def _add_transactions(above: Axes, result: Result) -> Axes:
+    """Add the panel of transaction latency below that of the blocks, with the same faults and lead-in."""
+    axes, clock = add_axes_below(above, LATENCY_PANEL_IN), clock_unit(result.engine.virtual_s)
+    draw_transaction_latency(axes, result.transactions, clock)
+    edges_s = np.array(fault_spans_s(result.faults, result.engine.virtual_s)).ravel()
+    axes.vlines(edges_s / clock.s, 0, 1, color=LOST, alpha=0.4, lw=0.7, transform=axes.get_xaxis_transform())
+    if result.engine.lead_in_s:
+        axes.axvspan(0, result.engine.lead_in_s / clock.s, color=DIM, alpha=0.14, lw=0)
+    return axes
 
 
 def block_durations(result: Result) -> tuple[FloatArray, FloatArray]:
@@ -191,14 +213,22 @@ def _times_s(result: Result, event: str) -> FloatArray:
     return np.unique(at_ns) / SECOND_NS
 
 
-def _legend(axes: Axes) -> None:
-    """Add a legend of the markers that appear in the figure."""
+def _legend(*panels: Axes) -> None:
+    """Give each panel a legend of the markers that appear in it."""
+    add_legends({axes: _legend_entries(axes) for axes in panels})
+
+
+def _legend_entries(axes: Axes) -> dict[str, Artist]:
     handles, names = axes.get_legend_handles_labels()
     shown = zip(names, handles, strict=True)
-    add_legend(axes, {name: each for name, each in shown if not isinstance(each, Line2D) or np.size(each.get_xdata())})
+    return {name: each for name, each in shown if not isinstance(each, Line2D) or np.size(each.get_xdata())}
 
 
 def blocks_summary(result: Result) -> str:
+    return f"{_describe_blocks(result)} {transaction_latency_summary(result)}".strip()
+
+
+def _describe_blocks(result: Result) -> str:
     _, took_ms = block_durations(result)
     discarded = _is_discarded(result)
     known, stale = took_ms[np.isfinite(took_ms)], block_tree(result).stale[np.isinf(took_ms) & ~discarded]

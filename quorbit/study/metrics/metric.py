@@ -152,8 +152,13 @@ class Metric:
         """
         if _is_formula(self.key):
             return tuple({each[0]: each for part in self._formula[1].values() for each in part.among}.values())
-        own = f"{self.key.rpartition('.')[0]}.count"
-        return tuple((each.got or own, each) for each in self._definition.among)
+        summary = self.key.rpartition(".")[0]
+        struct = summary.rpartition(".")[0]
+        pairs = []
+        for each in self._definition.among:
+            total = struct + each.key if each.key.startswith(".") else each.key
+            pairs.append((each.got or f"{summary}.count", each._replace(key=total)))
+        return tuple(pairs)
 
     @property
     def misses_stops(self) -> bool:

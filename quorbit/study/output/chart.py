@@ -1,4 +1,4 @@
-"""The figure of a study: a panel for each metric, the legend above them, and what its symbols mean below."""
+"""The figure of a study: a panel for each kind of metric, the legend above them, and what its symbols mean below."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.study.design.factors import AxisScale
 from quorbit.study.findings import Findings
 from quorbit.study.metrics.metric import Metric
-from quorbit.study.output.panels import THEORY, Panel, style_of
+from quorbit.study.output.panels import THEORY, Panel, group_like_metrics, style_of
 from quorbit.study.output.tornado import draw_tornado
 
 PHONE_IN: Final = 3.7
@@ -65,16 +65,20 @@ def chart(
     findings = findings.for_people()
     if findings.sensitivity:
         return draw_tornado(findings, width_in, x_scale or findings.x_scale, footnotes=footnotes)
-    design, shown = findings.design, findings.shown
+    design = findings.design
     curves = findings.x is not None or design.axis.numeric
+    shown = group_like_metrics(findings, curves=curves)
     names, names_in = shorten_labels([design.axis.levels[level].text for level in findings.level_order], width_in)
-    columns = max(1, min(len(shown), int(width_in / CURVES_IN if curves else (width_in - names_in - 0.2) / DOTS_IN)))
+    likes = max(map(len, shown))
+    dots_in = DOTS_IN if likes == 1 else CURVES_IN  # for the legend
+    columns = max(1, min(len(shown), int(width_in / CURVES_IN if curves else (width_in - names_in - 0.2) / dots_in)))
     rows = math.ceil(len(shown) / columns)
     columns = math.ceil(len(shown) / rows)
     if curves:
         panel_in = min(max(0.62 * width_in / columns, 2.3), 3.4)
     else:
-        panel_in = 0.65 + len(names) * max(0.26, 0.1 + 0.075 * len(design.groups()))
+        panel_in = 0.65 + len(names) * max(0.26, 0.1 + 0.075 * len(design.groups()) * likes)
+    panel_in += LINE_IN * likes if likes > 1 else 0.0
     entries = _legend_entries(findings, width_in, curves=curves)
     per_line = max(1, int((width_in - 0.1) / (0.55 + 0.9 * LETTER_IN * max(map(len, entries), default=0))))
     # Only a bare quantity, such as "10 MB", needs its key named.
@@ -87,8 +91,8 @@ def chart(
     height_in = legend_in + rows * panel_in + notes_in
     layout = ConstrainedLayoutEngine(rect=(0, notes_in / height_in, 1, rows * panel_in / height_in), w_pad=0.06)
     figure = Drawing(figsize=(width_in, height_in), layout=layout)
-    for index, (name, measure) in enumerate(shown.items()):
-        panel = Panel(figure.add_subplot(rows, columns, index + 1), findings, name, measure)
+    for index, measures in enumerate(shown):
+        panel = Panel(figure.add_subplot(rows, columns, index + 1), findings, measures)
         scales = x_scale or findings.x_scale, y_scale or findings.y_scale
         if curves:
             panel.draw_curves(*scales)

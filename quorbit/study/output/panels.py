@@ -7,16 +7,20 @@ import textwrap
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from matplotlib.lines import Line2D
 from matplotlib.text import Annotation
 from matplotlib.ticker import FuncFormatter, LogLocator, MaxNLocator, NullLocator
 from matplotlib.transforms import ScaledTranslation
 
-from quorbit.report.figures.canvas import DIM, PAPER, RULE, SERIES, series_style
+from quorbit.report.figures.canvas import DIM, PAPER, RULE, SERIES, legend_labels, series_style, shorten_labels
+from quorbit.scenario.labels import PERCENT
 from quorbit.study.design.factors import AxisScale, Design
 from quorbit.study.findings import Findings, Measure
+from quorbit.study.metrics.families import family_of, label_family
 from quorbit.study.metrics.metric import SUCCESS, Metric
+from quorbit.study.metrics.units import DisplayUnit
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -29,6 +33,10 @@ DECADES: Final = 20
 DODGE_PT: Final = 3.0
 """The sideways distance between a few curves, so that their error bars do not hide each other."""
 MOST_TICKS: Final = 7
+MOST_DASHES: Final = 3
+"""Like metrics of several series share a panel only if there are at most this many of either."""
+_LEGEND_FIGURE_IN: Final = 5.2
+"""Names of like metrics are shortened as labels in a figure of this width are, so that they fit a paper's column."""
 MARK_GAP: Final = 0.07
 """The smallest distance between two equal footnote marks, as a share of the panel's size."""
 
@@ -54,82 +62,141 @@ def style_of(design: Design, series: int, *, line: bool) -> dict[str, Any]:
     return series_style(colour, series, dashes) | ({} if line else {"linestyle": ""})
 
 
+def group_like_metrics(findings: Findings, *, curves: bool) -> list[dict[str, Measure]]:
+    """Divide the shown metrics into panels. Like metrics share one, if their series can still be told apart."""
+    design, families = findings.design, dict[str, dict[str, Measure]]()
+    for name, measure in findings.shown.items():
+        families.setdefault(family_of(Metric(measure.metric)), {})[name] = measure
+    most = len(SERIES)  # a colour for each metric
+    if len(design.groups()) > 1:  # colours are taken, and only curves have dashes
+        has_dashes_left = curves and design.axis.numeric and len(design.others) == 1
+        most = MOST_DASHES if has_dashes_left and len(design.groups()) <= MOST_DASHES else 1
+    panels: dict[tuple[str, str], dict[str, Measure]] = {}
+    for name, measure in findings.shown.items():
+        family = family_of(Metric(measure.metric))
+        apart = name if len(families[family]) > most else ""
+        panels.setdefault((family, apart), {})[name] = measure
+    return list(panels.values())
+
+
+class _Series(NamedTuple):
+    """The values of one metric in the `variants` of one curve."""
+
+    measure: Measure
+    variants: Sequence[str]
+    style: dict[str, Any]
+
+
 @dataclass(frozen=True)
 class Panel:
-    """One subplot of a study's figure: the metric `measure`, under the heading `name`."""
+    """One subplot of a study's figure: a metric or several like ones, by their headings."""
 
     axes: Axes
     findings: Findings
-    name: str
-    measure: Measure
+    measures: Mapping[str, Measure]
 
     def draw_curves(self, x_scale: AxisScale, y_scale: AxisScale) -> None:
-        """Plot this panel's metric on the y-axis, with one curve per data series."""
-        axes, design, points = self.axes, self.findings.design, self.measure.points
-        heading, unit = self.measure.display(self.name)
-        ys = _read_places(self.measure, unit.size)
+        """Plot this panel's metrics on the y-axis, with one curve per data series."""
+        axes, design = self.axes, self.findings.design
+        heading, unit = self._display()
         xs = self._set_key_axis(x_scale) if self.findings.x is None else self._set_metric_axis(self.findings.x, x_scale)
         theory: dict[Line, str] = {}
-        series = len(design.groups())
-        for index, group in enumerate(design.groups()):
-            style = style_of(design, index, line=design.axis.numeric)
-            hides_bars = self.findings.x is None and series <= 4 and self.findings.repetitions > 1
-            shift_pt = DODGE_PT * (index - (series - 1) / 2) if hides_bars else 0.0
-            places = {name: (xs[name], ys[name]) for name in group if name in xs and name in ys}
-            self._draw_series(places, style, shift_pt, self._join(group, {name: y[0] for name, y in ys.items()}, xs))
-            predicted = {name: value / unit.size for name in group if (value := points[name].predicted)}
-            known = self._join(group, predicted, xs)
+        drawn = self._places_of_family(unit)
+        all_series = self._list_series(line=design.axis.numeric)
+        hides_bars = self.findings.x is None and len(all_series) <= 4 and self.findings.repetitions > 1
+        for index, series in enumerate(all_series):
+            ys, points = _read_places(series.measure, unit.size), series.measure.points
+            shift_pt = DODGE_PT * (index - (len(all_series) - 1) / 2) if hides_bars else 0.0
+            places = {name: (xs[name], ys[name]) for name in series.variants if name in xs and name in ys}
+            self._draw_series(series, places, shift_pt, _join(series, {name: y[0] for name, y in ys.items()}, xs))
+            predicted = {name: value / unit.size for name in series.variants if (value := points[name].predicted)}
+            known = _join(series, predicted, xs)
             if any(point is not _GAP for point in known) and design.axis.numeric:
                 # A line that holds for series of several colours must not seem to belong to one of them.
-                is_own = design.others and theory.get(known, style["color"]) == style["color"]
-                theory[known] = style["color"] if is_own else DIM
+                colour = series.style["color"]
+                is_own = (design.others or len(self.measures) > 1) and theory.get(known, colour) == colour
+                theory[known] = colour if is_own else DIM
         for line, colour in theory.items():
             axes.plot(*zip(*line, strict=True), color=colour, zorder=1, **THEORY)
-        _scale_values(
-            axes, "y", self.measure, [*ys.values(), *((y, y, y) for line in theory for _, y in line if y > 0)], y_scale
-        )
+        drawn += [(y, y, y) for line in theory for _, y in line if y > 0]
+        _scale_values(axes, "y", all_series[0].measure, drawn, y_scale)
         axes.set_ylabel(textwrap.fill(heading, 28), labelpad=4)
         axes.spines["left"].set_visible(True)
         _thin_marks(axes)
+        self._name_metrics(line=design.axis.numeric)
 
     def draw_categories(self, names: Sequence[str], scale: AxisScale) -> None:
-        """Draw this panel's metric as a dot plot, with one row for each of `names` and one dot per series."""
+        """Draw this panel's metrics as a dot plot, with one row for each of `names` and one dot per series."""
         axes, design, order = self.axes, self.findings.design, self.findings.level_order
-        heading, unit = self.measure.display(self.name)
-        xs, groups = _read_places(self.measure, unit.size), design.groups()
-        for index, group in enumerate(groups):
-            shift = min(0.25, 0.8 / len(groups)) * (index - (len(groups) - 1) / 2)
-            rows = {name: order.index(design.variants[name][design.main]) + shift for name in group if name in xs}
-            places = {name: (xs[name], (row, row, row)) for name, row in rows.items()}
-            self._draw_series(places, style_of(design, index, line=False))
+        heading, unit = self._display()
+        drawn = self._places_of_family(unit)
+        all_series = self._list_series(line=False)
+        for index, series in enumerate(all_series):
+            xs = _read_places(series.measure, unit.size)
+            shift = min(0.25, 0.8 / len(all_series)) * (index - (len(all_series) - 1) / 2)
+            rows = {name: order.index(design.variants[name][design.main]) + shift for name in series.variants}
+            places = {name: (xs[name], (row, row, row)) for name, row in rows.items() if name in xs}
+            self._draw_series(series, places)
         for row in range(1, len(order)):
             axes.axhline(row - 0.5, color=RULE, linewidth=0.6, zorder=0)
         axes.grid(visible=False, axis="y")
         axes.set_yticks(range(len(order)), names)
         axes.set_ylim(len(order) - 0.5, -0.5)
-        _scale_values(axes, "x", self.measure, list(xs.values()), scale)
+        _scale_values(axes, "x", all_series[0].measure, drawn, scale)
         axes.set_xlabel(textwrap.fill(heading, 26) if len(self.findings.shown) > 1 else heading, loc="center")
+        self._name_metrics(line=False)
 
-    def _join(self, curve: Sequence[str], ys: Mapping[str, float], xs: Mapping[str, Place]) -> Line:
-        """Return the line through a curve's variants. It breaks at one without a value, or whose chain stopped.
+    def _display(self) -> tuple[str, DisplayUnit]:
+        """Return the heading and the unit of the axis of values."""
+        (name, first), *others = self.measures.items()
+        if not others:
+            return first.display(name)
+        label = label_family(Metric(first.metric))
+        unit = DisplayUnit(1.0, label.unit)  # a heading that the user wrote may name this unit
+        if label.unit == PERCENT or all(name == each.label for name, each in self.measures.items()):
+            means = [point.mean for each in self.measures.values() for point in each.variants]
+            unit = DisplayUnit.of(label.unit, [mean for mean in means if mean is not None])
+        return unit.heading(label.text), unit
 
-        Such a chain's times are those from before it stopped, and would look like a gain.
-        """
-        stopped = {name for each in self.measure.caveats if each.kind == "stopped" for name in each.variants}
-        stopped |= {point.name for point in self.measure.variants if point.unranked and self.measure.metric != SUCCESS}
-        joined = (ys.keys() & xs.keys()) - stopped
-        return tuple((xs[name][0], ys[name]) if name in joined else _GAP for name in curve)
+    def _places_of_family(self, unit: DisplayUnit) -> list[Place]:
+        """Return the values that the axis must cover. Like metrics have one scale, even in separate panels."""
+        family = family_of(Metric(next(iter(self.measures.values())).metric))
+        likes = [each for each in self.findings.shown.values() if family_of(Metric(each.metric)) == family]
+        return [place for each in likes for place in _read_places(each, unit.size).values()]
+
+    def _list_series(self, *, line: bool) -> list[_Series]:
+        found = []
+        for number, measure in enumerate(self.measures.values()):
+            for index, group in enumerate(self.findings.design.groups()):
+                style = style_of(self.findings.design, index, line=line) | self._style_of_metric(number, line=line)
+                found.append(_Series(measure, group, style))
+        return found
+
+    def _style_of_metric(self, number: int, *, line: bool) -> dict[str, Any]:
+        """Return what tells like metrics apart: their dashes if there are several series, or else all their looks."""
+        if len(self.measures) == 1:
+            return {}
+        style = series_style(number, number, number)
+        if len(self.findings.design.groups()) > 1:
+            return {"linestyle": style["linestyle"]}
+        return style if line else style | {"linestyle": ""}
+
+    def _name_metrics(self, *, line: bool) -> None:
+        """Add a legend of like metrics above the panel."""
+        if len(self.measures) == 1:
+            return
+        names = [Metric(each.metric).label.text if name == each.label else name for name, each in self.measures.items()]
+        styles = [{"color": DIM} | self._style_of_metric(number, line=line) for number in range(len(names))]
+        labels = legend_labels(shorten_labels(names, _LEGEND_FIGURE_IN)[0])
+        marks = [Line2D([], [], **style) for style in styles]
+        self.axes.legend(marks, labels, loc="lower right", bbox_to_anchor=(1, 1), handlelength=2.4, labelspacing=0.3)
 
     def _draw_series(
-        self,
-        places: Mapping[str, tuple[Place, Place]],
-        style: Mapping[str, Any],
-        shift_pt: float = 0.0,
-        line: Line = (),
+        self, series: _Series, places: Mapping[str, tuple[Place, Place]], shift_pt: float = 0.0, line: Line = ()
     ) -> None:
-        axes, symbols, colour = self.axes, self.findings.marks, style["color"]
+        axes, symbols, style, colour = self.axes, self.findings.marks, series.style, series.style["color"]
         earlier = {*axes.lines, *axes.collections}
-        measures = [self.measure, *filter(None, [self.findings.x])]
+        measures = [series.measure, *filter(None, [self.findings.x])]
         if style["linestyle"] and places:
             axes.plot(*zip(*line, strict=True), **{**style, "marker": ""})
         for name, (x, y) in places.items():
@@ -169,6 +236,18 @@ class Panel:
             axes.set_xticks(values, ticks)
         axes.set_xlabel(label.heading, loc="center")
         return {name: (at := values[each[design.main]], at, at) for name, each in design.variants.items()}
+
+
+def _join(series: _Series, ys: Mapping[str, float], xs: Mapping[str, Place]) -> Line:
+    """Return the line through a curve's variants. It breaks at one without a value, or whose chain stopped.
+
+    Such a chain's times are those from before it stopped, and would look like a gain.
+    """
+    measure = series.measure
+    stopped = {name for each in measure.caveats if each.kind == "stopped" for name in each.variants}
+    stopped |= {point.name for point in measure.variants if point.unranked and measure.metric != SUCCESS}
+    joined = (ys.keys() & xs.keys()) - stopped
+    return tuple((xs[name][0], ys[name]) if name in joined else _GAP for name in series.variants)
 
 
 def _thin_marks(axes: Axes) -> None:

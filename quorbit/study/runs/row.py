@@ -6,6 +6,7 @@ import errno
 import os
 import re
 from collections.abc import Mapping, Sequence
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
@@ -40,6 +41,8 @@ PROCESS_DIED: Final = "the process that ran it has ended, or was out of memory"
 """The error text of a run whose process was killed. It must not change, because it identifies such runs in
 old files."""
 OUT_OF_MEMORY: Final = "it did not finish, because its memory reached the limit; use fewer --workers, or shorter runs"
+MOST_CLIENTS: Final = 100
+"""Number of clients whose own metrics a row keeps. Each adds about ten columns to a study's table of runs."""
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True):
@@ -257,8 +260,15 @@ def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
         digest=result.digest,
         cpu_s=result.engine.cpu_s,
         batched=result.engine.is_batched,
-        numbers=dict(flat_numbers(result.to_dict() | {SUCCESS: judge_success(result)})),
+        numbers=dict(flat_numbers(_with_few_clients(result).to_dict() | {SUCCESS: judge_success(result)})),
     )
+
+
+def _with_few_clients(result: Result) -> Result:
+    if result.running.by_client is None:
+        return result
+    kept = dict(islice(result.running.by_client.items(), MOST_CLIENTS))
+    return msgspec.structs.replace(result, running=msgspec.structs.replace(result.running, by_client=kept))
 
 
 def _last_final_s(result: Result) -> float:
