@@ -165,7 +165,8 @@ def _lengthen(
     waiting = {name: max(each, duration_for_handovers_s(sweep.variants[name])) for name, each in first_s.items()}
     while waiting:
         full = {name: sweep.variants[name].duration_s for name in waiting}
-        found |= {name: each if each < 0.75 * full[name] else full[name] for name, each in waiting.items()}
+        for name, duration_s in waiting.items():
+            found[name] = duration_s if duration_s < 0.75 * full[name] else full[name]
         trials = _with_durations(sweep, {name: found[name] for name in waiting if found[name] < full[name]})
         rows = run(replace(sweep, variants=trials).jobs(1)) if trials else ()
         needed_s = {row.variant: max(_find_needs_s(row, metric, share), default=0.0) for row in rows}

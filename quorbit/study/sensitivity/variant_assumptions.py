@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from quorbit.network.tables.text_files import describe_files
-from quorbit.scenario import Scenario, Walker
+from quorbit.scenario import CommitteeTable, Scenario, Walker
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.name_lookup import GROUND, LABORATORY, TERRESTRIAL, Places, shells_of
 from quorbit.study.design.factors import MOST_NAMED, Design, join_words
@@ -28,8 +28,12 @@ def describe_assumptions(scenarios: Mapping[str, Scenario], design: Design) -> d
     return described
 
 
+def _describe_place(group: CommitteeTable) -> str:
+    return "on satellites" if shells_of(group) else _HOSTS[str(group.on)]
+
+
 def _describe_committee(scenario: Scenario) -> Iterator[tuple[str, str]]:
-    hosts = dict.fromkeys("on satellites" if shells_of(each) else _HOSTS[str(each.on)] for each in scenario.committee)
+    hosts = dict.fromkeys(map(_describe_place, scenario.committee))
     yield "Replicas", f"{Places(scenario).replicas:,} {join_words(list(hosts))}."
     if any(each.on not in (TERRESTRIAL, LABORATORY) for each in scenario.committee):
         shells = []

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from quorbit.diagnosis.caveats import CLUSTERED
 from quorbit.study.design.factors import Design, join_words
 from quorbit.study.design.names import FLIGHT, as_line, name_condition, name_key
 from quorbit.study.design.repetition import CAN_VARY
@@ -14,6 +13,7 @@ from quorbit.study.metrics.defaults import COUNTED_STALE, WRONG_VOTES
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict import templates
+from quorbit.study.verdict.caveats import find_clustered, select_runs
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.contrasts import write_contrasts
 from quorbit.study.verdict.orbit_verdict import describe_move, find_worlds
@@ -45,16 +45,13 @@ def write_answer(comparison: Comparison, notes: Sequence[Caveat] = ()) -> tuple[
     writer, design = Writer(comparison), comparison.design
     moved = describe_move(writer, notes)
     found = compare_keys(writer, notes, without=find_worlds(design, notes) if moved else None)
-    lines = [
-        *mention_programs(notes),
-        *describe_troubles(comparison),
-        *moved,
-        *(found.lines if moved or found.lines else [_describe_alone(writer)]),
-        *(as_line(design, note.summary, note.variants) for note in notes if note.kind == RATES),
-        *_mention_timers(comparison),
-        *(note.text for note in notes if note.kind == PACES),
-        *(templates.NO_RARE_EVENTS for each in design.factors if each.key == FLIGHT),
-    ]
+    lines = [*mention_programs(notes), *describe_troubles(comparison), *moved, *found.lines]
+    if not moved and not found.lines:
+        lines.append(_describe_alone(writer))
+    lines += [as_line(design, note.summary, note.variants) for note in notes if note.kind == RATES]
+    lines += _mention_timers(comparison)
+    lines += [note.text for note in notes if note.kind == PACES]
+    lines += [templates.NO_RARE_EVENTS for each in design.factors if each.key == FLIGHT]
     return Answer(lines, found.contrasts), [*writer.find_clusters(), *writer.find_wide_intervals()]
 
 
@@ -73,7 +70,8 @@ def compare_keys(writer: Writer, notes: Sequence[Caveat] = (), without: int | No
     pairs = find_pairs(comparison, keys, is_exact=is_exact)
     writer.leave_open(pairs)
     contrasts = write_contrasts(writer, pairs) + _write_trade_offs(comparison, pairs, is_exact=is_exact)
-    unpaired = (design.factors[key] for key in keys if all(pair.factor != key for pair in pairs))
+    paired = {pair.factor for pair in pairs}
+    unpaired = [design.factors[key] for key in keys if key not in paired]
     unknown = [as_line(design, templates.NO_PAIRS.format(key=name_key(factor))) for factor in unpaired]
     return Answer([*(each.sentence for each in contrasts), *unknown], contrasts)
 
@@ -83,7 +81,9 @@ def compare_other_keys(comparison: Comparison, names: Collection[str], setting: 
     design, rows = comparison.design, [row for name in names for row in comparison.runs[name]]
     if not design.others:
         return Answer([], [])
-    levels = {name: [design.variants[name][index] for index in design.others] for name in names}
+    levels = {}
+    for name in names:
+        levels[name] = [design.variants[name][index] for index in design.others]
     others = Design([design.factors[index] for index in design.others], levels, design.values)
     narrowed = Comparison.of(rows, comparison.metric.text, comparison.over, others, comparison.substitutes)
     return compare_keys(Writer(narrowed, setting))
@@ -91,14 +91,22 @@ def compare_other_keys(comparison: Comparison, names: Collection[str], setting: 
 
 def _write_trade_offs(comparison: Comparison, pairs: Sequence[Pair], *, is_exact: bool) -> list[Contrast]:
     """Return the findings of the metrics with which a variant may pay for its times."""
-    metric, found = comparison.metric, []
-    rows = [row for rows in comparison.runs.values() for row in rows]
-    waits = [key for key in WAITS if ".finality_ms." in metric.key and any(key in row.numbers for row in rows)]
-    for key in (*waits[:1], *loss_metrics(rows, metric.text)):
+    metric, rows, found = comparison.metric, comparison.rows, []
+    for key in (*_wait_metrics(rows, metric), *loss_metrics(rows, metric.text)):
         other = Comparison.of(rows, comparison.substitutes.get(key, key), comparison.over, comparison.design)
         trade_offs = list(find_trade_offs(pairs, other, is_exact=is_exact))
         found += write_contrasts(Writer(other), trade_offs, are_trade_offs=True)
     return found
+
+
+def _wait_metrics(rows: Sequence[Row], metric: Metric) -> list[str]:
+    """Return the first of the `WAITS` that some run has; none unless `metric` is a finality."""
+    if ".finality_ms." not in metric.key:
+        return []
+    for key in WAITS:
+        if any(key in row.numbers for row in rows):
+            return [key]
+    return []
 
 
 def loss_metrics(rows: Sequence[Row], metric: str) -> list[str]:
@@ -107,7 +115,9 @@ def loss_metrics(rows: Sequence[Row], metric: str) -> list[str]:
         return []
     if any(WRONG_VOTES in row.numbers for row in rows):
         return [COUNTED_STALE, WRONG_VOTES]
-    return [COUNTED_STALE] if any(row.mined for row in rows) else []
+    if any(row.mined for row in rows):
+        return [COUNTED_STALE]
+    return []
 
 
 def _describe_alone(writer: Writer) -> str:
@@ -122,7 +132,7 @@ def _mention_timers(comparison: Comparison) -> Iterator[str]:
     """Yield a line if timers make most of the finality of some variants, and the metric includes that time."""
     if not any(part in comparison.metric.key for part in ("finality", "latency", "confirmation")):
         return
-    runs = {name: [row for row in rows if row.timers] for name, rows in comparison.runs.items()}
+    runs = select_runs(comparison.runs, lambda row: bool(row.timers))
     timed = {name: rows[0] for name, rows in runs.items() if 2 * len(rows) > comparison.repetitions}
     if timed:
         slowest = max(timed.values(), key=lambda row: row.numbers.get("timers.wait_ms", 0.0))
@@ -144,10 +154,10 @@ def describe_mining_interval(comparison: Comparison) -> str:
     for name, rows in runs.items():
         for interval_ms in {row.numbers[MINING_INTERVAL] for row in rows if MINING_INTERVAL in row.numbers}:
             found.setdefault(interval_ms, []).append(name)
-    texts = [
-        format_duration(interval_ms / 1e3) + (f" ({name_condition(design, names)})" if len(found) > 1 else "")
-        for interval_ms, names in sorted(found.items())
-    ]
+    texts = []
+    for interval_ms, names in sorted(found.items()):
+        condition = f" ({name_condition(design, names)})" if len(found) > 1 else ""
+        texts.append(format_duration(interval_ms / 1e3) + condition)
     return f"a block interval of {join_words(texts, 'or')}" if texts else ""
 
 
@@ -155,9 +165,13 @@ def describe_scope(comparison: Comparison, *, spread: bool = False) -> str:
     """Say what the repetitions vary. `spread` says that some committee is placed with `select = "spread"`."""
     # Rotating a clustered committee varies almost nothing.
     design, count = comparison.design, comparison.repetitions
-    clustered = {name for each in comparison.caveats.found if each.kind == CLUSTERED for name in each.variants}
-    places = _ONLY_SHIFTED if spread else "the placement where it is not clustered" if clustered else CAN_VARY["places"]
-    words, fixed = CAN_VARY | {"places": places}, ["places"] if clustered == set(design.variants) else []
+    clustered = set(find_clustered(comparison.caveats.found))
+    words = dict(CAN_VARY)
+    if spread:
+        words["places"] = _ONLY_SHIFTED
+    elif clustered:
+        words["places"] = "the placement where it is not clustered"
+    fixed = ["places"] if clustered == set(design.variants) else []
     over = [words.get(each, each) for each in comparison.over if each not in fixed]
     if count > 1:
         return f"{INTERVALS}, over {count} repetitions{f' that vary {join_words(over)}' if over else ''}."

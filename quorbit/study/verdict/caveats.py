@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain, groupby
 from statistics import mean, median
@@ -75,25 +75,64 @@ class Caveats:
     """The variants whose values no line of a verdict compares."""
 
 
+def select_runs(runs: Runs, keep: Callable[[Row], bool]) -> dict[str, list[Row]]:
+    """Return each variant's runs of which `keep` is true."""
+    return {name: list(filter(keep, rows)) for name, rows in runs.items()}
+
+
 def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[str]) -> Caveats:
     """Find the reasons why a study's values of `metric` may mislead, such as stalled runs or a partitioned network."""
-    # If several reasons explain why a variant's latency covers only part of a run, only the most specific is reported.
-    valid = {name: [row for row in rows if row.counts_for(metric)] for name, rows in runs.items()}
+    valid = select_runs(runs, lambda row: row.counts_for(metric))
+    found, unranked = _find_partial_values(metric, runs, valid)
+    found += _find_reversals(runs)
+    if metric.label.unit == "ms" and "leader" in over:
+        found += _find_undrawn_leaders(valid)
+    for caveat in find_spared_leaders(valid, design):
+        found.append(caveat)
+        if not caveat.comparable:
+            unranked |= dict.fromkeys(caveat.variants, "unequal faults")
+    found += _collect_run_caveats(metric, runs)
+    found += [*_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
+    if len(runs) > 1:
+        unranked = dict.fromkeys(find_clustered(found), "clustered placement") | unranked
+    found += [*_find_silent_replicas(runs, design), *_find_idle_keys(valid, design)]
+    # The interval of a success rate lets all its undecided runs fail, or none, so a pair with it is safe.
+    doubtful = set() if metric.is_success else set(unranked)
+    for caveat in found:
+        if caveat.is_doubt and not _is_fair(caveat, valid):
+            doubtful.update(caveat.variants)
+    return Caveats(found, unranked, frozenset(doubtful))
+
+
+def find_clustered(caveats: Iterable[Caveat]) -> list[str]:
+    """Return the variants whose placement is clustered."""
+    names = []
+    for caveat in caveats:
+        if caveat.kind == CLUSTERED:
+            names += caveat.variants
+    return names
+
+
+def _find_partial_values(metric: Metric, runs: Runs, valid: Runs) -> tuple[list[Caveat], dict[str, str]]:
+    """Return the caveats on values that cover only a part of the runs, and the reason of each unranked variant.
+
+    If several reasons explain a variant's value, only the most specific is reported.
+    """
     stopped = dict(_find_stopped(valid)) if metric.misses_stops else {}
     unranked = {name: f"stopped after {format_duration(after_s, digits=2)}" for name, after_s in stopped.items()}
+    found = list(_describe_stopped(stopped, metric))
     if metric.is_success:
-        shares = {name: mean(row.outcome == UNDECIDED for row in rows) for name, rows in runs.items() if rows}
-        unranked = {name: "undecided in too many runs" for name, share in shares.items() if share > MOST_UNDECIDED}
+        unranked = {name: "undecided in too many runs" for name, rows in runs.items() if _is_often_undecided(rows)}
+        found += _describe_open_rates(metric, runs)
+    else:
+        found += _find_partitions(runs)
     if len(unranked) == len(runs):  # none has an advantage then
         unranked = {}
-    found = [*_describe_stopped(stopped, metric), *(() if metric.is_success else _find_partitions(runs))]
-    if metric.is_success:
-        found += _describe_open_rates(metric, runs)
     for key, among in metric.among:
-        went_on = {name: rows for name, rows in valid.items() if name not in stopped}
-        progress = {
-            name: each for name, rows in went_on.items() if (each := _measure_progress(metric, rows, key, among))
-        }
+        progress = {}
+        for name, rows in valid.items():
+            if name not in stopped and (measured := _measure_progress(metric, rows, key, among)):
+                progress[name] = measured
         best = max((each.of_due for each in progress.values()), default=0.0)
         for name, each in progress.items():
             if each.of_due < MIN_RANKED_SHARE * best:
@@ -103,22 +142,11 @@ def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[st
     if metric.among:
         explained = {name for caveat in found for name in caveat.variants}
         found += _describe_undecided({name: rows for name, rows in valid.items() if name not in explained}, metric)
-    found += _find_reversals(runs)
-    if metric.label.unit == "ms" and "leader" in over:
-        found += _find_undrawn_leaders(valid)
-    for caveat in find_spared_leaders(valid, design):
-        found.append(caveat)
-        unranked |= dict.fromkeys(() if caveat.comparable else caveat.variants, "unequal faults")
-    found += _collect_run_caveats(metric, runs)
-    found += [*_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
-    if len(runs) > 1:
-        clustered = (name for caveat in found if caveat.kind == CLUSTERED for name in caveat.variants)
-        unranked = dict.fromkeys(clustered, "clustered placement") | unranked
-    found += [*_find_silent_replicas(runs, design), *_find_idle_keys(valid, design)]
-    doubts = (each for each in found if each.is_doubt and not _is_fair(each, valid))
-    # The interval of a success rate lets all its undecided runs fail, or none, so a pair with it is safe.
-    doubtful = frozenset(() if metric.is_success else unranked).union(*(each.variants for each in doubts))
-    return Caveats(found, unranked, doubtful)
+    return found, unranked
+
+
+def _is_often_undecided(rows: Sequence[Row]) -> bool:
+    return bool(rows) and mean(row.outcome == UNDECIDED for row in rows) > MOST_UNDECIDED
 
 
 def _is_fair(doubt: Caveat, runs: Runs) -> bool:
@@ -191,9 +219,12 @@ def _transaction_pace_ms(row: Row) -> float:
 def _describe_incomplete(progress: Mapping[str, _Progress], among: OutOf) -> Iterator[Caveat]:
     kinds: dict[str, dict[str, float]] = {"overloaded": {}, "incomplete": {}, "short": {}}
     for name, each in progress.items():
-        if each.overloaded or each.of_due < COMPLETE or (each.due < MIN_RANKED_SHARE and not each.is_steady):
-            kind = "overloaded" if each.overloaded else "incomplete" if each.of_due < COMPLETE else "short"
-            kinds[kind][name] = each.due if kind == "short" else each.share
+        if each.overloaded:
+            kinds["overloaded"][name] = each.share
+        elif each.of_due < COMPLETE:
+            kinds["incomplete"][name] = each.share
+        elif each.due < MIN_RANKED_SHARE and not each.is_steady:
+            kinds["short"][name] = each.due
     for kind, shares in kinds.items():
         if shares:
             some = f"{_format_shares(shares.values())} of the {among.things}"
@@ -216,7 +247,7 @@ def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
     """Yield (variant name, stop time in seconds) for each variant that stopped finalising blocks in all its runs."""
     # The stop time is the median time of the last final block. A stall in only some runs does not count, because it may
     # be a mere pause, for example while the next leaders are down.
-    made = {name: [row for row in rows if row.last_final_s] for name, rows in runs.items()}
+    made = select_runs(runs, lambda row: bool(row.last_final_s))
     furthest: dict[int, float] = {}
     for row in chain.from_iterable(made.values()):
         furthest[row.repetition] = max(furthest.get(row.repetition, 0.0), _last_final_share(row))
@@ -270,9 +301,7 @@ def _describe_stopped(stopped: Mapping[str, float], metric: Metric) -> Iterator[
 
 
 def _describe_undecided(runs: Runs, metric: Metric) -> Iterator[Caveat]:
-    paused = {
-        name: [row for row in rows if row.outcome == UNDECIDED and row.last_final_s] for name, rows in runs.items()
-    }
+    paused = select_runs(runs, lambda row: row.outcome == UNDECIDED and bool(row.last_final_s))
     if names := [name for name, rows in paused.items() if rows]:
         advice = advise_duration(chain.from_iterable(paused.values()), metric)
         text = f"Undecided: runs end in a long pause, and times cover only the blocks before it; {advice}."
@@ -336,10 +365,10 @@ def _collect_run_caveats(metric: Metric, runs: Runs) -> Iterator[Caveat]:
 
 
 def _find_reversals(runs: Runs) -> Iterator[Caveat]:
-    counts = {
-        name: sum(bool(row.numbers.get("consensus.reversed_blocks")) and row.outcome != SPLIT for row in rows)
-        for name, rows in runs.items()
-    }
+    reverted = select_runs(
+        runs, lambda row: bool(row.numbers.get("consensus.reversed_blocks")) and row.outcome != SPLIT
+    )
+    counts = {name: len(rows) for name, rows in reverted.items()}
     if names := [name for name, count in counts.items() if count]:
         made = counted(sum(len(runs[name]) for name in names), "run")
         clause = f"final blocks were reversed in {sum(counts.values())} of {made}"
@@ -355,7 +384,10 @@ def _find_undrawn_leaders(runs: Runs) -> Iterator[Caveat]:
     for name, rows in runs.items():
         if any(row.mined or _may_skip_leaders(row) for row in rows):
             continue
-        led = {table for row in rows for table, blocks in row.by_host_group("final_share.count").items() if blocks}
+        led = set()
+        for row in rows:
+            blocks = row.by_host_group("final_share.count")
+            led.update(filter(blocks.get, blocks))
         if len(led) == 1 and rows[0].by_host_group("power_share")[table := led.pop()] <= MOST_STAKE:
             found.setdefault(table, []).append(name)
     for table, names in found.items():
@@ -370,7 +402,7 @@ def _may_skip_leaders(row: Row) -> bool:
 
 def _find_partitions(runs: Runs) -> Iterator[Caveat]:
     """Yield a caveat for mining variants whose chain split, and another for those that a passing cut made fork."""
-    mined = {name: [row for row in rows if row.mined] for name, rows in runs.items()}
+    mined = select_runs(runs, lambda row: row.mined)
     if split := [name for name, rows in mined.items() if any(map(_is_split, rows))]:
         text = "Partitioned: miners cannot all reach each other, so forks come from the partition and not from latency."
         yield Caveat("partitioned", split, "the network is partitioned", text)
@@ -448,7 +480,8 @@ def _describe_lack(metric: Metric) -> str:
 
 def _find_silent_replicas(runs: Runs, design: Design) -> Iterator[Caveat]:
     """Yield a caveat if some replicas committed nothing while others did: the latencies leave them out."""
-    silent = {name: found for name, rows in runs.items() if (found := [row for row in rows if row.never_committed])}
+    affected = select_runs(runs, lambda row: bool(row.never_committed))
+    silent = {name: rows for name, rows in affected.items() if rows}
     if silent:
         rows = list(chain.from_iterable(silent.values()))
         sets = {tuple(row.never_committed) for row in rows}
@@ -465,14 +498,13 @@ def _find_unfilled_blocks(runs: Runs, design: Design) -> Iterator[Caveat]:
     for index, factor in enumerate(design.factors):
         if factor.key != "workload.block_max_bytes" or not factor.numeric:
             continue
-        sizes = {
-            name: mean(found)
-            for name, rows in runs.items()
-            if (found := [size for row in rows if (size := mean_block_bytes(row.numbers)) is not None])
-        }
-        unfilled = {
-            name: size for name, size in sizes.items() if size < FILLED * (design.level(name, index).number or 0)
-        }
+        unfilled = {}
+        for name, rows in runs.items():
+            measured = [mean_block_bytes(row.numbers) for row in rows]
+            sizes = [size for size in measured if size is not None]
+            limit = design.level(name, index).number or 0
+            if sizes and mean(sizes) < FILLED * limit:
+                unfilled[name] = mean(sizes)
         if unfilled:
             ends = (float(f"{size:.2g}") for size in (min(unfilled.values()), max(unfilled.values())))
             held = " to ".join(drop_shared_words(list(dict.fromkeys(map(Label("", "B").value, ends)))))
@@ -518,14 +550,14 @@ def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
         in_footnotes = {each.warning for each in row.caveats if not each.detail or each.kind == SILENT_CONNECTIONS}
         # Similar warnings of one run are about different things, such as two faults.
         for text in (text for text in row.warnings if text not in in_footnotes):
-            groups.setdefault((skeleton := normalise_warning(text), seen.count(skeleton)), []).append(
-                (row.variant, text)
-            )
+            skeleton = normalise_warning(text)
+            groups.setdefault((skeleton, seen.count(skeleton)), []).append((row.variant, text))
             seen.append(skeleton)
-    return [
-        RunWarning(found[0][1], list(dict(found)), len(found), identical=len({text for _, text in found}) == 1)
-        for found in groups.values()
-    ]
+    merged = []
+    for found in groups.values():
+        variants, texts = zip(*found, strict=True)
+        merged.append(RunWarning(texts[0], list(dict.fromkeys(variants)), len(found), identical=len(set(texts)) == 1))
+    return merged
 
 
 def normalise_warning(text: str) -> str:

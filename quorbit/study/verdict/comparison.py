@@ -74,8 +74,14 @@ class Comparison:
         repetitions = sorted({row.repetition for row in rows})
         chosen = Metric(metric)
         found = {(row.variant, row.repetition): row.value_of(chosen) for row in rows}
-        values = {name: [found.get((name, repetition)) for repetition in repetitions] for name in runs}
+        values = {}
+        for name in runs:
+            values[name] = [found.get((name, repetition)) for repetition in repetitions]
         return cls(chosen, over, design, runs, values, find_caveats(chosen, runs, design, over), substitutes)
+
+    @property
+    def rows(self) -> list[Row]:
+        return [row for rows in self.runs.values() for row in rows]
 
     @property
     def repetitions(self) -> int:
@@ -84,7 +90,9 @@ class Comparison:
     @cached_property
     def estimates(self) -> dict[str, Estimate]:
         """The mean of each variant, with its interval."""
-        known = {name: [value for value in row if value is not None] for name, row in self.values.items()}
+        known = {}
+        for name, row in self.values.items():
+            known[name] = [value for value in row if value is not None]
         geometric = not self.metric.adds_up and all(value > 0 for row in known.values() for value in row)
         return {name: self._estimate(name, row, geometric=geometric) for name, row in known.items()}
 
@@ -136,8 +144,11 @@ class Comparison:
         found, metric = self.estimates, self.metric
         pooled = found if metric.is_share or metric.is_success else None
         if self.repetitions < 2 and pooled is None:
-            pairs = map(frozenset, combinations({*names}, 2))
-            return {pair for pair in pairs if not math.isclose(*(found[one].mean for one in pair), rel_tol=NEGLIGIBLE)}
+            apart = set()
+            for one, other in combinations({*names}, 2):
+                if not math.isclose(found[one].mean, found[other].mean, rel_tol=NEGLIGIBLE):
+                    apart.add(frozenset((one, other)))
+            return apart
         values = {name: self.values[name] for name in names}
         return find_differences(values, metric.is_success, pooled, SIGNIFICANCE_LEVEL / claims)
 
@@ -146,9 +157,12 @@ class Comparison:
 
         For the success rate these are percentage points. Any other mean of 0 is left out: its bound is no share of it.
         """
-        found = [each for each in self.estimates.values() if each.count and (each.mean or self.metric.is_success)]
-        shares = (each.half / (1.0 if self.metric.is_success else abs(each.mean)) for each in found)
-        return max((math.inf if math.isnan(share) else share for share in shares), default=0.0)
+        found = [each for each in self.estimates.values() if each.count]
+        if self.metric.is_success:
+            shares = [each.half for each in found]
+        else:
+            shares = [each.half / abs(each.mean) for each in found if each.mean]
+        return math.inf if any(map(math.isnan, shares)) else max(shares, default=0.0)
 
     def advise(self, unsettled: Sequence[Contender]) -> str:
         """Return a clause with the option that helps to decide the comparisons of these variants."""
@@ -185,25 +199,26 @@ class Comparison:
     def points(self) -> list[Point]:
         """Return each variant's result as a `Point` record for `study.json`, best variant first."""
         has_ratios = not any(each.estimate.mean < 0 for each in self.standings)
-        return [
-            Point(
-                name=each.name,
-                mean=finite(each.estimate.mean),
-                start=finite(each.estimate.low),
-                end=finite(each.estimate.high),
-                ratio=finite(each.ratio) if has_ratios else None,
-                low=finite(each.low) if has_ratios else None,
-                high=finite(each.high) if has_ratios else None,
-                ties=each.ties,
-                failures=self.repetitions - each.estimate.count,
-                predicted=self._average_prediction(each.name),
-                unranked=self.caveats.unranked.get(each.name, ""),
-                label=self.design.label(each.name),
-                **self._locate_in_grid(each.name),
-                **_average_costs(self.runs[each.name]),
-            )
-            for each in self.standings
-        ]
+        return [self._point(each, has_ratio=has_ratios) for each in self.standings]
+
+    def _point(self, found: Contender, *, has_ratio: bool) -> Point:
+        ratio, low, high = map(finite, (found.ratio, found.low, found.high)) if has_ratio else (None, None, None)
+        return Point(
+            name=found.name,
+            mean=finite(found.estimate.mean),
+            start=finite(found.estimate.low),
+            end=finite(found.estimate.high),
+            ratio=ratio,
+            low=low,
+            high=high,
+            ties=found.ties,
+            failures=self.repetitions - found.estimate.count,
+            predicted=self._average_prediction(found.name),
+            unranked=self.caveats.unranked.get(found.name, ""),
+            label=self.design.label(found.name),
+            **self._locate_in_grid(found.name),
+            **_average_costs(self.runs[found.name]),
+        )
 
     def _locate_in_grid(self, name: str) -> dict[str, Any]:
         design, count = self.design, len(self.design.factors)
@@ -245,14 +260,13 @@ def _average_costs(rows: Sequence[Row]) -> dict[str, Any]:
     """Average the block interval, and the messages and kB per block, over the runs that committed something."""
     runs = [row.numbers for row in rows if row.ok and row.numbers.get("consensus.committed_blocks")]
     interval, blocks = "consensus.block_interval_ms.mean", "consensus.committed_blocks"
-    # Rows of 1.1.0 or earlier have only the totals.
-    costs = {
-        "block_interval_ms": [run[interval] for run in runs if interval in run],
-        "messages_per_block": [
-            run.get("running.messages_per_block", run["network.messages"] / run[blocks]) for run in runs
-        ],
-        "kb_per_block": [run.get("running.bytes_per_block", run["network.bytes"] / run[blocks]) / 1e3 for run in runs],
-    }
+    costs: dict[str, list[float]] = {"block_interval_ms": [], "messages_per_block": [], "kb_per_block": []}
+    for run in runs:
+        if interval in run:
+            costs["block_interval_ms"].append(run[interval])
+        # Rows of 1.1.0 or earlier have only the totals.
+        costs["messages_per_block"].append(run.get("running.messages_per_block", run["network.messages"] / run[blocks]))
+        costs["kb_per_block"].append(run.get("running.bytes_per_block", run["network.bytes"] / run[blocks]) / 1e3)
     return {name: fmean(values) for name, values in costs.items() if values}
 
 

@@ -80,7 +80,9 @@ def _guessed_notes(checks: CrossChecks, doubts: Doubts) -> dict[str, RunCaveat]:
     open_checks = (checks[name] for name in doubts if name in checks)
     check = max(open_checks, key=lambda each: (each.too_costly, each.full is None, bool(each.untested)), default=None)
     notes = as_notes(chain.from_iterable(doubts.values()))
-    return {note.remedy: note if check is None else check.with_outcome(note) for note in notes}
+    if check is None:
+        return {note.remedy: note for note in notes}
+    return {note.remedy: check.with_outcome(note) for note in notes}
 
 
 def _measured_notes(checks: CrossChecks, doubts: Doubts, design: Design, may_count: bool) -> dict[str, RunCaveat]:
@@ -109,7 +111,10 @@ def _measured_notes(checks: CrossChecks, doubts: Doubts, design: Design, may_cou
 def _slow_start_notes(checks: CrossChecks, design: Design) -> dict[str, list[RunCaveat]]:
     """Return the one note on slow start after idle, for each variant that has it."""
     noted = [variant for variant, check in checks.items() if check.slow_start]
-    moved = {variant: rerun for variant in noted if (rerun := checks[variant].without_slow_start)}
+    moved = {}
+    for variant in noted:
+        if rerun := checks[variant].without_slow_start:
+            moved[variant] = rerun
     note = SLOW_START
     if moved:
         changes = ", and ".join(_describe_changes(list(moved.values())))
@@ -128,7 +133,9 @@ def _describe_changes(reruns: Sequence[Rerun]) -> Iterator[str]:
     elif delayed:
         slows_blocks = any(rerun.block.moves for rerun in delayed)
         times = "latencies" if slows_blocks else "the clients' waits, but not the blocks' times,"
-        yield f"{times} {_change_by([each.ratio for rerun in delayed for each in rerun.times if each.moves])}"
+        scaled = chain.from_iterable(rerun.times for rerun in delayed)
+        ratios = [each.ratio for each in scaled if each.moves]
+        yield f"{times} {_change_by(ratios)}"
     if losses := [each for rerun in reruns for each in rerun.moved_losses]:
         ratios = [each.ratio for each in losses if each.in_range]
         changes = [_change_by(ratios)] if ratios else []
@@ -163,10 +170,15 @@ def _advise_whole_runs(reruns: Sequence[Rerun], design: Design, may_count: bool)
     for key, _, value in (setting.partition("=") for rerun in reruns for setting in rerun.settings):
         if may_count or key != "duration_blocks":
             values.setdefault(key, set()).add(value)
-    varied = [key for key in values if any(key in each for each in design.values.values())]
-    if varied := varied or [rerun.varied for rerun in reruns if rerun.varied]:
+    varied_keys = set(chain.from_iterable(design.values.values()))
+    varied = [key for key in values if key in varied_keys]
+    varied += [rerun.varied for rerun in reruns if rerun.varied]
+    if varied:
         return f"no option suits all variants, because the study varies {varied[0]}"
-    settings = [f"{key}={max(each, key=float) if len(each) > 1 else each.pop()}" for key, each in values.items()]
+    settings = []
+    for key, texts in values.items():
+        longest = max(texts, key=float) if len(texts) > 1 else texts.pop()
+        settings.append(f"{key}={longest}")
     return f"for whole runs, add {command_line('--set', *settings)}"
 
 
@@ -179,10 +191,9 @@ def describe_large_factor(checks: CrossChecks) -> list[str]:
 
 def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterator[str]:
     """Yield a sentence for each fuller model under which another variant may be ahead of the study's leader."""
-    for reruns in (
-        {name: check.full for name, check in checks.items() if check.full},
-        {name: check.one_antenna for name, check in checks.items() if check.one_antenna},
-    ):
+    full = {name: check.full for name, check in checks.items() if check.full}
+    one_antenna = {name: check.one_antenna for name, check in checks.items() if check.one_antenna}
+    for reruns in (full, one_antenna):
         if changes := list(_find_new_leaders(comparison, reruns)):
             ratio, key, new, old = max(changes)
             design = comparison.design
@@ -194,7 +205,11 @@ def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterato
 def _find_new_leaders(comparison: Comparison, reruns: Mapping[str, Rerun]) -> Iterator[tuple[float, int, str, str]]:
     """Yield (ratio, key, new leader, old leader) for each group of named values whose leader falls behind."""
     design, estimates = comparison.design, comparison.estimates
-    times = {name: each for name, rerun in reruns.items() for each in rerun.times if _scales_with(comparison, each)}
+    times = {}
+    for name, rerun in reruns.items():
+        for time in rerun.times:
+            if _scales_with(comparison, time):
+                times[name] = time
     keys = (key for key, factor in enumerate(design.factors) if not factor.numeric)
     groups = [(key, group) for key in keys for group in design.groups(key)]
     for key, group in groups:

@@ -36,8 +36,9 @@ def _estimate_loss(rows: Sequence[Row], key: str, *, moved: bool) -> Estimate:
     means, mined_blocks = [], 0.0
     for row in rows:
         stakes, losses = table_stakes(row, moved=moved), row.by_host_group(key)
-        if tables := [table for table in stakes if table in losses]:
-            means.append(fmean([losses[table] for table in tables], [stakes[table] for table in tables]))
+        if weights := {table: stake for table, stake in stakes.items() if table in losses}:
+            values = [losses[table] for table in weights]
+            means.append(fmean(values, list(weights.values())))
         blocks = row.by_host_group(key.removesuffix("value") + "of") if row.mined else {}
         mined_blocks += sum(blocks.get(table, 0) for table in stakes)
     return estimate_loss(key, rows, means, mined_blocks)
@@ -46,7 +47,8 @@ def _estimate_loss(rows: Sequence[Row], key: str, *, moved: bool) -> Estimate:
 def describe_moved_losses(comparison: Comparison) -> str:
     runs = comparison.runs
     for key, phrase in _LOSSES.items():
-        moved, others = ({name: _estimate_loss(runs[name], key, moved=side) for name in runs} for side in (True, False))
+        moved = {name: _estimate_loss(runs[name], key, moved=True) for name in runs}
+        others = {name: _estimate_loss(runs[name], key, moved=False) for name in runs}
         every = [*moved.values(), *others.values()]
         if not all(each.count for each in every):
             continue

@@ -38,9 +38,12 @@ def describe_move(writer: Writer, notes: Sequence[Caveat]) -> list[str]:
     design, factor = writer.design, find_worlds(writer.design, notes)
     if factor is None or writer.metric.is_success or not any(each.count for each in writer.estimates.values()):
         return []
-    points = [{design.level(name, factor).text: name for name in group} for group in design.groups(factor)]
+    points = []
+    for group in design.groups(factor):
+        points.append({design.level(name, factor).text: name for name in group})
     placements = [each for each in PLACEMENTS if points[0].keys() >= {each.reference, *each.worlds}]
-    bias = STILL_BIAS if any(note.kind == STILL for note in notes) else 0.0
+    stand_still = any(note.kind == STILL for note in notes)
+    bias = STILL_BIAS if stand_still else 0.0
     sentences = [_describe_point(writer, factor, each, point, bias) for each in placements for point in points]
     losses = describe_moved_losses(writer.comparison) if len(points) == 1 and FILED in points[0] else ""
     return list(filter(None, [*sentences, losses]))
@@ -48,7 +51,8 @@ def describe_move(writer: Writer, notes: Sequence[Caveat]) -> list[str]:
 
 def _name_placement(writer: Writer, placement: Placement, point: _Point) -> str:
     rows = writer.comparison.runs[point[placement.reference]]
-    shares = [share for row in rows if (share := sum(table_stakes(row, moved=True).values()))]
+    stakes = [table_stakes(row, moved=True) for row in rows]
+    shares = [sum(each.values()) for each in stakes if each]
     if FILED not in placement.worlds or not shares:
         return placement.phrase
     percents = " to ".join(dict.fromkeys(f"{100 * end(shares):.3g}" for end in (min, max)))
@@ -70,13 +74,15 @@ def _judge_move(writer: Writer, factor: int, placement: Placement, point: _Point
         return f"{unknown} after one repetition", ""
     if any(name in comparison.caveats.doubtful or None in comparison.values[name] for name in (reference, *names)):
         return unknown, "some runs cannot be compared"
-    silent = {tuple(len(row.never_committed) for row in comparison.runs[name]) for name in (reference, *names)}
+    silent = set()
+    for name in (reference, *names):
+        silent.add(tuple(len(row.never_committed) for row in comparison.runs[name]))
     if len(silent) > 1:
         return unknown, "some replicas are cut off in only some of the networks"
     pairs = [judge_pair(comparison, factor, name, reference) for name in names]
     if not bias and all(pair.word.is_close for pair in pairs):
         return f"{subject} is as {'fast' if is_time else 'high'} as before, within {writer.format_margin(pairs)}", ""
-    signs = [pair.direction if pair.word.is_clear else 0 for pair in pairs]
+    signs = [pair.direction * pair.word.is_clear for pair in pairs]
     if set(signs) == {1}:
         return f"{subject} is {higher}", ""
     if set(signs) == {-1} and pairs[0].found.high >= 1 - bias:

@@ -52,17 +52,15 @@ def note_paces(scenarios: Collection[Scenario], varied: Collection[str] = ()) ->
         return []  # with store and forward, a run derives its pace from the passes
     names_by_pace: dict[str, list[str]] = {}
     for name, values in intervals_s.items():
-        told = " or ".join(format_duration(value) if value else "no wait" for value in sorted(values))
+        told = " or ".join(map(_format_pace, sorted(values)))
         names_by_pace.setdefault(told, []).append(name)
     if len(names_by_pace) > 1:
         listed = "; ".join(f"{told} for {join_words(names)}" for told, names in names_by_pace.items())
         return [Caveat(PACES, [], "the paces differ", f"The paces differ (between blocks, {listed}).", marked=False)]
     needs_pace = any(load_scenario_protocol(each).facts.forks for each in scenarios)
-    if (
-        needs_pace
-        or not all(each.real_chain for each in scenarios)
-        or all(pace.finality_blocks == 1 for _, pace in paces)
-    ):
+    are_real = all(each.real_chain for each in scenarios)
+    are_slowed_alike = all(pace.finality_blocks == 1 for _, pace in paces)
+    if needs_pace or not are_real or are_slowed_alike:
         return []
     clause = f"all keep the chain's pace of {next(iter(names_by_pace))}"
     advice = advise_no_pace(keys, may_count=not any(map(needs_timeline, scenarios)))
@@ -92,6 +90,10 @@ def note_loads(scenarios: Mapping[str, Scenario], design: Design, rows: Sequence
         " block_bytes."
     )
     return [Caveat("loads", [*dict.fromkeys(name for _, name, _ in found)], "the loads differ", text, comparable=True)]
+
+
+def _format_pace(interval_s: float) -> str:
+    return format_duration(interval_s) if interval_s else "no wait"
 
 
 def _protocol_of(scenario: Scenario) -> str:

@@ -120,7 +120,10 @@ def _judge_curve(
     ends, extremes = judge(curve[-1], curve[0]), judge(highest, lowest)
     if comparison.design.factors[ends.factor].key == FLIGHT:  # it may turn many times, and its ends meet
         return [extremes]
-    turns = [one for one in extremes.names if all(frozenset((one, end)) in apart for end in ends.names)]
+    turns = []
+    for name in extremes.names:
+        if all(frozenset((name, end)) in apart for end in ends.names):
+            turns.append(name)
     if ends.word.is_close and not extremes.word.is_close:
         turns = turns or list(extremes.names)
     corners = [name for name in curve if name in (*ends.names, *turns)]

@@ -33,7 +33,10 @@ def find_spared_leaders(runs: Mapping[str, Sequence[Row]], design: Design) -> It
 
 
 def _compare_hits(target: str, hits: Mapping[str, Sequence[bool | None]], design: Design) -> Iterator[Caveat]:
-    known = {name: found for name, some in hits.items() if (found := [hit for hit in some if hit is not None])}
+    known = {}
+    for name, some in hits.items():
+        if found := [hit for hit in some if hit is not None]:
+            known[name] = found
     shares = {name: mean(some) for name, some in known.items()}
     if not shares:
         return
