@@ -54,6 +54,9 @@ FEWER_FAULTS: Final = "let fewer replicas fail, or end the fault with fault.wind
 class Cause(NamedTuple):
     text: str = ""
     remedy: str = ""
+    cut: str | None = None
+    """The subject of the cut that leaves no side with a quorum, if that is the cause."""
+    lacks_isls: bool = False
 
 
 class Stop(NamedTuple):
@@ -179,7 +182,7 @@ def _divided(setup: Setup, metrics: BlockMetrics, gone: Collection[int], since_n
     others = absent.difference(gone)
     if len(set(sides.of[list(others)])) == 1 and (fewer := _count_votes(setup, voters, set(voters) - others)):
         leaves = f"{fewer[0]} and {left} of {total} votes on its two sides"
-    return Cause(f"{cut.subject} leaves {leaves}, and it needs {quorum}", cut.remedy)
+    return Cause(f"{cut.subject} leaves {leaves}, and it needs {quorum}", cut.remedy, cut=cut.subject)
 
 
 def _has_gone_on(setup: Setup, metrics: BlockMetrics, since_ns: int) -> bool:
@@ -319,7 +322,7 @@ def _too_few_routes(setup: Setup, metrics: BlockMetrics) -> Cause | None:
     few = f"{together} of {committee.n} replicas are" if together > 1 else "no two replicas are"
     text = f"{few} connected at the start, and a quorum is {committee.quorum}"
     if (found := explain_missing_isls(world.scenario, world.delays.endpoints, world.topology)) is not None:
-        return Cause(f"{found[0]}, so {text}", found[1])
+        return Cause(f"{found[0]}, so {text}", found[1], lacks_isls=True)
     return Cause(text, "quorbit sky shows the links")
 
 

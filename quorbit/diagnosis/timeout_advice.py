@@ -2,8 +2,8 @@
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
-from typing import Final
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -21,7 +21,7 @@ from quorbit.network.arrays import NEVER_NS, BoolArray, FloatArray, IntArray
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import three_digits
-from quorbit.world.build import broadcast_ms, short_delta_warning
+from quorbit.world.build import broadcast_ms
 from quorbit.world.run_settings import Setup, epoch_length_ns, leader_timeout, view_ns_of
 
 FEW_VIEW_CHANGES, FEW_PER_BLOCK = 2, 0.1
@@ -35,7 +35,23 @@ PACED_MARGIN: Final = 1.25
 DELTA, TIMEOUT = "consensus.delta_ms", "consensus.timeout_ms"
 DROPS_OF_FAULTS: Final = frozenset({"receiver_down", "reset", "partition", "fault_loss"})
 """Reasons for drops that only strike while a fault lasts or soon after, so that other blocks are safe from them."""
-TOO_SHORT: Final = " is too short: "
+
+
+class TimeoutAdvice(NamedTuple):
+    """A run's one warning on its timeouts; empty if there is none."""
+
+    warning: str = ""
+    needed_timeout_ms: float | None = None
+    """The timeout that the warning advises, if the present one is too short for the run's blocks."""
+    raises_delta: bool = False
+
+
+class _Need(NamedTuple):
+    """The time that a message should be allowed, and the observation which shows it."""
+
+    delta_ms: float
+    evidence: str
+    is_lower_limit: bool = False
 
 
 class BlockTimes:
@@ -164,44 +180,43 @@ def _lossy_periods_ns(setup: Setup) -> list[tuple[int, int]]:
     return [(each.window.begin_ns, each.window.end_ns or NEVER_NS) for episodes in lossy for each in episodes]
 
 
-def timeout_warning(
+def advise_on_timeouts(
     setup: Setup, metrics: BlockMetrics, drops: Collection[str], caveats: Iterable[RunCaveat]
-) -> Iterator[str]:
-    """Yield at most one warning on the timeouts. `drops` has the reasons for which messages never arrived."""
+) -> TimeoutAdvice:
+    """Judge a run's timeouts. `drops` has the reasons for which messages never arrived."""
     nothing_final = metrics.finality_ms is None
     if setup.facts.timeout_deltas is None or not (metrics.block_log.view_changes_ns or nothing_final):
-        return
+        return TimeoutAdvice()
     changes, many = _count_needless_timeouts(setup, metrics, lossy=bool(drops))
     if (many or nothing_final) and (rejection := _rejection_warning(setup, metrics, at_least=changes)):
-        yield rejection
-        return
+        return TimeoutAdvice(rejection)
     times = BlockTimes(setup, metrics)
     timeout = _name_timeout(setup)
+    need: _Need | None
     if (sample_ms := times.find_late_sample()) is not None:
-        advice = _advise_longer_slots(setup, metrics, times) or _advise_larger(setup, sample_ms, times.allowed_ms)
-        yield f"{timeout}{TOO_SHORT}{advice}"
+        need = _advise_longer_slots(setup, metrics, times) or _advise_larger(sample_ms, times.allowed_ms)
     elif many and _slow_ms(times.took_ms) > times.allowed_ms:
-        yield f"{timeout}{TOO_SHORT}{_advise_larger(setup, times.took_ms, times.allowed_ms)}"
-    elif limit := _advise_lower_limit(setup, times, drops):
-        yield f"{timeout}{TOO_SHORT}{limit}"
-    elif many:
+        need = _advise_larger(times.took_ms, times.allowed_ms)
+    else:
+        need = _advise_lower_limit(setup, times, drops)
+    if need is not None:
+        settings = _choose_settings(setup, need.delta_ms)
+        verb = "try at least" if need.is_lower_limit else "try"
+        warning = f"{timeout} is too short: {need.evidence}; {verb} {_option(settings)}"
+        return TimeoutAdvice(warning, _timeout_for(setup, need.delta_ms), raises_delta=DELTA in settings)
+    if many:
         needs = "must also cover the votes, the time to compute and the wait for the next block"
-        yield f"{changes:,} views timed out without a fault, a lost message or late blocks; {timeout} {needs}"
-    elif not any(each.kind in NETWORK_KINDS for each in caveats):  # their remedy makes blocks slower
-        yield from _advise_smaller(setup, metrics, times)
+        return TimeoutAdvice(
+            f"{changes:,} views timed out without a fault, a lost message or late blocks; {timeout} {needs}"
+        )
+    if any(each.kind in NETWORK_KINDS for each in caveats):  # their remedy makes blocks slower
+        return TimeoutAdvice()
+    return TimeoutAdvice(_advise_smaller(setup, metrics, times))
 
 
-def has_short_timeouts(warnings: Iterable[str], caveats: Iterable[RunCaveat]) -> bool:
-    """Return True if a run was told to raise its timeouts."""
-    return any(TOO_SHORT in each for each in warnings) or any(each.kind == "short_timeout" for each in caveats)
-
-
-def with_one_delta(setup: Setup, warnings: Sequence[str]) -> list[str]:
-    """Leave out the Δ that was estimated before the run, if the run's blocks have given one."""
-    if not any(TOO_SHORT in each and f"{DELTA}=" in each for each in warnings):
-        return list(warnings)
-    estimated = set(short_delta_warning(setup.scenario, setup.world.delays))
-    return [each for each in warnings if each not in estimated]
+def has_short_timeouts(numbers: Mapping[str, float], caveats: Iterable[RunCaveat]) -> bool:
+    """Return True if a run was told to raise its timeouts. `numbers` are those of its result."""
+    return "outcome.needed_timeout_ms" in numbers or any(each.kind == "short_timeout" for each in caveats)
 
 
 def _name_timeout(setup: Setup) -> str:
@@ -218,53 +233,54 @@ def _describe(took_ms: FloatArray) -> str:
     return f"blocks of live leaders took {three_digits(_slow_ms(took_ms))} ms to reach a quorum (90th percentile)"
 
 
-def _advise_larger(setup: Setup, took_ms: FloatArray, allowed_ms: float) -> str:
+def _advise_larger(took_ms: FloatArray, allowed_ms: float) -> _Need:
     took = _describe(took_ms)
     delta_ms = MARGIN * max(_slow_ms(took_ms), allowed_ms)
     # Views that fail quickly keep TCP's windows open, which a longer timeout ends. The first block had no such help.
     first_ms = took_ms[0]
     if first_ms > delta_ms:
         took += f", and the first took {three_digits(first_ms)} ms"
-    return f"{took}; try {_option(setup, max(delta_ms, first_ms))}"
+    return _Need(max(delta_ms, first_ms), took)
 
 
-def _advise_longer_slots(setup: Setup, metrics: BlockMetrics, times: BlockTimes) -> str:
+def _advise_longer_slots(setup: Setup, metrics: BlockMetrics, times: BlockTimes) -> _Need | None:
     """Advise the Δ at which a slot just holds the largest block, if Δ paces a chain that must carry a load."""
     scenario, log = setup.scenario, metrics.block_log
     has_load = scenario.workload.transactions_per_s or scenario.client
     if not (setup.facts.paced_by_delta and has_load) or setup.pace.interval_s or len(times.took_ms) < 2:
-        return ""
+        return None
     sizes = np.array([block.payload.size_bytes for block in log.blocks])[times.arrived]
     # The later blocks of a turn have queued behind its first one.
     took_ms = max(times.took_ms[sizes == sizes.max()].min(), _slow_ms(times.took_ms) / setup.facts.views_per_turn)
     if took_ms <= times.timeout_ms:
-        return ""
+        return None
     gaps_ms = np.diff(np.sort(log.proposed_ns / MS))
     slot_ms = min(times.timeout_ms, float(np.median(gaps_ms)))
     needed_ms = PACED_MARGIN * (took_ms + broadcast_ms(scenario, setup.world.delays)[1])  # with the votes
-    option = _option(setup, times.allowed_ms * needed_ms / slot_ms)
-    return f"the largest blocks took at least {three_digits(took_ms)} ms to reach a quorum; try {option}"
+    evidence = f"the largest blocks took at least {three_digits(took_ms)} ms to reach a quorum"
+    return _Need(times.allowed_ms * needed_ms / slot_ms, evidence)
 
 
-def _advise_lower_limit(setup: Setup, times: BlockTimes, drops: Collection[str]) -> str:
+def _advise_lower_limit(setup: Setup, times: BlockTimes, drops: Collection[str]) -> _Need | None:
     has_routes = DROPS_OF_FAULTS.issuperset(drops) and setup.world.network.contacts is None
     if not has_routes or not (missing_ms := times.missing_ms()):
-        return ""
-    option = _option(setup, max(missing_ms, MARGIN * times.allowed_ms))
-    return f"the largest block had reached no quorum after {three_digits(missing_ms)} ms; try at least {option}"
+        return None
+    evidence = f"the largest block had reached no quorum after {three_digits(missing_ms)} ms"
+    return _Need(max(missing_ms, MARGIN * times.allowed_ms), evidence, is_lower_limit=True)
 
 
-def _advise_smaller(setup: Setup, metrics: BlockMetrics, times: BlockTimes) -> Iterator[str]:
+def _advise_smaller(setup: Setup, metrics: BlockMetrics, times: BlockTimes) -> str:
     key, value_ms = leader_timeout(setup)
     is_default = key == DELTA and "delta_ms" not in setup.scenario.consensus.model_fields_set
     if not (is_default and _slow_ms(times.took_ms) and metrics.block_log.commits):
-        return
+        return ""
     views = _count_faulty_leaders(setup, metrics, times)
     delta_ms = _fit(setup, MARGIN * times.took_ms.max())
     if views * times.timeout_ms * MS > metrics.duration_ns / 2 and MARGIN * delta_ms <= value_ms:
         waited = f"replicas waited for faulty leaders for most of the run, in {views:,} views"
-        option = _option(setup, delta_ms)
-        yield f"{waited}: {DELTA} was left out and is {value_ms:g}, but {_describe(times.took_ms)}; try {option}"
+        option = _option(_choose_settings(setup, delta_ms))
+        return f"{waited}: {DELTA} was left out and is {value_ms:g}, but {_describe(times.took_ms)}; try {option}"
+    return ""
 
 
 def _fit(setup: Setup, delta_ms: float) -> float:
@@ -272,20 +288,29 @@ def _fit(setup: Setup, delta_ms: float) -> float:
     return max(delta_ms, 1.25 * broadcast_ms(setup.scenario, setup.world.delays)[1])
 
 
-def _option(setup: Setup, delta_ms: float) -> str:
-    """Return the option that allows `delta_ms` for a message, and gives a slow chain the time for some blocks."""
+def _timeout_for(setup: Setup, delta_ms: float) -> float:
+    """Return the timeout in ms that allows `delta_ms` for a message."""
+    timeout_ms = (setup.facts.timeout_deltas or 1) * _fit(setup, delta_ms)
+    if not setup.facts.timeout_follows_pace:
+        timeout_ms += 2e3 * setup.pace.interval_s
+    return float(timeout_ms)
+
+
+def _choose_settings(setup: Setup, delta_ms: float) -> dict[str, float]:
+    """Return the settings that allow `delta_ms` for a message, and give a slow chain the time for some blocks."""
     scenario = setup.scenario
     keys, _ = leader_timeout(setup)
     delta_ms = _fit(setup, delta_ms)
-    timeout_ms = (setup.facts.timeout_deltas or 1) * delta_ms
-    if not setup.facts.timeout_follows_pace:
-        timeout_ms += 2e3 * setup.pace.interval_s
-    settings = dict.fromkeys(keys.split(" and "), timeout_ms)
+    settings = dict.fromkeys(keys.split(" and "), _timeout_for(setup, delta_ms))
     if keys == DELTA or (keys == TIMEOUT and delta_ms > scenario.consensus.delta_ms):
         settings[DELTA] = delta_ms
     needed_s = ENOUGH_VIEWS * delta_ms / 1e3
     if scenario.duration_blocks is None and scenario.duration_s < needed_s:
         settings["duration_s"] = needed_s
+    return settings
+
+
+def _option(settings: Mapping[str, float]) -> str:
     return "--set " + " ".join(f"{key}={float(f'{value:.2g}'):.10g}" for key, value in settings.items())
 
 
@@ -311,7 +336,7 @@ def _count_needless_timeouts(setup: Setup, metrics: BlockMetrics, *, lossy: bool
 
 
 def timeout_caveats(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Iterator[RunCaveat]:
-    """Yield a footnote for a run whose figures include failed views. `timeout_warning` has the warning for it."""
+    """Yield a footnote for a run whose figures include failed views. `advise_on_timeouts` has the warning for it."""
     if setup.facts.timeout_deltas is None or metrics.finality_ms is None:
         return
     changes, many = _count_needless_timeouts(setup, metrics, lossy=lossy)

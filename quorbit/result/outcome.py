@@ -49,6 +49,10 @@ class Outcome(ReportPart, frozen=True, kw_only=True):
     needed_blocks: Annotated[int | None, NEITHER] = None
     """A value for `duration_blocks`. Only if a run in seconds had fewer blocks, and needs neither a timeline nor a
     block interval."""
+    needed_timeout_ms: Annotated[float | None, Unit("ms"), NEITHER] = None
+    """The timeout that follows from the settings which a warning advises. Only if the blocks outlasted theirs."""
+    cut: str | None = None
+    """What keeps the votes apart, such as "a partition". Only if that stopped the chain."""
 
     @property
     def ends_in_pause(self) -> bool:
@@ -79,12 +83,13 @@ def decide_outcome(
             return Outcome(kind=UNSAFE, at_s=first["at_s"], replicas=first["replicas"], detail=first["sentence"])
         return Outcome(kind=UNSAFE, detail=next(iter(safety["violations"]), unsafe[0]))
     if split is not None:
-        detail, remedy = split.cause
+        detail, remedy = split.cause.text, split.cause.remedy
         return Outcome(kind=SPLIT, at_s=split.at_s, replicas=split.replicas, detail=detail, remedy=remedy)
     if stop is not None and stop.needed_s is not None:
         return Outcome(kind=UNDECIDED, at_s=stop.at_s, remedy=stop.cause.remedy, needed_s=stop.needed_s)
     if stop is not None:
-        return Outcome(kind=STOPPED, at_s=stop.at_s, detail=stop.cause.text, remedy=stop.cause.remedy)
+        cause = stop.cause
+        return Outcome(kind=STOPPED, at_s=stop.at_s, detail=cause.text, remedy=cause.remedy, cut=cause.cut)
     counts = count_blocks(blocks, len(replicas), main)
     honest = np.array(replicas["honest"].to_pylist(), dtype=np.bool_)
     losers = find_losers(counts, honest, tables)

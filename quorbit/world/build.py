@@ -8,7 +8,7 @@ from functools import cached_property, partial
 from itertools import chain
 from math import ceil
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -86,6 +86,8 @@ class World:
     - `groups`: the number of each host's `[[committee]]` table. It ends before the hosts that only follow.
     - `episodes`: the periods in which each of the scenario's faults is active.
     - `leaders`: who leads when each fault on the leader begins, by the fault's number. A fault without one is idle.
+    - `isl_warning`, `delta_warning`: those of the `warnings` that blame a lack of ISLs and a short Δ, or "". A run may
+      replace them by what it observes.
     """
 
     scenario: Scenario
@@ -100,6 +102,8 @@ class World:
     membership: Membership | None = None
     groups: tuple[int, ...] = ()
     leaders: FaultLeaders = field(default_factory=dict)
+    isl_warning: str = ""
+    delta_warning: str = ""
 
     @property
     def faults(self) -> tuple[Fault, ...]:
@@ -372,10 +376,11 @@ def build_world(
     warnings += [*(topology.warnings if topology else ()), *unused_key_warnings(scenario, to_run=to_run)]
     network = network_model_of(scenario, all_delays)
     warnings += [*unnoticed_warnings(scenario, episodes), *(booking_warnings(scenario, network.orbits) if warn else ())]
+    routes = _RouteWarnings([])
     if not warn or (members and network.contacts is not None):
         pass  # messages that wait for contacts need no route at any time
     elif members:
-        warnings += _route_warnings(scenario, delays, network, topology, members, outages_of(scenario, episodes))
+        routes = _route_warnings(scenario, delays, network, topology, members, outages_of(scenario, episodes))
     elif topology is not None:
         warnings += isl_limit_warning(scenario, topology, (), ())
     if constellation is not None:
@@ -383,8 +388,8 @@ def build_world(
         scenario = scenario.model_copy(update={"start": constellation.start})
     numbers = {id(table): number for number, table in enumerate(scenario.committee)}
     groups = tuple(numbers[id(table)] for table in (*tables, *placement.later_tables))
-    found = tables, tuple(warnings), directory, episodes, placement.membership, groups
-    return World(scenario, constellation, topology, delays, all_delays, *found)
+    found = tables, (*warnings, *routes.warnings), directory, episodes, placement.membership, groups
+    return World(scenario, constellation, topology, delays, all_delays, *found, {}, routes.on_isls, routes.on_delta)
 
 
 def _delay_maps(
@@ -420,6 +425,12 @@ def _checked_placement(
     return placement, wrong
 
 
+class _RouteWarnings(NamedTuple):
+    warnings: list[str]
+    on_isls: str = ""
+    on_delta: str = ""
+
+
 def _route_warnings(
     scenario: Scenario,
     delays: DelayMap,
@@ -427,20 +438,27 @@ def _route_warnings(
     topology: Topology | None,
     members: Sequence[str],
     outages: Sequence[Outage],
-) -> Iterator[str]:
-    """Yield warnings about routes that are missing at the start, take detours, or are too slow for the bound Δ.
+) -> _RouteWarnings:
+    """Return warnings about routes that are missing at the start, take detours, or are too slow for the bound Δ.
 
     `delays` has the delays between the replicas, and `network` also includes the clients.
     """
     # Flooding needs no routes, and computing all of them can take longer than the run.
     detour_ns = delays.detour_ns()
-    missing = list(missing_routes(scenario, delays, topology)) if detour_ns is None else []
-    caused = list(isl_limit_warning(scenario, topology, members, outages, *missing)) if missing and topology else []
-    yield from caused or [*missing, *detour_warning(scenario, network.orbits, members, outages)]
+    missing = missing_routes(scenario, delays, topology) if detour_ns is None else None
+    warnings, on_isls, on_delta = list[str](), "", ""
+    if missing and topology:
+        warnings += isl_limit_warning(scenario, topology, members, outages, missing.warning)
+    if not warnings:
+        warnings += [missing.warning] if missing else []
+        warnings += detour_warning(scenario, network.orbits, members, outages)
+    if missing and missing.lacks_isls:
+        on_isls = warnings[0]
     if detour_ns is None:
-        yield from _unreachable_client_warnings(scenario, network.delays, len(members))
+        warnings += _unreachable_client_warnings(scenario, network.delays, len(members))
     if detour_ns is None or scenario.consensus.delta_ms * 1e6 < scenario.network.delays_per_broadcast * detour_ns:
-        yield from short_delta_warning(scenario, delays)
+        on_delta = next(short_delta_warning(scenario, delays), "")
+    return _RouteWarnings([*warnings, *filter(None, [on_delta])], on_isls, on_delta)
 
 
 def world_for(scenario: Scenario, world: World) -> World:
@@ -466,13 +484,14 @@ def world_for(scenario: Scenario, world: World) -> World:
             f"this world was built for another scenario, which differs in {', '.join(others)}; "
             "leave it out, or build one with build_world(scenario)"
         )
-    warnings = world.warnings
+    warnings, on_delta = world.warnings, world.delta_warning
     if told != to_tell:
         warnings = (*to_tell, *(each for each in warnings if each not in told))
     if wanted.consensus.delta_ms != built.consensus.delta_ms:
         before = set(short_delta_warning(built, world.delays))
-        warnings = (*(each for each in warnings if each not in before), *short_delta_warning(wanted, world.delays))
-    world = replace(world, scenario=wanted, warnings=warnings)
+        on_delta = next(short_delta_warning(wanted, world.delays), "")
+        warnings = (*(each for each in warnings if each not in before), *filter(None, [on_delta]))
+    world = replace(world, scenario=wanted, warnings=warnings, delta_warning=on_delta)
     return world.with_leaders({}) if world.leaders else world  # another scenario may have other leaders
 
 

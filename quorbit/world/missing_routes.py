@@ -1,7 +1,7 @@
 """Warnings about replicas that cannot reach each other at the start."""
 
-from collections.abc import Iterator, Sequence
-from typing import Final
+from collections.abc import Sequence
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -26,26 +26,32 @@ _BOTH_DIRECTIONS: Final = (
 )
 
 
-def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | None) -> Iterator[str]:
-    """Yield one warning if some replicas have no route to each other at time 0 in `delays`."""
+class MissingRoutes(NamedTuple):
+    warning: str
+    lacks_isls: bool = False
+    """True if the warning blames a constellation without ISLs."""
+
+
+def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | None) -> MissingRoutes | None:
+    """Return a warning if some replicas have no route to each other at time 0 in `delays`."""
     reachable = delays.at(0).reachable
     relayed = with_relays(scenario, reachable)
     # Miners spread their blocks by broadcast, whereas many protocols send a vote to one replica.
     if (relayed if is_lottery(scenario.consensus.protocol) else reachable).all():
-        return
+        return None
     missing = np.argwhere(~reachable)
     count = len(delays.endpoints)
     named = in_short(range(len(missing)), PAIRS_NAMED, lambda i: " to ".join(delays.endpoints[at] for at in missing[i]))
     lacking = f"at the start {len(missing):,} of {count * (count - 1):,} routes between replicas do not exist: {named}"
     if relayed.all():
-        yield f"{lacking}; gossip relays broadcasts to all replicas, but no message to a single one"
-        return
+        return MissingRoutes(f"{lacking}; gossip relays broadcasts to all replicas, but no message to a single one")
     together = largest_connected_group(relayed)
     sparse = topology is not None and 2 * together <= count
     blind = "" if topology is None else describe_uncovered_stations(delays.endpoints, topology)
     advice = ""
-    if sparse and (found := explain_missing_isls(scenario, delays.endpoints, topology)) is not None:
-        advice = "; {}, so {}".format(*found)
+    without_isls = explain_missing_isls(scenario, delays.endpoints, topology) if sparse else None
+    if without_isls is not None:
+        advice = "; {}, so {}".format(*without_isls)
     elif sparse and (keys := keys_for_waiting(scenario)):
         advice = f"; with {keys} messages wait for a contact"
     elif scenario.network.delay_file is not None and (reachable | reachable.T).all():
@@ -55,7 +61,7 @@ def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | No
         if together > 1
         else "no two replicas are connected"
     )
-    yield f"{lacking}; {connected}{blind and f'; {blind}'}{advice}"
+    return MissingRoutes(f"{lacking}; {connected}{blind and f'; {blind}'}{advice}", without_isls is not None)
 
 
 def explain_missing_isls(
@@ -109,11 +115,6 @@ def _join_if_valid(scenario: Scenario, settings: Sequence[str]) -> str:
     except ScenarioError:
         return ""
     return " and ".join(settings)
-
-
-def blames_missing_isls(text: str) -> bool:
-    """Return True if a warning or the cause of a stop has the cause that `explain_missing_isls` gives."""
-    return any(cause in text for cause in (_NO_ISLS, _NO_ISLS_ANYWHERE))
 
 
 def describe_uncovered_stations(endpoints: Sequence[str], topology: Topology) -> str:

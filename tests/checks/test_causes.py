@@ -76,6 +76,7 @@ def test_a_timeout_is_named_where_it_prevents_finality_without_a_view_change():
     result = with_timeout("simplex", 21, compute=SLOW_SIGNING)
     assert (result.consensus.committed_blocks, result.consensus.view_changes) == (0, 0)
     assert "consensus.timeout_ms = 21 is too short" in warnings(result)
+    assert f"consensus.timeout_ms={float(f'{result.outcome.needed_timeout_ms:.2g}'):g}" in warnings(result)
 
 
 def test_a_timeout_that_follows_from_delta_names_delta():

@@ -170,6 +170,20 @@ def test_with_variants_it_says_whether_the_verdict_holds():
     ]
 
 
+def test_a_winner_keeps_a_name_with_brackets(tmp_path):
+    (tmp_path / "lab.toml").write_text(LAB)
+    variants = '"Near (a)" = ["network.delay_ms=40"]\n"Far (b)" = ["network.delay_ms=60"]'
+    (tmp_path / "study.toml").write_text(f'[study]\nscenario = "lab.toml"\n[study.variants]\n{variants}')
+
+    def finality_ms(name, number):
+        return number + {"Near (a) default TCP": 400, "Far (b) default TCP": 200}.get(name, 100 + 100 * ("Far" in name))
+
+    study = made_up(planned(tmp_path / "study.toml"), finality_ms)
+    assert "With default TCP, Far (b) is ahead." in study.sentences
+    (effect,) = (each for each in study.sensitivity[0].effects if each.change == "default TCP")
+    assert (effect.clause, effect.margin) == ("Far (b) is ahead", "")
+
+
 @pytest.mark.parametrize(
     ("under_tcp", "summary"),
     [

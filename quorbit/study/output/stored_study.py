@@ -111,6 +111,20 @@ def _with_lasting_caveats(found: dict[str, Any]) -> dict[str, Any]:
     return {**marked(found), "columns": columns, "x": found.get("x") and marked(found["x"])}
 
 
+def _with_margins(found: dict[str, Any]) -> dict[str, Any]:
+    """Upgrade a study of release 1.5.0, which has the margin of a change's effect only within its summary."""
+
+    def split(effect: dict[str, Any]) -> dict[str, Any]:
+        _, bracket, rest = effect["summary"].partition(" (")
+        return {**effect, "margin": bracket.strip() + rest}
+
+    sensitivity = []
+    for each in found.get("sensitivity", []):
+        effects = [split(effect) for effect in each["effects"]]
+        sensitivity.append({**each, "as_written": split(each["as_written"]), "effects": effects})
+    return {**found, "sensitivity": sensitivity}
+
+
 STUDY: Final = StoredFormat(
     "study",
     9,
@@ -122,7 +136,7 @@ STUDY: Final = StoredFormat(
         5: unchanged,
         6: _with_lasting_caveats,
         7: unchanged,
-        8: lambda found: {**found, "theory": True},
+        8: lambda found: {**_with_margins(found), "theory": True},
     },
     unnamed=lambda found: 1 if any("half" in variant for variant in found["variants"]) else 2,
 )

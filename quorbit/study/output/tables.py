@@ -98,8 +98,7 @@ def _tabulate_effects(findings: Findings, found: Sensitivity) -> Table:
         change = changes.get(effect.change)
         cells = [values[name] for name in effect.variants] or [Cell("–")] * len(found.labels)
         mark = findings.marks[describe_refusal(change)] if change and change.refused else ""
-        text, bracket, interval = effect.summary.partition(" (")
-        summary = Cell(design.capitalise(text) if compared else text, bracket.strip() + interval, mark)
+        summary = Cell(design.capitalise(effect.clause) if compared else effect.clause, effect.margin, mark)
         settings = Cell(command_line(*change.settings) if change else "")
         cells.append(summary)
         if not compared:

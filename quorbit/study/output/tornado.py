@@ -166,8 +166,8 @@ class _Tornado:
         name = f"{findings.design.capitalise(effect.change)} {marks}".strip()
         axes.text(EDGE_IN, name_in, name, transform=place, va="center")
         summary = effect.summary
-        if not self.compared and summary[0].isdigit():
-            summary = f"× {summary.partition(' ')[0] if self.narrow else summary}"
+        if not self.compared and effect.outcome != "stops" and any(effect.ratios):
+            summary = f"× {effect.clause if self.narrow else summary}"
         if not self.compared and change is None and (mean := findings.points[effect.variants[0]].mean) is not None:
             unit = findings.display(findings.label)[1]
             summary = three_digits(mean / unit.size) + unit.suffix

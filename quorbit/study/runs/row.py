@@ -76,6 +76,8 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     outcome: str = ""
     """The kind of the result's outcome, such as "stopped"; empty without a result, and in rows of 1.0.0 or earlier."""
     outcome_detail: str = ""
+    outcome_cut: str = ""
+    """What kept the votes apart, if that stopped the chain."""
     timers: str = ""
     """What a block waits for, if timers make most of its time to finality."""
     digest: str = ""
@@ -109,14 +111,20 @@ def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
     return {**found, "outside": not found["ok"] and any(cause in error for cause in causes)}
 
 
+def with_cut(found: dict[str, Any]) -> dict[str, Any]:
+    """Add `outcome_cut` to a row of release 1.5.0 or earlier, which has it only within the stored detail."""
+    cut, verb, _ = found.get("outcome_detail", "").partition(" leaves ")
+    return {"outcome_cut": cut if verb else "", **found}
+
+
 ROW: Final = StoredFormat(
     "row",
-    6,
-    {1: lambda found: {"warnings": [], **found}, 2: _with_cause, 3: unchanged, 4: unchanged, 5: unchanged},
+    7,
+    {1: lambda found: {"warnings": [], **found}, 2: _with_cause, 3: unchanged, 4: unchanged, 5: unchanged, 6: with_cut},
     unnamed=lambda found: 2 if "warnings" in found else 1,
 )
 """The format of a line in `runs.jsonl`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of
-0.2.0 to 1.2.0, 4 that of 1.3.0, and 5 that of 1.4.0."""
+0.2.0 to 1.2.0, 4 that of 1.3.0, 5 that of 1.4.0, and 6 that of 1.5.0."""
 
 
 class Job(msgspec.Struct, frozen=True):
@@ -253,6 +261,7 @@ def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
         overloaded=is_overloaded(result),
         outcome="" if result.partial else result.outcome.kind,
         outcome_detail=result.outcome.detail,
+        outcome_cut=result.outcome.cut or "",
         timers="" if result.timers is None else result.timers.cause,
         mined=result.consensus.reversals is not None,
         partitioned=any(FAULTS[fault.kind].divides and fault.effect.count for fault in result.faults),

@@ -12,12 +12,12 @@ from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.scenario.overrides import parse_value
 from quorbit.study.design.factors import VARIANT, Design
 from quorbit.study.metrics.metric import is_metric
-from quorbit.study.runs.row import Job, Row
+from quorbit.study.runs.row import Job, Row, with_cut
 
 _FIELDS: Final = (
     *("key", "variant", "repetition", "ok", "error", "digest", "cpu_s"),
     *("warnings", "never_committed", "last_final_s", "overloaded", "mined"),
-    *("outcome", "outcome_detail", "timers"),
+    *("outcome", "outcome_detail", "outcome_cut", "timers"),
 )
 """The fields of `Row` that become columns of the table of runs. Releases before 0.3.0 wrote only the first seven."""
 _CAVEATS: Final = pa.list_(pa.struct(dict.fromkeys(RunCaveat.__struct_fields__, pa.string())))
@@ -72,5 +72,5 @@ def rows_in_table(table: pa.Table, design: Design) -> list[Row]:
             caveats=msgspec.convert(found.get("caveats", []), list[RunCaveat]),
             numbers={name: found[name] for name in metrics if found[name] is not None},
         )
-        for found in table.to_pylist()
+        for found in map(with_cut, table.to_pylist())
     ]

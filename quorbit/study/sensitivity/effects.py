@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -14,7 +14,17 @@ from quorbit.report.number_format import counted
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
 from quorbit.study.design.factors import MOST_NAMED, PROTOCOL, join_words
 from quorbit.study.design.names import as_line
-from quorbit.study.findings import FAILED, Caveat, Change, Effect, Findings, Sensitivity, of_one_metric
+from quorbit.study.findings import (
+    FAILED,
+    Caveat,
+    Change,
+    Effect,
+    EffectOutcome,
+    Findings,
+    Ratio,
+    Sensitivity,
+    of_one_metric,
+)
 from quorbit.study.metrics.ranking import UNSURE_FACTOR
 from quorbit.study.metrics.units import format_ratio
 from quorbit.study.runs.row import Row
@@ -31,10 +41,9 @@ MOST_LISTED: Final = 3
 """The largest number of changes that a clause names. The table has them all."""
 _ORDER: Final = ("stops", "other_verdict", "large", "unsure", "small", "same_verdict", "no_value", "refused")
 _BLOCKS: Final = "consensus.committed_blocks"
-_OPEN: Final = "there is no clear lead"
-_NO_RANKING: Final = "there is no ranking"
 _TIMEOUTS: Final = "Views time out, unlike as written; a larger consensus.delta_ms may help."
 _LENGTHS: Final = "The runs differ in length, which this metric depends on; give it to quorbit sweep as --metric."
+ByOutcome = Mapping[str, Sequence[Effect]]
 
 
 def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequence[Row]) -> Findings:
@@ -49,22 +58,40 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
     caveats += of_one_metric(analyst.writer.find_wide_intervals())
     written = [group[0] for group in findings.design.groups()]
     # A stop under a change is that change's effect, and no trouble.
-    troubles = describe_outcomes(comparison, [row for row in rows if row.variant in written or row.outcome == UNSAFE])
+    troubled = [row for row in rows if row.variant in written or row.outcome == UNSAFE]
+    troubles = describe_outcomes(comparison, troubled)
     others = compare_other_keys(comparison, written, "as written")
-    effects = described[0] if len(found) == 1 else [some[0] for some in described]
+    effects = described[0]
+    if len(found) > 1:
+        effects = [some[0] for some in described]
     sentences = [*mention_programs(caveats), *troubles, *others.lines, *effects]
     scope = findings.scope or ONE_REPETITION
     answer = {"scope": scope, "sentences": sentences, "verdict": " ".join(sentences), "caveats": caveats}
     answer["contrasts"] = others.contrasts
-    columns = {
-        name: msgspec.structs.replace(each, **answer) if each.metric == findings.metric else each
-        for name, each in findings.columns.items()
-    }
+    columns = dict(findings.columns)
+    for name, column in findings.columns.items():
+        if column.metric == findings.metric:
+            columns[name] = msgspec.structs.replace(column, **answer)
     return msgspec.structs.replace(findings, **answer, columns=columns, changes=list(changes), sensitivity=found)
 
 
 def describe_refusal(change: Change) -> str:
     return f"Cannot run with {change.name}: {change.refused}."
+
+
+class _Verdict(NamedTuple):
+    """Which of the compared variants is ahead."""
+
+    clause: str
+    margin: str = ""
+    is_open: bool = False
+
+
+def _effect(
+    change: str, outcome: EffectOutcome, clause: str, names: list[str], ratios: list[Ratio | None], margin: str = ""
+) -> Effect:
+    summary = f"{clause} {margin}" if margin else clause
+    return Effect(change, outcome, summary, names, ratios, margin)
 
 
 class _Analyst:
@@ -93,27 +120,38 @@ class _Analyst:
             grids.setdefault(design.label(group[0], self.further), []).append(group)
         for groups in grids.values():
             first, *others = map(list, zip(*groups, strict=True))
-            changed = (row for row in others if any(design.values[n] != design.values[self.written[n]] for n in row))
-            yield [first, *changed]
+            yield [first, *filter(self._changes_some, others)]
+
+    def _changes_some(self, names: Sequence[str]) -> bool:
+        values = self.design.values
+        return any(values[name] != values[self.written[name]] for name in names)
 
     def analyse(self, grid: Sequence[list[str]]) -> Sensitivity:
-        written, *effects = (self._judge_variants(row, grid) if self.compared else self._judge(*row) for row in grid)
+        if self.compared:
+            written, *effects = (self._judge_variants(row, grid) for row in grid)
+        else:
+            written, *effects = (self._judge(name) for (name,) in grid)
         effects += [Effect(change.name, "refused", "cannot run") for change in self.refused]
         effects.sort(key=lambda each: (_ORDER.index(each.outcome), -self._size(each)))
-        labels = [self.design.label(name, self.compared) for name in grid[0]]
+        labels = [self._label(name) for name in grid[0]]
         return Sensitivity(self.design.label(grid[0][0], self.further), labels, written, effects)
 
     def find_caveats(self) -> Iterator[Caveat]:
         runs = self.comparison.runs
-        views = {name: sum(bool(row.numbers.get("consensus.view_changes")) for row in runs[name]) for name in runs}
-        valued = (name for name in runs if self.comparison.estimates[name].count)
-        if late := [name for name in valued if 2 * views[name] > len(runs[name]) and not views[self.written[name]]]:
+        if late := [name for name in runs if self._times_out(name)]:
             yield Caveat("timeouts", late, "views time out", _TIMEOUTS, comparable=True)
-        lengths = {counted_s(row.numbers) for rows in runs.values() for row in rows if row.numbers}
+        lengths = {counted_s(row.numbers) for row in self.comparison.rows if row.numbers}
         metric = self.comparison.metric
         if len(lengths) > 1 and not (metric.is_steady or metric.key.endswith(".predicted")):
             yield Caveat("model", [], "", _LENGTHS, marked=False)
         yield from (Caveat("refused", [], each.refused, describe_refusal(each)) for each in self.refused)
+
+    def _times_out(self, name: str) -> bool:
+        """Return True if a variant has a value, and views time out in most of its runs, but in none as written."""
+        runs = self.comparison.runs
+        now = sum(map(_has_view_changes, runs[name]))
+        before = sum(map(_has_view_changes, runs[self.written[name]]))
+        return self.comparison.estimates[name].count > 0 and 2 * now > len(runs[name]) and not before
 
     # The effect of one change
 
@@ -121,79 +159,104 @@ class _Analyst:
         change, ratio = self.design.level(name).text, self._ratio(name)
         if stop := self._describe_stop(name):
             return Effect(change, "stops", f"the chain {stop}", [name], [ratio])
+        if not any(row.numbers for row in self.comparison.runs[name]):
+            return Effect(change, "refused", "cannot run", [name], [ratio])
         if name not in self.pairs:
-            ran = any(row.numbers for row in self.comparison.runs[name])
-            return Effect(change, "no_value" if ran else "refused", "–" if ran else "cannot run", [name], [ratio])
-        size, low, high = map(format_ratio, ratio) if ratio else ["–"] * 3
-        summary = size if low == high else f"{size} ({low} to {high})"
-        pair, found = self.pairs[name], self.pairs[name].found
+            return Effect(change, "no_value", "–", [name], [ratio])
+        size, margin = _format_with_interval(ratio)
+        return _effect(change, self._classify(name), size, [name], [ratio], margin)
+
+    def _classify(self, name: str) -> EffectOutcome:
+        """Say how much a change moves a variant that has a value, as it has as written."""
+        pair = self.pairs[name]
+        found = pair.found
         if pair.is_large:
-            return Effect(change, "large", summary, [name], [ratio])
-        is_wide = pair.word.is_open and not (found.low >= 1 - WIDE and found.high <= 1 + WIDE)
-        saw_too_little = found.has_few_events and (found.compared or ratio is None)
-        return Effect(change, "unsure" if is_wide or saw_too_little else "small", summary, [name], [ratio])
+            return "large"
+        is_narrow = found.low >= 1 - WIDE and found.high <= 1 + WIDE
+        is_wide = pair.word.is_open and not is_narrow
+        saw_too_little = found.has_few_events and (found.compared or self._ratio(name) is None)
+        return "unsure" if is_wide or saw_too_little else "small"
 
     def _judge_variants(self, names: list[str], grid: Sequence[Sequence[str]]) -> Effect:
-        change, ratios = self.design.level(names[0]).text, [self._ratio(name) for name in names]
-        if stops := [f"{self._label(name)} {stop}" for name in names if (stop := self._describe_stop(name))]:
+        change = self.design.level(names[0]).text
+        ratios = [self._ratio(name) for name in names]
+        stops = []
+        for name in names:
+            if stop := self._describe_stop(name):
+                stops.append(f"{self._label(name)} {stop}")
+        if stops:
             return Effect(change, "stops", join_words(stops), names, ratios)
         # Among many changes, one would reverse a close ranking at random. Only this claim allows for their number.
-        before, after = ({*self._name_leaders(each, self._compare_with_best(each))} for each in (grid[0], names))
-        verdict, margin = self._find_verdict(names, len(grid) - 1 if before and after.isdisjoint(before) else 1)
-        if verdict == self._find_verdict(grid[0])[0]:
-            return Effect(change, "same_verdict", verdict + margin, names, ratios)
-        is_unsure = verdict.startswith((_OPEN, _NO_RANKING))
-        return Effect(change, "unsure" if is_unsure else "other_verdict", verdict + margin, names, ratios)
+        before = set(self._name_leaders(grid[0], self._compare_with_best(grid[0])))
+        after = set(self._name_leaders(names, self._compare_with_best(names)))
+        is_reversal = bool(before) and after.isdisjoint(before)
+        verdict = self._find_verdict(names, len(grid) - 1 if is_reversal else 1)
+        outcome: EffectOutcome = "unsure" if verdict.is_open else "other_verdict"
+        if verdict.clause == self._find_verdict(grid[0]).clause:
+            outcome = "same_verdict"
+        return _effect(change, outcome, verdict.clause, names, ratios, verdict.margin)
 
     def _compare_with_best(self, names: Sequence[str], claims: int = 1) -> list[Pair]:
         """Pair each variant with the best. If the best is not comparable, return none: the next would seem ahead."""
         comparison, comparable = self.comparison, find_comparable(self.comparison, names)
         means = {name: comparison.estimates[name].mean for name in names if comparison.estimates[name].count}
-        best = (max if comparison.metric.more_is_better else min)(means, key=means.__getitem__, default="")
+        choose = max if comparison.metric.more_is_better else min
+        best = choose(means, key=means.__getitem__, default="")
+        if best not in comparable:
+            return []
         apart = comparison.find_differences(comparable, claims)
-        rivals = [name for name in comparable if name != best] if best in comparable else []
+        rivals = [name for name in comparable if name != best]
         return [judge_pair(comparison, self.compared[0], name, best, apart) for name in rivals]
 
     def _name_leaders(self, names: Sequence[str], pairs: Sequence[Pair]) -> list[str]:
-        leaders = {pair.reference for pair in pairs} | {pair.variant for pair in pairs if not pair.is_decided}
+        leaders = {pair.reference for pair in pairs}
+        leaders |= {pair.variant for pair in pairs if not pair.is_decided}
         return [self._label(name) for name in names if name in leaders]
 
-    def _find_verdict(self, names: Sequence[str], claims: int = 1) -> tuple[str, str]:
-        """Say which of some variants is ahead. Returns the clause, and the margin of a tie to append to it."""
+    def _find_verdict(self, names: Sequence[str], claims: int = 1) -> _Verdict:
         pairs, metric = self._compare_with_best(names, claims), self.comparison.metric
         if not pairs:
-            doubts = (each for each in self.comparison.caveats.found if each.is_doubt or each.kind == FAILED)
-            why = next((each.summary for each in doubts if {*each.variants} & {*names}), "too few comparable runs")
-            return f"{_NO_RANKING} ({why})", ""
-        who, rivals = self._name_leaders(names, pairs), [pair for pair in pairs if not pair.is_decided]
+            return _Verdict("there is no ranking", f"({self._explain_no_ranking(names)})", is_open=True)
+        who = self._name_leaders(names, pairs)
+        rivals = [pair for pair in pairs if not pair.is_decided]
         if not rivals:
-            is_ahead = metric.has_direction and all(pair.word.is_clear for pair in pairs)
-            return f"{who[0]} is {'ahead' if is_ahead else 'highest' if metric.more_is_better else 'lowest'}", ""
+            word = "highest" if metric.more_is_better else "lowest"
+            if metric.has_direction and all(pair.word.is_clear for pair in pairs):
+                word = "ahead"
+            return _Verdict(f"{who[0]} is {word}")
         self.writer.leave_open(rivals)
         margin = self.writer.format_margin(rivals)
         if all(pair.word.is_close for pair in rivals):
-            return f"{join_words(who)} tie", f" (within {margin})" if any(pair.margin for pair in rivals) else ""
+            is_exact = not any(pair.margin for pair in rivals)
+            return _Verdict(f"{join_words(who)} tie", "" if is_exact else f"(within {margin})")
         names_or_count = join_words(who, "or") if len(who) <= MOST_NAMED else f"{len(who)} variants"
-        return _OPEN, f" ({names_or_count}, within {margin})"
+        return _Verdict("there is no clear lead", f"({names_or_count}, within {margin})", is_open=True)
+
+    def _explain_no_ranking(self, names: Sequence[str]) -> str:
+        for caveat in self.comparison.caveats.found:
+            if (caveat.is_doubt or caveat.kind == FAILED) and set(caveat.variants) & set(names):
+                return caveat.summary
+        return "too few comparable runs"
 
     def _describe_stop(self, name: str) -> str:
         """Say that a variant's chain stops, if it does so more often than as written. Otherwise return ""."""
-        runs, written = self.comparison.runs, self.written[name]
-        decided = ([row for row in runs[each] if row.outcome != UNDECIDED] for each in (name, written))
-        idle, idle_before = (
-            sum(row.outcome == STOPPED or row.numbers.get(_BLOCKS) == 0 for row in rows) for rows in decided
-        )
-        if idle > idle_before:
-            verb = "stops" if any(row.numbers.get(_BLOCKS) for row in runs[name]) else "never starts"
-            return verb if idle == len(runs[name]) else f"{verb} in {idle} of {len(runs[name])} runs"
+        written = self.written[name]
+        runs, runs_before = self.comparison.runs[name], self.comparison.runs[written]
+        idle = sum(map(_is_idle, runs))
+        if idle > sum(map(_is_idle, runs_before)):
+            has_blocks = any(row.numbers.get(_BLOCKS) for row in runs)
+            verb = "stops" if has_blocks else "never starts"
+            return verb if idle == len(runs) else f"{verb} in {idle} of {len(runs)} runs"
         for kind, verb in ((SPLIT, "splits"), (UNDECIDED, "may have stopped")):
-            count, before = (sum(row.outcome == kind for row in runs[each]) for each in (name, written))
-            if count > before:
-                return f"{verb} in {count} of {len(runs[name])} runs"
-        stopped = [each.variants for each in self.comparison.caveats.found if each.kind == "stopped"]
-        return "stops early" if any(name in names and written not in names for names in stopped) else ""
+            count = sum(row.outcome == kind for row in runs)
+            if count > sum(row.outcome == kind for row in runs_before):
+                return f"{verb} in {count} of {len(runs)} runs"
+        for caveat in self.comparison.caveats.found:
+            if caveat.kind == "stopped" and name in caveat.variants and written not in caveat.variants:
+                return "stops early"
+        return ""
 
-    def _ratio(self, name: str) -> tuple[float, float, float] | None:
+    def _ratio(self, name: str) -> Ratio | None:
         if name not in self.pairs or math.isnan((found := self.pairs[name].found).ratio):
             return None
         low, high = (found.low, found.high) if found.compared else (found.ratio, found.ratio)
@@ -201,10 +264,14 @@ class _Analyst:
 
     def _size(self, effect: Effect) -> float:
         """Return the largest factor by which a change moves a variant, or the new value if it is 0 as written."""
-        sizes = (
-            max(ratio[0], 1 / ratio[0] if ratio[0] else math.inf) if ratio else self.writer.estimates[name].mean
-            for name, ratio in zip(effect.variants, effect.ratios, strict=True)
-        )
+        sizes = []
+        for name, ratio in zip(effect.variants, effect.ratios, strict=True):
+            if ratio is None:
+                sizes.append(self.writer.estimates[name].mean)
+            elif ratio[0] == 0:
+                sizes.append(math.inf)
+            else:
+                sizes.append(max(ratio[0], 1 / ratio[0]))
         return max((size for size in sizes if not math.isnan(size)), default=0.0)
 
     def _label(self, name: str) -> str:
@@ -213,7 +280,9 @@ class _Analyst:
     # Sentences
 
     def describe(self, found: Sensitivity) -> Iterator[str]:
-        by = {outcome: [each for each in found.effects if each.outcome == outcome] for outcome in _ORDER}
+        by: dict[str, list[Effect]] = {outcome: [] for outcome in _ORDER}
+        for effect in found.effects:
+            by[effect.outcome].append(effect)
         tried = len(found.effects) - len(by["refused"])
         describe = self._describe_verdicts if self.compared else self._describe_effects
         for clause in describe(found.as_written, by, tried):
@@ -222,24 +291,18 @@ class _Analyst:
             if by[outcome] and tried > len(by["no_value"]):
                 yield f"It {words} with {_join_changes(by[outcome])}."
 
-    def _describe_effects(self, written: Effect, by: Mapping[str, Sequence[Effect]], tried: int) -> Iterator[str]:
+    def _describe_effects(self, written: Effect, by: ByOutcome, tried: int) -> Iterator[str]:
         writer, (name,) = self.writer, written.variants
         if name not in self.pairs:
-            others = [each for each in by["no_value"] if writer.estimates[each.variants[0]].count]
-            yield f"as written, no run has a value of {writer.noun}" + (
-                f"; there is one with {_join_changes(others)}" if others else ""
-            )
+            clause = f"as written, no run has a value of {writer.noun}"
+            if others := [each for each in by["no_value"] if writer.estimates[each.variants[0]].count]:
+                clause += f"; there is one with {_join_changes(others)}"
+            yield clause
             return
-        clauses = [f"{writer.subject} is {writer.value(name)} {self.as_written}", *_group_by_summary(by["stops"])]
-        large = [f"{each.change} ({self._describe_size(each)})" for each in by["large"]]
-        small, unsure = ([self.pairs[each.variants[0]] for each in by[outcome]] for outcome in ("small", "unsure"))
-        small = [pair for pair in small if pair.found.compared]
-        valued = len(large) + len(by["unsure"]) + len(by["small"])
-        among = counted(valued, "other change" if by["stops"] else "change")
-        moving = f"{len(large) or 'none'} of {among} {'move' if large[1:] else 'moves'} it"
-        clearly = " clearly" if by["unsure"] or any(each.margin > LARGE for each in small) else ""
-        listed = f"{', most of all' if large[MOST_LISTED:] else ':'} {join_words(large[:MOST_LISTED])}" if large else ""
-        yield f"{'; '.join(clauses)}; {moving}{clearly} by more than {100 * LARGE:.0f} %{listed}"
+        unsure = self._pairs_of(by["unsure"])
+        small = [pair for pair in self._pairs_of(by["small"]) if pair.found.compared]
+        value = f"{writer.subject} is {writer.value(name)} {self.as_written}"
+        yield "; ".join([value, *_group_by_clause(by["stops"]), self._describe_large(by, small)])
         if unsure:
             writer.leave_open(unsure)
             changes, margin = _join_changes(by["unsure"]), writer.format_margin(unsure)
@@ -249,28 +312,63 @@ class _Analyst:
             who = f"{other} {len(small)} move" if small[1:] else f"{by['small'][0].change} moves"
             yield f"{who} it by at most {writer.format_margin(small)}"
 
+    def _pairs_of(self, effects: Sequence[Effect]) -> list[Pair]:
+        return [self.pairs[each.variants[0]] for each in effects]
+
+    def _describe_large(self, by: ByOutcome, small: Sequence[Pair]) -> str:
+        """Count the changes with a large effect, and name the largest."""
+        large = [f"{each.change} ({self._describe_size(each)})" for each in by["large"]]
+        valued = len(large) + len(by["unsure"]) + len(by["small"])
+        among = counted(valued, "other change" if by["stops"] else "change")
+        verb = "move" if len(large) > 1 else "moves"
+        may_be_more = by["unsure"] or any(each.margin > LARGE for each in small)
+        clearly = " clearly" if may_be_more else ""
+        clause = f"{len(large) or 'none'} of {among} {verb} it{clearly} by more than {100 * LARGE:.0f} %"
+        if len(large) > MOST_LISTED:
+            return f"{clause}, most of all {join_words(large[:MOST_LISTED])}"
+        return f"{clause}: {join_words(large)}" if large else clause
+
     def _describe_size(self, effect: Effect) -> str:
         (ratio,), value = effect.ratios, self.writer.format_means(effect.variants) + self.writer.unit.suffix
         return value if ratio is None else f"{value}, {format_ratio(ratio[0])} times"
 
-    def _describe_verdicts(self, written: Effect, by: Mapping[str, Sequence[Effect]], tried: int) -> Iterator[str]:
+    def _describe_verdicts(self, written: Effect, by: ByOutcome, tried: int) -> Iterator[str]:
         same = len(by["same_verdict"])
         under = f"all {tried}" if same == tried > 1 else f"{same or 'none'} of {tried}"
-        yield f"as written and under {under} changes, {self._find_verdict(written.variants)[0]}"
-        yield from _group_by_summary([*by["stops"], *by["other_verdict"], *by["unsure"]])
-        effects = (each for outcome in ("other_verdict", "unsure", "same_verdict") for each in by[outcome])
-        clear = (each for each in effects if any(self._judge(name).outcome == "large" for name in each.variants))
-        large = sorted((each for each in clear if any(each.ratios)), key=self._size, reverse=True)[:MOST_LISTED]
+        yield f"as written and under {under} changes, {self._find_verdict(written.variants).clause}"
+        yield from _group_by_clause([*by["stops"], *by["other_verdict"], *by["unsure"]])
+        effects = [*by["other_verdict"], *by["unsure"], *by["same_verdict"]]
+        large = sorted(filter(self._moves_some, effects), key=self._size, reverse=True)[:MOST_LISTED]
         if named := [f"{each.change} (a factor of up to {format_ratio(self._size(each))})" for each in large]:
             yield f"{self.writer.subject} changes most with {join_words(named)}"
 
+    def _moves_some(self, effect: Effect) -> bool:
+        """Return True if a change has a ratio, and a large effect on one of the compared variants."""
+        return any(effect.ratios) and any(self._judge(name).outcome == "large" for name in effect.variants)
 
-def _group_by_summary(effects: Sequence[Effect]) -> Iterator[str]:
-    """Yield a clause for each summary, without the margin that the table has."""
+
+def _has_view_changes(row: Row) -> bool:
+    return bool(row.numbers.get("consensus.view_changes"))
+
+
+def _is_idle(row: Row) -> bool:
+    """Return True if a run's chain stopped or never started, and the run was long enough to tell."""
+    return row.outcome != UNDECIDED and (row.outcome == STOPPED or row.numbers.get(_BLOCKS) == 0)
+
+
+def _format_with_interval(ratio: Ratio | None) -> tuple[str, str]:
+    if ratio is None:
+        return "–", ""
+    size, low, high = map(format_ratio, ratio)
+    return size, "" if low == high else f"({low} to {high})"
+
+
+def _group_by_clause(effects: Sequence[Effect]) -> Iterator[str]:
+    """Name the changes that lead to each clause. Only the table has the margins."""
     alike: dict[str, list[Effect]] = {}
     for each in effects:
-        alike.setdefault(each.summary.partition(" (")[0], []).append(each)
-    return (f"with {_join_changes(some)}, {summary}" for summary, some in alike.items())
+        alike.setdefault(each.clause, []).append(each)
+    return (f"with {_join_changes(some)}, {clause}" for clause, some in alike.items())
 
 
 def _join_changes(effects: Sequence[Effect]) -> str:

@@ -15,7 +15,7 @@ from quorbit.study.metrics.units import format_ratio
 from quorbit.study.verdict import templates
 from quorbit.study.verdict.comparison import finite
 from quorbit.study.verdict.pairs import Pair
-from quorbit.study.verdict.wording import Writer
+from quorbit.study.verdict.wording import Ends, Writer
 from quorbit.time_units import three_digits
 
 MOST_LINES: Final = 4
@@ -27,11 +27,9 @@ _SEEMS: Final = {1: Word.PERHAPS_HIGHER, -1: Word.PERHAPS_LOWER, 0: Word.UNCLEAR
 def write_contrasts(writer: Writer, pairs: Sequence[Pair], *, are_trade_offs: bool = False) -> list[Contrast]:
     """Return the findings, clear ones first. Trade-offs name their metric, which the heading does not."""
     design = writer.design
-    lines = [
-        line
-        for factor in range(len(design.factors))
-        for line in _share_lines(design, [pair for pair in pairs if pair.factor == factor])
-    ]
+    lines = []
+    for factor in range(len(design.factors)):
+        lines += _share_lines(design, [pair for pair in pairs if pair.factor == factor])
     # A study file's question is about its first key.
     leads = design.has_baseline(0)
     lines.sort(key=lambda line: (leads and line[0].factor > 0, not line[0].word.is_clear))
@@ -48,7 +46,9 @@ def _share_lines(design: Design, pairs: Sequence[Pair]) -> list[list[Pair]]:
         return list(by_value.values())
     by_setting: dict[tuple[object, ...], list[Pair]] = {}
     for line in by_value.values():
-        shared = (pair.variant if design.has_baseline(pair.factor) else pair.reference for pair in line)
+        shared = [pair.reference for pair in line]
+        if design.has_baseline(line[0].factor):
+            shared = [pair.variant for pair in line]
         by_setting.setdefault((line[0].form, *shared), []).extend(line)
     return list(by_setting.values())
 
@@ -61,7 +61,8 @@ class _Line:
         self.first = pairs[0]
         self.by: Literal["ratio", "difference"] = "difference" if self.first.by_difference else "ratio"
         self.factor = self.design.factors[self.first.factor]
-        self.a, self.b = ([pair.names[side] for pair in pairs] for side in (0, 1))
+        self.a = [pair.variant for pair in pairs]
+        self.b = [pair.reference for pair in pairs]
 
     def as_contrast(self) -> Contrast:
         sizes = [
@@ -86,6 +87,9 @@ class _Line:
             template += " ({interval})" * bool(self.first.direction)
         else:
             template = self._choose_templates()[word]
+        are, show = ("are", "show") if len(a) > 1 else ("is", "shows")
+        size = self._describe_size() if self.first.direction else ""
+        margin = self.writer.format_margin(self.pairs) if word is Word.WITHIN else ""
         clause = template.format(
             metric=self.writer.subject,
             key=name_key(factor),
@@ -94,11 +98,11 @@ class _Line:
             with_a=with_values(factor, a),
             with_b=with_values(factor, b),
             span=templates.FROM_TO.format(b=first, a=last),
-            are="are" if a[1:] else "is",
-            show="show" if a[1:] else "shows",
+            are=are,
+            show=show,
             value=self._describe_value(),
-            size=self._describe_size() if self.first.direction else "",
-            margin=self.writer.format_margin(self.pairs) if word is Word.WITHIN else "",
+            size=size,
+            margin=margin,
             interval=self._describe_interval(),
         )
         clause = templates.TRADE_OFF.format(finding=clause) if self.is_trade_off else clause
@@ -115,32 +119,37 @@ class _Line:
     def _list_values(self, variants: Iterable[str]) -> list[int]:
         return list(dict.fromkeys(self.design.variants[name][self.first.factor] for name in variants))
 
-    def _with_keys(self, text: str) -> str:
+    def _with_keys(self, text: str, *, is_range: bool) -> str:
         """Say on which keys a range depends, since it would look like an interval."""
-        design = self.design
-        keys = [
-            name_key(factor)
-            for index, factor in enumerate(design.factors)
-            if any(len({design.variants[name][index] for name in side}) > 1 for side in (self.a, self.b))
-        ]
-        template = templates.RANGE if " to " in text else templates.CONSTANT
+        keys = [name_key(factor) for index, factor in enumerate(self.design.factors) if self._varies(index)]
+        template = templates.RANGE if is_range else templates.CONSTANT
         return template.format(range=text, keys=join_words(keys)) if keys else text
 
+    def _varies(self, factor: int) -> bool:
+        """Return True if the variants, or their references, differ among themselves in this key."""
+        variants = self.design.variants
+        own = {variants[name][factor] for name in self.a}
+        others = {variants[name][factor] for name in self.b}
+        return len(own) > 1 or len(others) > 1
+
     def _describe_value(self) -> str:
-        text = self.writer.format_means(self.a) + self.writer.unit.suffix
-        return self._with_keys(text) if " to " in text else text
+        means = self.writer.range_of_means(self.a)
+        text = means.text + self.writer.unit.suffix
+        return self._with_keys(text, is_range=True) if means.is_range else text
 
     def _describe_size(self) -> str:
         """Give the range of several pairs, or the values of one. A clear pair also has its size and interval."""
         sizes = [_turn_up(pair) for pair in self.pairs]
-        size = templates.SIZES[self.by].format(size=self._format_range([each.mean for each in sizes]))
-        if sizes[1:]:
-            return self._with_keys(size)
+        spread = self._format_range([each.mean for each in sizes])
+        size = templates.SIZES[self.by].format(size=spread.text)
+        if len(sizes) > 1:
+            return self._with_keys(size, is_range=spread.is_range)
         template = templates.FROM_TO if self._choose_templates() is templates.TRENDS else templates.AGAINST
         values = template.format(a=self.writer.format_means(self.a), b=self.writer.format_means(self.b))
         values += self.writer.unit.suffix
-        if " to " in (ends := self._format_range([sizes[0].low, sizes[0].high])):
-            size = templates.WITH_INTERVAL.format(size=size, ends=ends)
+        interval = self._format_range([sizes[0].low, sizes[0].high])
+        if interval.is_range:
+            size = templates.WITH_INTERVAL.format(size=size, ends=interval.text)
         return f"{values}, {size}" if self.first.word.is_clear else values
 
     def _describe_interval(self) -> str:
@@ -149,14 +158,14 @@ class _Line:
             return templates.UNTESTED
         if min(ends) == max(ends):
             return templates.NO_INTERVAL
-        return templates.INTERVAL.format(by=self.by, ends=self._format_range(ends))
+        return templates.INTERVAL.format(by=self.by, ends=self._format_range(ends).text)
 
-    def _format_range(self, sizes: Sequence[float]) -> str:
-        ends, unit = (min(sizes), max(sizes)), self.writer.unit
+    def _format_range(self, sizes: Sequence[float]) -> Ends:
+        low, high, unit = min(sizes), max(sizes), self.writer.unit
         if not self.first.by_difference:
-            return " to ".join(dict.fromkeys(map(format_ratio, ends)))
+            return Ends(format_ratio(low), format_ratio(high))
         suffix = " percentage points" if unit.name == PERCENT else unit.suffix
-        return " to ".join(dict.fromkeys(three_digits(end / unit.size) for end in ends)) + suffix
+        return Ends(three_digits(low / unit.size), three_digits(high / unit.size), suffix)
 
 
 def _turn_up(pair: Pair) -> Estimate:

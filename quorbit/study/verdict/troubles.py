@@ -22,12 +22,15 @@ _RESTATED: Final = {"partitioned": (SPLIT,)} | dict.fromkeys(("stopped", "incomp
 def describe_troubles(comparison: Comparison) -> list[str]:
     """Return the lines on outcomes and on other doubts, and one that says if they keep variants out of pairs."""
     design = comparison.design
-    lines = describe_outcomes(comparison, [row for rows in comparison.runs.values() for row in rows])
+    lines = describe_outcomes(comparison, comparison.rows)
     for caveat in comparison.caveats.found:
         if variants := _find_untold(comparison, caveat):
             lines.append(as_line(design, caveat.summary, variants))
-    groups = (group for key in range(len(design.factors)) for group in design.groups(key) if group[1:])
-    left_out = (name for group in groups for name in {*group}.difference(find_comparable(comparison, group)))
+    left_out = set[str]()
+    for key in range(len(design.factors)):
+        for group in design.groups(key):
+            if len(group) > 1:
+                left_out |= set(group) - set(find_comparable(comparison, group))
     if any(comparison.estimates[name].count for name in left_out):
         lines.append(templates.NOT_COMPARED)
     return list(dict.fromkeys(lines))
@@ -39,7 +42,8 @@ def _find_untold(comparison: Comparison, caveat: Caveat) -> list[str]:
         return [name for name in caveat.variants if _fails_otherwise(comparison, name)]
     if caveat.is_doubt or caveat.kind in (REVERSED, SILENT):
         outcomes = _RESTATED.get(caveat.kind, ())
-        return [name for name in caveat.variants if all(row.outcome not in outcomes for row in comparison.runs[name])]
+        told = {row.variant for row in comparison.rows if row.outcome in outcomes}
+        return [name for name in caveat.variants if name not in told]
     return []
 
 
@@ -55,8 +59,8 @@ def describe_outcomes(comparison: Comparison, rows: Sequence[Row]) -> list[str]:
     alike: dict[tuple[object, ...], list[Row]] = {}
     for kind in templates.OUTCOMES:
         for row in (row for row in rows if row.outcome == kind):
-            # What follows "leaves" only says how a cut divides the votes.
-            cause = normalise_warning(row.outcome_detail.partition(" leaves ")[0]) if kind in (STOPPED, SPLIT) else ""
+            # A cut is one cause, however it divides the votes.
+            cause = normalise_warning(row.outcome_cut or row.outcome_detail) if kind in (STOPPED, SPLIT) else ""
             alike.setdefault((kind, _is_expected(row), "outcome.at_s" in row.numbers, cause), []).append(row)
     return [_describe_outcome(comparison, some) for some in alike.values()]
 
@@ -77,11 +81,9 @@ def _describe_outcome(comparison: Comparison, rows: Sequence[Row]) -> str:
         template = templates.AS_EXPECTED
     elif kind == STOPPED and not times_s:
         template = templates.NEVER_STARTED
-    clause = template.format(
-        after=f" after {format_times(times_s)}" if times_s else "",
-        runs=f"{counts} of {comparison.repetitions} runs" if comparison.repetitions > 1 else "the run",
-        noun=metric.label.noun,
-    )
+    after = f" after {format_times(times_s)}" if times_s else ""
+    runs = f"{counts} of {comparison.repetitions} runs" if comparison.repetitions > 1 else "the run"
+    clause = template.format(after=after, runs=runs, noun=metric.label.noun)
     return as_line(comparison.design, f"{clause}: {cause}" if cause else clause, variants)
 
 

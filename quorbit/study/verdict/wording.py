@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from statistics import median
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorbit.report.number_format import counted
 from quorbit.scenario.labels import PERCENT
@@ -21,6 +21,22 @@ from quorbit.time_units import three_digits
 
 CLUSTERS_MATTER: Final = 0.1
 """Clusters among the repetitions get a warning until the mean's interval is within this share of it."""
+
+
+class Ends(NamedTuple):
+    """The formatted ends of a range, which may round to the same digits."""
+
+    low: str
+    high: str
+    suffix: str = ""
+
+    @property
+    def is_range(self) -> bool:
+        return self.low != self.high
+
+    @property
+    def text(self) -> str:
+        return f"{self.low} to {self.high}{self.suffix}" if self.is_range else self.low + self.suffix
 
 
 class Writer:
@@ -51,26 +67,35 @@ class Writer:
 
     def format_means(self, names: Sequence[str]) -> str:
         """Format the range of some variants' means with the digits of the table, and without a unit."""
-        ends = (end(names, key=lambda name: self.estimates[name].mean) for end in (min, max))
-        return " to ".join(dict.fromkeys(self._cells[name][0] for name in ends))
+        return self.range_of_means(names).text
+
+    def range_of_means(self, names: Sequence[str]) -> Ends:
+        ordered = sorted(names, key=lambda name: self.estimates[name].mean)
+        return Ends(self._cells[ordered[0]][0], self._cells[ordered[-1]][0])
 
     def format_margin(self, pairs: Sequence[Pair]) -> str:
         """Give the largest difference that the intervals allow. Beside a rate, a bare percentage would be ambiguous."""
-        most, by_difference = max(pair.margin for pair in pairs), any(pair.by_difference for pair in pairs)
+        most = max(pair.margin for pair in pairs)
+        by_difference = any(pair.by_difference for pair in pairs)
         if 1 <= most < math.inf and not by_difference:
             return f"a factor of {three_digits(1 + most)}"
         if self.unit.name == PERCENT or math.isinf(most) or by_difference:
-            sizes = (one.margin * (1 if one.by_difference else self.estimates[one.reference].mean) for one in pairs)
-            return self.unit.format_difference(max(sizes))
+            return self.unit.format_difference(max(map(self._absolute_margin, pairs)))
         return f"{max(1, math.ceil(round(100 * most, 6)))} %"
+
+    def _absolute_margin(self, pair: Pair) -> float:
+        return pair.margin if pair.by_difference else pair.margin * self.estimates[pair.reference].mean
 
     def leave_open(self, pairs: Iterable[Pair]) -> None:
         self.unsettled |= {frozenset(pair.names): pair.found for pair in pairs if pair.word.is_open}
 
     def find_clusters(self) -> Iterator[Caveat]:
         """Yield a caveat if repetitions fall into two groups, whose shares are too uncertain for a precise mean."""
-        wide = [name for name, each in self.estimates.items() if each.half > CLUSTERS_MATTER * each.mean]
-        found = {name: split for name in wide if (split := split_clusters(self.comparison.values[name]))}
+        found = {}
+        for name, each in self.estimates.items():
+            is_wide = each.half > CLUSTERS_MATTER * each.mean
+            if is_wide and (split := split_clusters(self.comparison.values[name])):
+                found[name] = split
         if not found or self.metric.is_share:
             return
         first, *others = found

@@ -104,7 +104,7 @@ def with_cross_check(result: Result, *, forced: bool) -> Result:
     spent = spent_events(engine.deliveries, batched=engine.is_batched)
     is_sound = result.ok and not (result.partial or result.invalid or result.outcome.is_interrupted)
     guesses = result.caveats or ()
-    tuned = result.scenario.network.transport.kind == "none" or not has_short_timeouts(result.warnings, guesses)
+    tuned = result.scenario.network.transport.kind == "none" or not has_short_timeouts(numbers, guesses)
     often = is_sound and tuned and restarts_often(result.scenario, numbers)
     suspect = often or is_suspect(guesses)
     allowed = math.inf if forced else allowed_events(spent, suspect=suspect)
