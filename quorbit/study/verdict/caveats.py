@@ -384,7 +384,7 @@ def _find_undrawn_leaders(runs: Runs) -> Iterator[Caveat]:
     for name, rows in runs.items():
         if any(row.mined or _may_skip_leaders(row) for row in rows):
             continue
-        led = set()
+        led = set[str]()
         for row in rows:
             blocks = row.by_host_group("final_share.count")
             led.update(filter(blocks.get, blocks))
