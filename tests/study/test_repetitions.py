@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
+from quorbit.consensus.types import Committee, View, round_robin
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.strides import Strides
 from quorbit.network.space.walker import WalkerShell
@@ -86,6 +87,39 @@ def test_only_what_a_scenario_leaves_open_is_said_to_vary() -> None:
     )
     assert Sweep.of({"": laboratory}).over == ("leader", "chance")
     assert Sweep.of({"": load_scenario("iridium_forks")}, ("start", "leader")).over == ("start",)
+
+
+def first_leaders(count, repetitions, seed=1, **group):
+    scenario = make_scenario(
+        {
+            "committee": [{"on": "laboratory", "count": count, **group}],
+            "network": {"model": "fixed", "delay_ms": 5},
+        }
+    )
+    drawn = (repetition(scenario, number, None, ("leader",), seed) for number in range(1, repetitions + 1))
+    return [each.consensus.first_leader for each in drawn]
+
+
+@pytest.mark.parametrize("count", [1, 4, 7])
+def test_no_replica_leads_first_again_before_all_others_have(count) -> None:
+    leaders = [first % count for first in first_leaders(count, 3 * count)]
+    rounds = [leaders[begin : begin + count] for begin in range(0, 3 * count, count)]
+    assert all(sorted(each) == list(range(count)) for each in rounds)
+    assert count < 7 or rounds[0] != rounds[1]
+
+
+def test_the_first_repetition_may_draw_any_leader() -> None:
+    assert {first_leaders(4, 1, seed)[0] % 4 for seed in range(20)} == {0, 1, 2, 3}
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_first_leaders_follow_unequal_stakes_within_each_round(seed) -> None:
+    stakes = (8, 1, 1, 2, 1, 1, 1, 1)
+    committee = Committee.of(8, weights=stakes, by_stake=True)
+    firsts = first_leaders(8, 8, seed, weight=list(stakes))
+    leaders = [round_robin(committee, View(first)) for first in firsts]
+    assert (leaders.count(0), leaders.count(3)) == (4, 1)
+    assert len(set(leaders)) == 5
 
 
 def test_the_first_leader_leads() -> None:

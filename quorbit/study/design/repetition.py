@@ -2,7 +2,8 @@
 
 A new seed alone changes little except the timing of transactions. Results depend more on the start time, the placement
 of replicas and the first leader, so these are drawn too. Each draw depends only on the study's seed, the repetition's
-number and the input's name. All variants therefore get the same draws, which allows paired comparisons.
+number and the input's name. All variants therefore get the same draws, which allows paired comparisons. Only the
+first leader also depends on the committee, since each replica gets its turn.
 """
 
 from __future__ import annotations
@@ -11,11 +12,12 @@ from collections.abc import Iterable
 from datetime import datetime, timedelta
 from typing import Final
 
+from quorbit.consensus.types import GOLDEN
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import Scenario, Walker
 from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.load import with_drawn_leader
-from quorbit.scenario.name_lookup import DRAWN
+from quorbit.scenario.name_lookup import DRAWN, Places
 
 DAY_S: Final = 86_400
 YEAR_DAYS: Final = 365
@@ -52,6 +54,24 @@ def with_epochs(scenario: Scenario, start: datetime | None) -> Scenario:
     return scenario.model_copy(update={"shell": shells, "network": network})
 
 
+def _draw_first_leader(committee: Places, number: int, seed: int) -> int:
+    """Draw `first_leader` without replacement: each round of n repetitions takes all n leaders, in a random order.
+
+    With unequal stakes, it takes a leader from each n-th of the stake. Otherwise the value is as random as possible,
+    because it also decides the later leaders wherever they are drawn.
+    """
+    count = committee.replicas
+    deal, place = divmod(number - 1, count)
+    stratum = python_random(seed, f"leaders/{deal}").sample(range(count), count)[place]
+    rng = python_random(seed, f"repetition/{number}/leader")
+    if not committee.weighted:
+        return rng.randrange(stratum, max(MOST, count), count)
+    while True:  # n draws on average; any 4 n values in a row reach all strata
+        first = rng.randrange(max(MOST, 4 * count))
+        if (first * GOLDEN % 2**64) * count >> 64 == stratum:  # its place in the stake, as in `round_robin`
+            return first
+
+
 def repetition(scenario: Scenario, number: int, start: datetime | None, over: tuple[str, ...], seed: int) -> Scenario:
     """Return a randomised copy of `scenario` for repetition `number` of a study.
 
@@ -69,7 +89,7 @@ def repetition(scenario: Scenario, number: int, start: datetime | None, over: tu
     if "start" in over and start is not None:
         changes["start"] = start + timedelta(seconds=draw("start", DAY_S))
     if "leader" in over:
-        scenario = with_drawn_leader(scenario, draw("leader", MOST))
+        scenario = with_drawn_leader(scenario, _draw_first_leader(Places(scenario), number, seed))
     if "chance" in over:
         changes["seed"] = draw("chance", 2**31)
     committee = []
