@@ -22,8 +22,10 @@ LIMITS = ("uplinks", "unequal uplinks", "lasers", "processor", "blocks")
 NAMES = {"processor": "the processor", "blocks": "the block size"}
 REPETITIONS = 2
 LONG_TRANSACTIONS, LONG_LATENCIES = 5000, 50
-CARRIED = 0.98
-"""A long run carries its load if its backlog grows by less than the rest of it."""
+GROWTH = 0.02
+"""A long run carries its load unless its backlog grows by this share of it, apart from the sampling error."""
+MOST_ERROR = 0.05
+"""The largest share of the load that counts as sampling error. Commits that come in ever longer bursts have more."""
 
 
 def draw(number):
@@ -64,11 +66,12 @@ def draw(number):
 
 
 def run_long(scenario, rate, duration_s):
-    """Return the share of the load that a run carries, and its latency in seconds."""
+    """Return the backlog's growth beyond its sampling error as a share of the load, and the latency in seconds."""
     long = scenario.model_copy(update={"duration_blocks": None})
     workload = simulate(with_load(long, rate, duration_s)).workload
     assert workload.submitted > LONG_TRANSACTIONS / 2
-    return 1 - workload.backlog_growth_per_s / workload.submitted_per_s, (workload.steady_latency_ms or 0) / 1e3
+    error = min(MOST_ERROR, 2 * workload.backlog_growth_se / rate)
+    return workload.backlog_growth_per_s / rate - error, (workload.steady_latency_ms or 0) / 1e3
 
 
 @pytest.mark.validate
@@ -91,6 +94,6 @@ def test_a_knee_is_a_knee(number, tmp_path):
             duration_s = LONG_LATENCIES * latency_s
             below, _ = run_long(scenario, 0.8 * knee, duration_s)
         above, _ = run_long(scenario, 1.3 * knee, duration_s)
-        print(f"repetition {repetition}: knee {knee:g}, carried {below:.3f} and {above:.3f} in {duration_s:.0f} s")
-        assert below >= CARRIED > above, told
+        print(f"repetition {repetition}: knee {knee:g}, growth {below:.3f} and {above:.3f} in {duration_s:.0f} s")
+        assert below < GROWTH <= above, told
     assert plan.curves.bottlenecks["as written"].resource == bottleneck, told

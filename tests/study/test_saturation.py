@@ -201,7 +201,7 @@ def test_each_repetition_has_its_own_knee_and_only_the_first_a_search_for_the_bo
 
 def test_one_unlucky_run_does_not_end_the_search():
     def carry(job, rate):
-        return 0.9 * rate if rate == 1000 else min(rate, 3000)
+        return 0.9 * rate if rate == 1000 and job.scenario.duration_s == 20 else min(rate, 3000)
 
     assert _capacity_with(carry, "workload.batches={}").transactions_per_s == 3000
 
@@ -211,6 +211,14 @@ def test_a_failure_in_a_run_that_was_too_short_is_tried_again():
         return min(rate, 3000) if job.scenario.duration_s > 40 or rate < 300 else 0, {LATENCY: 5000.0}
 
     assert _capacity_with(carry, "workload.batches={}").transactions_per_s == 3000
+
+
+def test_a_latency_that_grows_with_the_run_is_an_overload():
+    def carry(job, rate):
+        """Beyond 3,000 per second, a burst of commits gives the throughput of the load."""
+        return rate, {LATENCY: 100.0 if rate <= 3000 else 200 * job.scenario.duration_s}
+
+    assert _capacity_with(carry, "workload.batches={}").transactions_per_s == pytest.approx(3000, rel=0.15)
 
 
 def test_a_throughput_that_only_the_fast_replicas_raise_is_no_knee():

@@ -13,8 +13,11 @@ THROUGHPUT: Final = "workload.steady_transactions_per_s"
 LATENCY: Final = "workload.steady_latency_ms"
 SHORTFALL: Final = 0.05
 """A chain falls behind if its throughput lacks this share of the load, beyond the scatter of random arrivals."""
-CLEAR_SHORTFALL: Final = 0.12
-"""A smaller shortfall may be that of an unlucky run, so a higher load has to confirm it."""
+CLEAR_SHORTFALL: Final = 0.1
+"""A smaller shortfall may be that of an unlucky run."""
+STEADY_LATENCIES: Final = 7
+"""A run that lasts fewer mean latencies shows no steady state. Under overload, latency grows with the run's length, and
+commits may come in bursts whose throughput exceeds the load."""
 LEAST_GROWTH: Final = 0.01
 """A chain also falls behind if its backlog grows significantly, and by this share of the load. Where each replica has a
 queue of its own, as in a DAG, the slowest one overflows long before the total throughput shows it."""
@@ -47,11 +50,27 @@ class Trial:
         return min(throughput_of(self.row), self.rate)
 
     @property
-    def is_carried(self) -> bool:
-        growth_per_s = self.row.numbers.get("workload.backlog_growth_per_s", 0.0)
-        return not self.lacks(SHORTFALL) and not (self.row.overloaded and growth_per_s > LEAST_GROWTH * self.rate)
+    def latency_s(self) -> float:
+        return self.row.numbers.get(LATENCY, 0.0) / 1e3
 
-    def lacks(self, share: float) -> bool:
+    @property
+    def is_carried(self) -> bool:
+        return self._is_steady and not self._piles_up and not self._lacks(SHORTFALL)
+
+    @property
+    def is_doubtful(self) -> bool:
+        """True if the load was not carried, but might be in a longer run."""
+        return not (self.is_carried or self._lacks(CLEAR_SHORTFALL) or (self._is_steady and self._piles_up))
+
+    @property
+    def _is_steady(self) -> bool:
+        return self.duration_s >= STEADY_LATENCIES * self.latency_s
+
+    @property
+    def _piles_up(self) -> bool:
+        return self.row.overloaded and self.row.numbers["workload.backlog_growth_per_s"] > LEAST_GROWTH * self.rate
+
+    def _lacks(self, share: float) -> bool:
         """Return True if the throughput is below the load by more than `share` and two standard deviations."""
         offered = self.row.numbers.get("workload.submitted_per_s")
         if not offered or not self.throughput:
@@ -78,8 +97,10 @@ class Bracket:
 
     @property
     def throughput(self) -> float:
-        """The higher throughput of the two trials next to the knee."""
-        return max((each.throughput for each in (self.carried, *self.failed[:1]) if each), default=0.0)
+        """The best estimate of the knee; if no load was carried, the highest throughput."""
+        if self.carried is None:
+            return max((each.throughput for each in self.failed), default=0.0)
+        return max(self.carried.throughput, self._find_plateau() if self.failed else 0.0)
 
     def choose_rate(self, growth: float) -> float | None:
         """Return the next load to try, or None if the knee is known. It rises by `growth` until one has failed."""
@@ -92,21 +113,16 @@ class Bracket:
         if not low:
             return high / (2 if self.throughput else WIDE_STEP)
         if high <= BRACKET * low or high <= _SLACK * ABOVE * plateau:
-            return None if self._is_confirmed() else ABOVE * high
+            return None
         return ABOVE * plateau if plateau else math.sqrt(low * high)
 
     def _find_plateau(self) -> float:
         """Return the throughput under overload if it may be the capacity, and otherwise 0.
 
         It is not if an overload lowers it, as when batches starve the votes, or raises it, as when the fast replicas of
-        a DAG go on while the slow ones fall behind.
+        a DAG go on while the slow ones fall behind. Nor is it if it merely follows the load.
         """
         first, *others = (each.throughput for each in self.failed[:2])
-        if self.carried and first * _SLACK < self.carried.throughput:
+        if first == self.failed[0].rate or (self.carried and first * _SLACK < self.carried.throughput):
             return 0.0
         return first if all(first / _SLACK <= each <= first * _SLACK for each in others) else 0.0
-
-    def _is_confirmed(self) -> bool:
-        """Return True if the lowest failure is clear, or if a load not far above it has failed too."""
-        first, *others = self.failed
-        return first.lacks(CLEAR_SHORTFALL) or any(each.rate <= ABOVE**2 * first.rate for each in others)

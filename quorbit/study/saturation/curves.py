@@ -201,7 +201,7 @@ def _find_caveats(curves: Curves, capacities: Collection[Capacity], rows: Sequen
         yield Caveat("draining", draining, "the runs are too short for a steady state", _DRAINING)
     searched = [curves.knees[number] for number in {row.repetition for row in rows}]
     open_ended = {name for knees in searched for name, knee in knees.items() if not knee.bracketed}
-    if rough := [each.label for each in capacities if each.transactions_per_s and each.name in open_ended]:
+    if rough := [each.label for each in capacities if each.transactions_per_s != 0 and each.name in open_ended]:
         whose = f" of {join_words(rough)}" if any(rough) else ""
         text = f"The search did not close in on the knee{whose}, so its value is uncertain. Longer runs may help."
         yield Caveat("unbracketed", [], "", text, marked=False)

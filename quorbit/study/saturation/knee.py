@@ -1,7 +1,8 @@
 """Searches for the knee: the highest load that a scenario carries.
 
 A run with full blocks gives a first guess, where there can be one. The search then tries loads until it has one on each
-side of the knee. It lengthens its runs as they show the latency, and discards the failures of runs that were too short.
+side of the knee. It lengthens its runs as they show the latency, repeats a doubtful run at a greater length, and
+discards the failures of runs that were too short.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import Final, TypeAlias, TypeVar
 
 from quorbit.scenario import Scenario
 from quorbit.study.runs.row import Row
-from quorbit.study.saturation.bracket import ABOVE, LATENCY, WIDE_STEP, Bracket, Trial, throughput_of
+from quorbit.study.saturation.bracket import ABOVE, WIDE_STEP, Bracket, Trial, throughput_of
 from quorbit.study.saturation.loads import can_fill_blocks, offered_rate, round_rate, with_full_blocks, with_load
 
 LEAST_BLOCKS: Final = 30
@@ -23,6 +24,8 @@ LEAST_TRANSACTIONS: Final = 500
 MOST_STRETCH: Final = 20
 """The search makes a scenario's runs at most this many times as long."""
 MOST_STEPS: Final = 20
+_LONGER: Final = 3
+"""The factor by which the repetition of a doubtful run is longer."""
 _FIRST_S: Final = 1.0
 """The first length of runs in seconds for a scenario that counts blocks."""
 _MARGIN: Final = 1.2
@@ -49,7 +52,7 @@ class Lengths:
 
     def after(self, carried: Trial) -> Lengths:
         """Return the lengths that a trial calls for, which has carried the highest load so far."""
-        needed_s = _steady_s(carried.row, carried.duration_s, carried.row.numbers.get(LATENCY, 0.0) / 1e3)
+        needed_s = _steady_s(carried.row, carried.duration_s, carried.latency_s)
         is_near = needed_s <= carried.duration_s <= 2 * needed_s
         return replace(self, steady_s=carried.duration_s if is_near else _two_digits(_MARGIN * needed_s))
 
@@ -73,8 +76,7 @@ class Knee:
     @property
     def highest_per_s(self) -> float:
         """The throughput to which the curve's loads are relative: the capacity, or else the highest that was seen."""
-        trials = [] if self.bracket.carried else self.bracket.failed
-        return max([self.bracket.throughput, *(each.throughput for each in trials)])
+        return self.bracket.throughput
 
     @property
     def capacity_per_s(self) -> float | None:
@@ -110,8 +112,7 @@ def close_in(scenario: Scenario, lengths: Lengths, first_rate: float, growth: fl
     trials: dict[float, Trial] = {}
     bracket, rate = Bracket.of([]), round_rate(first_rate)
     for _ in range(MOST_STEPS):
-        duration_s = lengths.at(rate)
-        trial = Trial(rate, duration_s, (yield with_load(scenario, rate, duration_s)))
+        trial = yield from _try_load(scenario, rate, lengths)
         if not trial.row.numbers:  # a run that was refused or killed is no overload
             break
         trials[rate] = trial
@@ -119,14 +120,24 @@ def close_in(scenario: Scenario, lengths: Lengths, first_rate: float, growth: fl
             lengths = lengths.after(trial)
         bracket = Bracket.of(each for each in trials.values() if each.is_carried or not lengths.is_too_short(each))
         following = bracket.choose_rate(growth)
-        if following is None and bracket.carried and lengths.is_too_short(bracket.carried):
-            following = bracket.carried.rate
         if following is None:
             return Knee(scenario, lengths, bracket, bracketed=True)
         if following * lengths.longest_s < LEAST_BLOCKS:  # so few transactions tell nothing
             break
         rate = round_rate(following)
     return Knee(scenario, lengths, bracket, bracketed=False)
+
+
+def _try_load(scenario: Scenario, rate: float, lengths: Lengths) -> Search[Trial]:
+    """Run a load, and once more for longer if the result is doubtful."""
+    duration_s = lengths.at(rate)
+    trial = Trial(rate, duration_s, (yield with_load(scenario, rate, duration_s)))
+    if not trial.is_doubtful:
+        return trial
+    if scenario.duration_blocks:
+        scenario = scenario.model_copy(update={"duration_blocks": _LONGER * scenario.duration_blocks})
+    duration_s = min(lengths.longest_s, _two_digits(_LONGER * duration_s))
+    return Trial(rate, duration_s, (yield with_load(scenario, rate, duration_s)))
 
 
 def _fill_blocks_until_steady(scenario: Scenario) -> Search[tuple[Scenario, float]]:
