@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorbit import ScenarioError, load_scenario, simulate
+from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.network.delivery.channel_stack import channels
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.world.build import build_world
@@ -112,3 +112,21 @@ def test_a_slow_line_raises_the_predicted_loss_of_its_miner():
 def test_an_impossible_uplink_is_refused(value):
     with pytest.raises(ScenarioError, match="uplink_mbps"):
         load_scenario("cardano", set={"committee.0.uplink_mbps": value})
+
+
+@pytest.mark.parametrize("model", ["full", "links"])
+def test_the_copies_of_a_small_block_share_an_uplink(model):
+    """Nine copies of 32 kB take 230 ms at 10 Mbit/s. One after another, the first would be through after 26 ms."""
+    tables = {
+        "duration_blocks": 5,
+        "ground_stations": ["London", "Paris"],
+        "committee": [{"on": "terrestrial", "cities": {"London": 5, "Paris": 5}, "uplink_mbps": 10}],
+        "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 1000, "confirmations": 1}},
+        "workload": {"block_bytes": 32_000},
+        "network": {"model": model, "transport": {"kind": "tcp", "warm": True, "initial_window": 100}},
+    }
+    result = simulate(make_scenario(tables))
+    proposed_ns = result.blocks["proposed_ns"][0].as_py()
+    own, first, *_, last = sorted((each - proposed_ns) / 1e6 for each in result.arrivals["held_ns"].to_pylist()[:10])
+    assert own < 1
+    assert 200 < first < last < 250
