@@ -4,8 +4,8 @@ In every view the leader proposes one block that carries the certificate of its 
 builds the next certificate from them. A subclass defines which blocks are safe to vote for (`_safe`), what a newly
 certified block locks and commits (`_on_certified`), and any state to persist beyond `ChainedPromise`. If its paper
 requires it, the subclass also defines which certificate may follow a timeout (`_covers`) and how long a leader then
-waits (`_hold_back_ns`). Leaders rotate round robin, or are drawn from recent voters if the protocol's facts and the
-scenario both say so.
+waits (`_hold_back_ns`). Leaders rotate round robin. If the protocol's facts and the scenario both say so, they are
+drawn from recent voters instead, or stay until one of their views times out.
 
 Pacemaker (DiemBFT v4, section 3; Jolteon, section 3): a replica that times out broadcasts a `Timeout` with its highest
 certificate; a quorum of them is a timeout certificate and starts the next view. A replica that sees f+1 of them for its
@@ -226,6 +226,9 @@ class ChainedReplica(ChainReplica):
         """
         if self._seat.elect is None or certificate.view != view - 1:
             return self.leader(view)
+        if self._seat.keeps_leader and certificate.view:
+            certified = self.tree.get(certificate.block, certificate.height)
+            return None if certified is None else certified.proposer
         return self._elected.get(view)
 
     def _elect(self, block: Block, justify: QuorumCertificate) -> None:
@@ -237,8 +240,9 @@ class ChainedReplica(ChainReplica):
         if elect is None or following < self.view or following in self._elected:
             return
         self._elected = {view: leader for view, leader in self._elected.items() if view >= self.view}
-        # After a timeout there is no election, and the round-robin leader is chosen.
-        if justify.view == block.view - 1 and justify.signers:
+        # After a timeout there are no recent voters, and the round-robin leader is chosen.
+        has_voters = justify.view == block.view - 1 and bool(justify.signers)
+        if has_voters or self._seat.keeps_leader:
             ancestors = self.tree.ancestors(self.tree.parent(block), 0)
             self._elected[following] = elect(block, justify.signers, ancestors)
         else:

@@ -124,6 +124,7 @@ class Group:
             tally=Tally,
             ballots=brought_one_by_one,
             elect=None,
+            keeps_leader=False,
             valid=always_valid,  # the group's chain does not continue the outer chain's transactions
             connected=lambda peer: seat.connected(self.members[peer]),
             route_bytes_per_s=lambda peer: seat.route_bytes_per_s(self.members[peer]),

@@ -37,6 +37,11 @@ _CACHE_SIZE = 64
 blocks."""
 
 
+def same_leader(block: Block, voters: tuple[ReplicaId, ...], ancestors: Iterable[Block]) -> ReplicaId:
+    """Elect the block's proposer again, as the pacemaker of libhotstuff does until a timeout."""
+    return block.proposer
+
+
 @lru_cache(maxsize=4)
 def among_recent_voters(committee: Committee, first: int = 0) -> Elect:
     """Return a function that draws the next leader at random from the signers of a recent certificate.

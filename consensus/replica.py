@@ -141,6 +141,8 @@ class Seat:
     route, or if links have no queues in which old data could delay votes."""
     skewed_clock: bool = False
     """True if the replica's clock may jump, so that it cannot tell how late a timer has fired."""
+    keeps_leader: bool = False
+    """True if `elect` returns the block's own proposer. It needs no voters, so it applies after a timeout too."""
 
 
 class Term(NamedTuple):
@@ -300,7 +302,7 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
     by_plane: bool = False
     """True if only the first replica of each orbital plane has votes. `Committee.planes` lists the planes."""
     recent_voters: bool = False
-    """True if leaders may be drawn from recent voters (`Seat.elect`)."""
+    """True if the protocol asks `Seat.elect` for its leaders, so that they may be recent voters or stay."""
     small_certificates: bool = False
     """True if 2f+1 votes, fewer than a quorum, make a certificate. Two certificates of one view may then conflict."""
     aggregates: bool = False

@@ -27,7 +27,7 @@ from quorbit.consensus.epochs.participant import SyncRules
 from quorbit.consensus.forecast import NO_FORECAST, Forecast
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.messages import Message
-from quorbit.consensus.recent_voters import Elect, among_recent_voters
+from quorbit.consensus.recent_voters import Elect, among_recent_voters, same_leader
 from quorbit.consensus.replica import (
     Dag,
     Payloads,
@@ -97,6 +97,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Offset of the round-robin order of leaders."""
     recent_voters: bool = False
     """True if leaders are chosen among recent voters; round robin then applies only after a view has timed out."""
+    keeps_leader: bool = False
+    """True if a leader stays until one of its views times out; round robin then gives its successor."""
     signatures: Literal["ed25519", "modelled"]
     cpu: Cpu
     """Costs of signing, verifying, hashing and executing on the modelled CPU."""
@@ -167,7 +169,9 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def elect(self) -> Elect | None:
-        """The function that elects the next leader from recent voters; None if leaders take turns."""
+        """The function that elects the next leader; None if leaders take turns."""
+        if self.keeps_leader:
+            return same_leader
         return among_recent_voters(self.committee, self.first_leader) if self.recent_voters else None
 
     def rng(self, consumer: str) -> np.random.Generator:
@@ -278,6 +282,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
                 leaders=terms(0).leaders,
                 forecast=terms(0).forecast,
                 elect=elect,
+                keeps_leader=self.keeps_leader,
                 tally=tally,
                 ballots=ballots,
                 member=member,

@@ -399,7 +399,7 @@ def _finding(early: int, blocks: int, unchecked: Mapping[str, int]) -> Finding:
 
 # Random delays: Monte Carlo
 
-MONTE_CARLO_SUPPORTS = frozenset({Feature.RANDOM_DELAYS, Feature.CLIENTS, Feature.WINDOW})
+MONTE_CARLO_SUPPORTS = frozenset({Feature.RANDOM_DELAYS, Feature.CLIENTS, Feature.WINDOW, Feature.KEPT_LEADER})
 """Features that the Monte-Carlo bound models. A run with only these must match the bound's mean."""
 
 

@@ -13,11 +13,10 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.bounds.contact_arrivals import ContactArrivals
-from quorbit.bounds.leaders import sampled_leaders
+from quorbit.bounds.leaders import sampled_leaders, successive_leaders
 from quorbit.bounds.zero_load import FAR, Proposals, block_bounds, first_views, turns_needed
 from quorbit.consensus.pace import pace_keys, units_per_s
 from quorbit.consensus.replica import Checkpoints, Dag, Lockstep, Lottery, ProtocolFacts, Replica
-from quorbit.consensus.types import View
 from quorbit.measure.statistics import reached_at
 from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
 from quorbit.network.model import DAY_NS
@@ -99,16 +98,16 @@ def slowest_decision_s(
     # `SEARCH_BUDGET`.
     over_ns, committee = wait_horizon_ns(world), committee_of(world, protocol)
     plan = contacts_until(world, over_ns + round(MAX_DECISION_STEPS * longest_wait_s) * SECOND_NS)
-    arrive, turns = ContactArrivals(plan), range(turns_needed(facts, 1))
+    arrive, turns = ContactArrivals(plan), turns_needed(facts, 1)
     lead = sampled_leaders(Setup(world, protocol))
     # A wait is longest just after a contact has ended.
     ends_ns = np.unique([0, *(contact.end_ns for contact in plan.contacts if contact.end_ns < over_ns)])
 
     def committed_ns(views: IntArray, starts_ns: IntArray) -> IntArray:
         """Return, for each view, when a quorum commits the block that the view's leader proposes at `starts_ns`."""
-        leaders = [[lead(committee, View(view + turn)) for turn in turns] for view in views.tolist()]
+        leaders = successive_leaders(world.scenario, committee, lead, views.tolist(), turns)
         up: BoolArray = np.ones((len(views), committee.n), dtype=np.bool_)
-        proposals = Proposals(starts_ns, np.array(leaders, dtype=np.int64), up)
+        proposals = Proposals(starts_ns, leaders, up)
         return reached_at(block_bounds(facts, arrive, proposals, committee), committee.quorum, committee.stakes)
 
     count = first_views(committee)[-1] + 1

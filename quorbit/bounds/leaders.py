@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
+import numpy as np
+
 from quorbit.consensus.replica import Chained, leaders_rotate, overrides
 from quorbit.consensus.types import Committee, Leaders, ReplicaId, View, round_robin
+from quorbit.network.arrays import IntArray
+from quorbit.scenario import Scenario
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.world.run_settings import Setup, protocol_parameters
 
@@ -31,3 +37,12 @@ def sampled_leaders(setup: Setup) -> Leaders:
     # A chained protocol's bound needs the leaders of successive views.
     stride = 1 if isinstance(setup.facts.shape, Chained) else setup.facts.views_per_turn
     return lambda committee, turn: lead(committee, View(turn * stride))
+
+
+def successive_leaders(
+    scenario: Scenario, committee: Committee, lead: Leaders, views: Iterable[int], turns: int
+) -> IntArray:
+    """Return the leaders of so many `turns` from each of `views` on, as [view, turn], if no view times out."""
+    step = 0 if scenario.consensus.keeps_leader else 1
+    leaders = [[lead(committee, View(view + step * turn)) for turn in range(turns)] for view in views]
+    return np.array(leaders, dtype=np.int64)

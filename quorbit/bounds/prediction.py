@@ -18,11 +18,11 @@ from quorbit.bounds.fork_rates import (
     why_no_theory,
     why_routes_defy_theory,
 )
-from quorbit.bounds.leaders import sampled_leaders
+from quorbit.bounds.leaders import sampled_leaders, successive_leaders
 from quorbit.bounds.run_setup import setup_of
 from quorbit.bounds.zero_load import FAR, Arrive, Proposals, block_bounds, first_views, rank, turns_needed
 from quorbit.consensus.replica import Checkpoints, Dag, LaneCuts, Lottery, ProtocolFacts, Shape
-from quorbit.consensus.types import Committee, Leaders, View, round_robin
+from quorbit.consensus.types import Committee, Leaders, round_robin
 from quorbit.measure.result_structs import Beside, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, reached_at, summary
 from quorbit.network.arrays import IntArray
@@ -125,7 +125,8 @@ def monte_carlo_bound(
 
     values = np.zeros(0)
     while True:
-        proposals = _first_proposals(facts, range(len(values), len(values) + SAMPLES_PER_ROUND), committee, lead)
+        views = range(len(values), len(values) + SAMPLES_PER_ROUND)
+        proposals = _first_proposals(scenario, facts, views, committee, lead)
         commits_ns = block_bounds(facts, arrive, proposals, committee, epoch_length_ns(scenario, facts))
         values = np.append(values, rank(commits_ns, proposals.up, 0.5))
         mean_ns, se_ns = float(values.mean()), float(values.std(ddof=1)) / math.sqrt(len(values))
@@ -133,12 +134,13 @@ def monte_carlo_bound(
             return MonteCarlo(mean_ns, se_ns, len(values), float(np.median(values)))
 
 
-def _first_proposals(facts: ProtocolFacts, views: Sequence[int], committee: Committee, lead: Leaders) -> Proposals:
+def _first_proposals(
+    scenario: Scenario, facts: ProtocolFacts, views: Sequence[int], committee: Committee, lead: Leaders
+) -> Proposals:
     """Return an idealised proposal for each of `views`: it is made at time 0, while all replicas are up."""
-    turns = range(turns_needed(facts, epochs=committee.n))
-    leaders = [[lead(committee, View(view + turn)) for turn in turns] for view in views]
+    leaders = successive_leaders(scenario, committee, lead, views, turns_needed(facts, epochs=committee.n))
     up = np.ones((len(views), committee.n), dtype=np.bool_)
-    return Proposals(np.zeros(len(views), dtype=np.int64), np.array(leaders, dtype=np.int64), up)
+    return Proposals(np.zeros(len(views), dtype=np.int64), leaders, up)
 
 
 def shape_of(facts: ProtocolFacts) -> Shape | None:
@@ -183,7 +185,7 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
         total_votes=None if committee.stakes is None else committee.total,
     )
     shape = shape_of(facts)
-    if shape is None or world.network.why_no_bound or scenario.consensus.leaders != "in_turn":
+    if shape is None or world.network.why_no_bound or scenario.consensus.leaders == "recent_voters":
         return found
     if world.network.draws is not None:
         if isinstance(shape, Dag):
@@ -195,7 +197,7 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
     arrive = earliest.within(step, step)
     if isinstance(shape, Dag) and not isinstance(shape, LaneCuts):
         return _add_dag_bounds(found, shape, arrive, committee, parameters.leaders, lead)
-    return _add_leader_bounds(found, facts, arrive, committee, epoch_length_ns(scenario, facts), lead)
+    return _add_leader_bounds(found, scenario, facts, arrive, committee, lead)
 
 
 def _add_fork_rates(found: ScenarioBound, setup: Setup, interval_s: float | None) -> ScenarioBound:
@@ -217,12 +219,13 @@ def _add_fork_rates(found: ScenarioBound, setup: Setup, interval_s: float | None
 
 
 def _add_leader_bounds(
-    found: ScenarioBound, facts: ProtocolFacts, still: Arrive, committee: Committee, epoch_ns: int | None, lead: Leaders
+    found: ScenarioBound, scenario: Scenario, facts: ProtocolFacts, still: Arrive, committee: Committee, lead: Leaders
 ) -> ScenarioBound:
     """Return `found` with a leader-based protocol's bound added. `still` gives message arrival times."""
     # The statistics cover a sample of leaders, each of which proposes at time 0.
     views = first_views(committee)[:: max(1, committee.n // LEADERS)]
-    commits_ns = block_bounds(facts, still, _first_proposals(facts, views, committee, lead), committee, epoch_ns)
+    proposals = _first_proposals(scenario, facts, views, committee, lead)
+    commits_ns = block_bounds(facts, still, proposals, committee, epoch_length_ns(scenario, facts))
     return _add_statistics(found, commits_ns, len(views), committee)
 
 

@@ -51,7 +51,7 @@ def idle_fault_warnings(setup: Setup, begun: Iterable[FaultEffect], *, too_short
 def earlier_fault_warning(setup: Setup, block_log: BlockLog) -> Iterator[str]:
     """Warn in a window if its leader is stable, and a fault before the window may have replaced that leader."""
     scenario = setup.scenario
-    is_stable = setup.facts.has_leaders and block_log.has_stable_leader
+    is_stable = setup.config.keeps_leader or (setup.facts.has_leaders and block_log.has_stable_leader)
     recurring = (each for each in scenario.active_faults if each.recurs and not each.of_dish)
     earlier = [each for each in recurring if each.begin_s < scenario.flown_s]
     if not (is_stable and earlier):

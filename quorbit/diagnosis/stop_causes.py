@@ -289,7 +289,7 @@ def _count_votes(setup: Setup, voters: Sequence[int], gone: Collection[int]) -> 
 def _too_few_leaders(setup: Setup, metrics: BlockMetrics, gone: Collection[int]) -> Cause | None:
     """Return a cause if the protocol needs more live leaders in a row than its rotation has."""
     shape, consensus, committee = setup.facts.shape, setup.scenario.consensus, setup.committee
-    if not (gone and isinstance(shape, Chained | Lockstep)) or consensus.leaders == "recent_voters":
+    if not (gone and isinstance(shape, Chained | Lockstep)) or consensus.leaders != "in_turn":
         return None
     # If votes return to the proposer, it makes the last certificate itself.
     needed = shape.chain + (not shape.returned) if isinstance(shape, Chained) else LOCKSTEP_LEADERS

@@ -52,6 +52,8 @@ STAKED = 0.15
 """The fraction of scenarios for which unequal stakes are drawn. Stakes that break the fault bound are discarded."""
 ELECTED = 0.25
 """The fraction of scenarios in which leaders are chosen from recent voters, if the protocol supports that."""
+KEPT = 0.15
+"""The fraction of that protocol's scenarios in which a leader stays until a timeout."""
 STATIONS = {"quito": (-0.2, -78.5), "nairobi": (-1.3, 36.8), "tokyo": (35.7, 139.7), "lisbon": (38.7, -9.1)}
 POLAR_SHELL = {
     "name": "s",
@@ -108,8 +110,9 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
         consensus["parameters"] = parameters
     if plane_size is not None:
         consensus["parameters"] = consensus.get("parameters", {}) | {"plane_size": plane_size}
-    if facts.recent_voters and python_random(seed, f"fuzz/{protocol}/{number}/leaders").random() < ELECTED:
-        consensus["leaders"] = "recent_voters"
+    leader_draw = python_random(seed, f"fuzz/{protocol}/{number}/leaders").random()
+    if facts.recent_voters and leader_draw < ELECTED + KEPT:
+        consensus["leaders"] = "recent_voters" if leader_draw < ELECTED else "until_timeout"
     timeout_s = fault_unit_s(facts, delta_ms)
     if lottery:
         # With this many confirmations and blocks this rare, no confirmed honest block is reversed.
@@ -135,9 +138,8 @@ def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Table
     end_s = heal_s + max(3 * heal_s, RECOVERY * timeout_s)
     if lottery:
         end_s = heal_s + 60 * delta_ms / 20
-    expect: Tables = (
-        {"progress_after_s": heal_s} if must_recover(place | {"consensus": consensus}, facts, faulty) else {}
-    )
+    recovers = must_recover(place | {"consensus": consensus, "fault": faults}, facts, faulty)
+    expect: Tables = {"progress_after_s": heal_s} if recovers else {}
     if lottery:
         expect["reversals_at_most"] = 0
     if isinstance(facts.shape, Checkpoints):
@@ -523,9 +525,13 @@ def must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) 
         return not faulty
     if not isinstance(facts.shape, Chained):
         return True
-    if tables.get("consensus", {}).get("leaders") == "recent_voters":
+    leaders = tables.get("consensus", {}).get("leaders")
+    if leaders == "recent_voters":
         # A faulty replica may then be chosen as the leader any number of times.
         return not faulty
+    if leaders == "until_timeout":
+        # One honest leader suffices, but a Byzantine one can time its failures so that the rotation returns to it.
+        return not any(fault["kind"] == "byzantine" for fault in tables.get("fault", ()))
     committee = committee_of(tables, facts)
     live = "".join("x" if round_robin(committee, View(view)) in faulty else "." for view in range(3 * committee.n))
     # A commit rule of k chained blocks needs k+1 honest leaders in a row; the last one collects the votes.

@@ -19,6 +19,7 @@ SUPPORTS: Final = frozenset(
         *(Feature.STORE_AND_FORWARD, Feature.MESSAGE_LOSS, Feature.TRANSPORT, Feature.LANES),
         *(Feature.CLIENTS, Feature.APPLICATION, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),
         *(Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.UNEQUAL_CPUS, Feature.RECENT_VOTERS),
+        Feature.KEPT_LEADER,
         *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
         *(Feature.EPOCHS, Feature.FOLLOWERS, Feature.BLACKHOLES, Feature.UNEQUAL_PARAMETERS),
     }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import groupby
+from itertools import compress, groupby
 from typing import TYPE_CHECKING
 
 from quorbit.network.arrays import NEVER_NS
@@ -14,9 +14,9 @@ if TYPE_CHECKING:
 
 
 def sole_leader(result: Result) -> int | None:
-    """Return the replica that led from the start to the end of a run, in one view; None if there is none."""
-    proposers, views = (set(result.blocks[name].to_pylist()) for name in ("proposer", "view"))
-    is_stable = len(proposers) == len(views) == 1 < len(result.blocks)
+    """Return the replica that led from the start to the end of a run, in one turn; None if there is none."""
+    proposers = set(result.blocks["proposer"].to_pylist())
+    is_stable = len(set(_list_turns(result))) == 1 < len(result.blocks)
     has_choice = len(result.replicas) > 1 and result.consensus.reversals is None
     # A leader that failed before its first block shows only as a view change, and one at the end as a stop.
     was_lost = _was_replaced(result) or result.outcome.is_interrupted or proposers & replicas_with(result, "crash")
@@ -24,14 +24,22 @@ def sole_leader(result: Result) -> int | None:
 
 
 def lasting_leaders(result: Result) -> list[int]:
-    """Return the leader of each view that made final blocks, in order; none if no view made several.
+    """Return the leader of each turn that made final blocks, in order; none if no turn made several.
 
     A replica that is elected again appears again. Views that one replica entered alone have no blocks.
     """
-    blocks = result.blocks.select(["proposer", "view", "final"]).to_pylist()
-    turns = [(block["proposer"], block["view"]) for block in blocks if block["final"]]
+    turns = list(compress(_list_turns(result), result.blocks["final"].to_pylist()))
     leaders = [proposer for (proposer, _), _ in groupby(turns)]
     return leaders if len(leaders) < len(turns) and result.consensus.reversals is None else []
+
+
+def _list_turns(result: Result) -> list[tuple[int, int]]:
+    """Return each block's proposer, and a number that stays the same until that leader is replaced."""
+    blocks = result.blocks.select(["proposer", "view", "height"]).to_pylist()
+    if result.scenario.consensus.keeps_leader:
+        # Each block has a view of its own, and only a timeout advances the view without the height.
+        return [(block["proposer"], block["view"] - block["height"]) for block in blocks]
+    return [(block["proposer"], block["view"]) for block in blocks]
 
 
 def replicas_with(result: Result, event: str, until_ns: int = NEVER_NS) -> set[int]:
@@ -60,12 +68,12 @@ def leader_hits(result: Result) -> dict[str, bool | None]:
 
 
 def _had_lead(result: Result, names: Sequence[str], begin_ns: int) -> bool | None:
-    blocks = result.blocks.select(["proposer", "view", "height", "proposed_ns"]).to_pylist()
+    blocks = result.blocks.select(["proposer", "height", "proposed_ns"]).to_pylist()
     earlier = [block["proposer"] for block in blocks if block["proposed_ns"] < begin_ns]
-    turns = {(block["proposer"], block["view"]) for block in blocks}
-    has_long_views = len(turns) < len({block["height"] for block in blocks}) and result.consensus.reversals is None
+    turns = set(_list_turns(result))
+    has_long_turns = len(turns) < len({block["height"] for block in blocks}) and result.consensus.reversals is None
     has_one_proposer = len(earlier) > 1 and len(set(earlier)) == 1
-    if not has_long_views and not has_one_proposer:
+    if not has_long_turns and not has_one_proposer:
         return None
     if earlier:
         return f"replica/{earlier[-1]}" in names

@@ -121,7 +121,7 @@ class LeaderTurns:
 
     def _matter(self) -> bool:
         """Return True if leaders rotate, and a part of a rotation could miss what some of them cost."""
-        if self._block_log.has_stable_leader or self.is_timeout_too_short():
+        if self._setup.config.keeps_leader or self._block_log.has_stable_leader or self.is_timeout_too_short():
             return False
         has_faults = self._faults_since_ns <= self._clock.now_ns
         return self._hosts_differ or has_faults or bool(self._block_log.view_changes_ns)

@@ -23,6 +23,7 @@ ARRIVALS_KNOWN: Final = frozenset(
         *(Feature.ROUTED_DELAYS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER),
         *(Feature.STORE_AND_FORWARD, Feature.STORAGE_LIMIT, Feature.MESSAGE_LOSS, Feature.TRANSPORT, Feature.LANES),
         *(Feature.CLIENTS, Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.UNEQUAL_CPUS, Feature.RECENT_VOTERS),
+        Feature.KEPT_LEADER,
         *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.DUPLICATES, Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
         *(Feature.EPOCHS, Feature.FOLLOWERS, Feature.BLACKHOLES, Feature.UNEQUAL_PARAMETERS),
     }
@@ -34,6 +35,7 @@ NO_TRAFFIC_TO_COUNT: Final = frozenset(
         *(Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS, Feature.SHREDS, Feature.COMPACT_BLOCKS),
         *(Feature.BATCHES, Feature.EPOCHS, Feature.FOLLOWERS),
         *(Feature.CLIENTS, Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.UNEQUAL_CPUS, Feature.RECENT_VOTERS),
+        Feature.KEPT_LEADER,
         *(Feature.BYZANTINE, Feature.TWINS_SCHEDULE, Feature.UNEQUAL_PARAMETERS),
     }
 )

@@ -182,6 +182,7 @@ class Setup:
 
 def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
     scenario = world.scenario
+    _check_leaders(scenario, protocol)
     timeout_ms, folder = scenario.consensus.timeout_ms, scenario.consensus.protocol_folder
     crashes = any(FAULTS[fault.kind].stops_nodes for fault in scenario.active_faults)
     committee = committee_of(world, protocol)
@@ -196,7 +197,8 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         delta_ns=milliseconds(scenario.consensus.delta_ms),
         timeout_ns=None if timeout_ms is None else milliseconds(timeout_ms),
         first_leader=scenario.consensus.first_leader,
-        recent_voters=_draws_leaders(scenario, protocol),
+        recent_voters=scenario.consensus.leaders == "recent_voters",
+        keeps_leader=scenario.consensus.keeps_leader,
         seed=scenario.seed,
         duration_ns=seconds(scenario.run_s),
         transactions_per_s=scenario.workload.transactions_per_s or 0.0,
@@ -251,15 +253,11 @@ def _sync_rules_of(world: World, protocol: type[Replica]) -> SyncRules:
     )
 
 
-def _draws_leaders(scenario: Scenario, protocol: type[Replica]) -> bool:
-    """Return True if the scenario chooses leaders among the replicas that voted recently.
-
-    Raises `ScenarioError` if the scenario asks for that and the protocol does not support it.
-    """
-    drawn = scenario.consensus.leaders == "recent_voters"
-    if drawn and not protocol.facts.recent_voters:
-        raise ScenarioError([f'consensus.leaders = "recent_voters": does not apply to {protocol.facts.name}'])
-    return drawn
+def _check_leaders(scenario: Scenario, protocol: type[Replica]) -> None:
+    """Raise `ScenarioError` if a protocol that was given as a class cannot choose leaders as the scenario asks."""
+    leaders = scenario.consensus.leaders
+    if leaders != "in_turn" and not protocol.facts.recent_voters:
+        raise ScenarioError([f'consensus.leaders = "{leaders}": does not apply to {protocol.facts.name}'])
 
 
 def _own_parameters_of(world: World) -> tuple[dict[str, Any], ...]:

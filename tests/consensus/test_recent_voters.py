@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from itertools import groupby
 from typing import Any
 
 import pytest
@@ -14,7 +15,7 @@ from quorbit import simulate
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.consensus.chained import PHASE
 from quorbit.consensus.protocols.jolteon import Jolteon
-from quorbit.consensus.recent_voters import among_recent_voters
+from quorbit.consensus.recent_voters import among_recent_voters, same_leader
 from quorbit.protocol import (
     GENESIS,
     Ancestors,
@@ -30,6 +31,7 @@ from quorbit.protocol import (
     Send,
     genesis_certificate,
 )
+from quorbit.result.stable_leader import lasting_leaders, sole_leader
 from quorbit.scenario import make_scenario
 from tests.consensus.stage import certificate, chain, child, seat, tell, timeout_certificate, vote
 from tests.laboratory import ZERO_LOAD, constant, run_matrix
@@ -189,3 +191,71 @@ def test_draws_of_delays_do_not_bind_leaders_who_are_drawn_too() -> None:
     scenario = make_scenario({**tables, "network": network, "consensus": consensus})
     assert scenario_bound(scenario).finality_ms is None
     assert simulate(scenario).bound.check.endswith("not model leaders drawn from recent voters (consensus.leaders)")
+
+
+# A leader that stays
+
+STAYS = {"delta_ms": 15, "leaders": "until_timeout"}
+
+
+def staying(protocol: str, **tables: Any) -> Any:
+    network = {"model": "fixed", "delay_ms": 10}
+    given = {"committee": [{"on": "laboratory", "count": 4}], "network": network, **ZERO_LOAD, **tables}
+    return make_scenario({**given, "consensus": {**STAYS, "protocol": protocol}})
+
+
+def leaders_of(result: Any) -> list[int]:
+    return [leader for leader, _ in groupby(result.blocks["proposer"].to_pylist())]
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize(("protocol", "delays"), [("hotstuff", 7), ("hotstuff2", 5), ("jolteon", 5)])
+def test_the_first_leader_stays_if_no_view_times_out(protocol: str, delays: int) -> None:
+    result = run_matrix(protocol, constant(4, 10), 0.5, consensus={**STAYS, "first_leader": 2})
+    assert result.ok
+    assert result.bound.ok
+    assert leaders_of(result) == [3] == [sole_leader(result)]
+    assert result.consensus.finality_ms.p50 == pytest.approx(10 * delays)
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("protocol", ["hotstuff", "hotstuff2", "jolteon"])
+def test_the_first_leader_after_a_timeout_stays_too(protocol: str) -> None:
+    """In turn, HotStuff would commit nothing more with one of four down."""
+    crash = {"kind": "crash", "target": "leader", "window_s": [0.255]}
+    result = simulate(staying(protocol, duration_s=1, fault=[crash]))
+    assert result.ok
+    assert result.faults[0].leader == 1
+    assert result.consensus.view_changes == 1
+    assert leaders_of(result) == [1, 2] == lasting_leaders(result)
+    assert result.replicas["final_blocks"][2].as_py() > 15
+
+
+def test_a_replica_that_missed_a_proposal_still_knows_the_leader_that_stays() -> None:
+    first, second = (replace(block, proposer=ReplicaId(1)) for block in chain(2))
+    second = replace(second, parent=first.id)
+    voter = Jolteon(seat(0, BftParameters(), elect=same_leader, keeps_leader=True))
+    voter.start({}, 0)
+    voter.hold_if_valid(ReplicaId(1), first)
+    usurped = replace(second, proposer=ReplicaId(2))
+    assert sent(tell(voter, 2, on(first, usurped))) == [Rejected(ReplicaId(2), Reason.WRONG_LEADER)]
+    assert sent(tell(voter, 1, on(first, second))) == [Send(ReplicaId(1), vote(PHASE, 2, second))]
+
+
+@pytest.mark.validate
+def test_the_bound_without_a_run_is_that_of_runs_with_each_leader() -> None:
+    cities = {"ground_stations": ["London", "New York", "Tokyo", "Sydney"], "committee": [{"on": "terrestrial"}]}
+    consensus = {"protocol": "jolteon", "leaders": "until_timeout"}
+    tables = {**cities, **ZERO_LOAD, "duration_s": 5, "consensus": consensus}
+    runs = [simulate(make_scenario(tables, set={"consensus.first_leader": first})) for first in range(4)]
+    finalities = [each.consensus.finality_ms.p50 for each in runs]
+    bound = scenario_bound(runs[0].scenario).finality_ms
+    assert (bound.mean, bound.max) == pytest.approx((sum(finalities) / 4, max(finalities)), rel=1e-3)
+    assert min(finalities) < max(finalities)
+
+
+@pytest.mark.validate
+def test_a_count_does_not_wait_for_the_turns_of_other_leaders() -> None:
+    committee = [{"on": "laboratory", "count": 6}, {"on": "laboratory", "count": 7, "uplink_mbps": 100}]
+    result = simulate(staying("jolteon", duration_blocks=5, committee=committee))
+    assert 5 <= result.consensus.committed_blocks < 13

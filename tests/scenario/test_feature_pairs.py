@@ -84,6 +84,7 @@ def examples(place):
         Feature.UNEQUAL_CPUS: {"committee.0.compute": {"verify_us": 200, "hash_us_per_mb": 1000}},
         Feature.UNEQUAL_PARAMETERS: {"committee.0.parameters": {"block_interval_ms": 20}},
         Feature.RECENT_VOTERS: {"consensus.protocol": "hotstuff", "consensus.leaders": "recent_voters"},
+        Feature.KEPT_LEADER: {"consensus.protocol": "hotstuff", "consensus.leaders": "until_timeout"},
         Feature.EPOCHS: {"duration_s": 0.6, "consensus.epochs": {"length_s": 0.2, "lead_s": 0.05}},
         Feature.FOLLOWERS: {"follower": [{"on": place["on"], "select": "spread", "count": 2}]},
         Feature.WINDOW: {"at_s": 0.2},

@@ -281,6 +281,7 @@ def test_sunlit_voters_never_sleep_in_eclipse():
         {"network.model": "links"},
         {"network.loss": 0.02, "compute.verification": "aggregate", "consensus.protocol": "hotstuff", "duration_s": 90},
         {"consensus.protocol": "jolteon", "consensus.leaders": "recent_voters", "duration_s": 70},
+        {"consensus.protocol": "jolteon", "consensus.leaders": "until_timeout", "duration_s": 70},
         {
             "ground_station": [{"name": "paris", "customer": True}, {"name": "london"}],
             "network.hybrid": True,

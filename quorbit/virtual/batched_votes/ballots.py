@@ -57,6 +57,7 @@ SUPPORTS: Final = frozenset(
     {
         *(Feature.ROUTED_DELAYS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER, Feature.MESSAGE_LOSS),
         *(Feature.CLIENTS, Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
+        Feature.KEPT_LEADER,
         *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.BLACKHOLES, Feature.BYZANTINE),
         *(Feature.TRANSPORT, Feature.LANES, Feature.FULL_NETWORK, Feature.WINDOW, Feature.BLOCK_COUNT),
     }
