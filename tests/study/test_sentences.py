@@ -120,7 +120,7 @@ def test_an_overloaded_chain_has_not_stopped(more, kind):
     [
         ([], (200, 100, 100.5), "PBFT is slower than Raft: 200.0 against 100.0 ms"),
         ([], (200, 100, 150), "Simplex is slower than Raft: 150.0 against 100.0 ms"),
-        (["committee.count=4,8"], (200, 100, 100.5) * 2, "PBFT is slower than Raft: a factor of 2.00, whatever"),
+        (["committee.count=4,8"], (200, 100, 100.5) * 2, "PBFT is slower than Raft: a factor of 2.00. "),
         (
             ["committee.count=4,8"],
             (200, 100, 100.5, 200, 100.5, 100),

@@ -92,9 +92,9 @@ def test_a_study_file_compares_its_first_value_with_each_other_and_tells_its_fir
     named = {"Network": networks, "Protocol": {"PBFT": ["title=a"], "Raft": ["title=b"]}}
     levels = ([factor * each for each in some] for some in (DOUBLE, WILD, BASE) for factor in (1, 9))
     assert study_of([], *levels, named=named).sentences == [
-        '"In orbit" is slower than "Regional": a factor of 2.01, whatever the protocol.',
+        '"In orbit" is slower than "Regional": a factor of 2.01.',
         '"In orbit" shows no clear difference from "Worldwide fibre" (95 % interval of the ratio: 0.71 to 5.10).',
-        "PBFT is faster than Raft: a factor of 9.00, whatever the network.",
+        "PBFT is faster than Raft: a factor of 9.00.",
     ]
 
 

@@ -119,11 +119,10 @@ class _Line:
     def _list_values(self, variants: Iterable[str]) -> list[int]:
         return list(dict.fromkeys(self.design.variants[name][self.first.factor] for name in variants))
 
-    def _with_keys(self, text: str, *, is_range: bool) -> str:
+    def _with_keys(self, text: str) -> str:
         """Say on which keys a range depends, since it would look like an interval."""
         keys = [name_key(factor) for index, factor in enumerate(self.design.factors) if self._varies(index)]
-        template = templates.RANGE if is_range else templates.CONSTANT
-        return template.format(range=text, keys=join_words(keys)) if keys else text
+        return templates.RANGE.format(range=text, keys=join_words(keys)) if keys else text
 
     def _varies(self, factor: int) -> bool:
         """Return True if the variants, or their references, differ among themselves in this key."""
@@ -135,7 +134,7 @@ class _Line:
     def _describe_value(self) -> str:
         means = self.writer.range_of_means(self.a)
         text = means.text + self.writer.unit.suffix
-        return self._with_keys(text, is_range=True) if means.is_range else text
+        return self._with_keys(text) if means.is_range else text
 
     def _describe_size(self) -> str:
         """Give the range of several pairs, or the values of one. A clear pair also has its size and interval."""
@@ -143,7 +142,7 @@ class _Line:
         spread = self._format_range([each.mean for each in sizes])
         size = templates.SIZES[self.by].format(size=spread.text)
         if len(sizes) > 1:
-            return self._with_keys(size, is_range=spread.is_range)
+            return self._with_keys(size) if spread.is_range else size
         template = templates.FROM_TO if self._choose_templates() is templates.TRENDS else templates.AGAINST
         values = template.format(a=self.writer.format_means(self.a), b=self.writer.format_means(self.b))
         values += self.writer.unit.suffix

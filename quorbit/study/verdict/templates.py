@@ -49,7 +49,6 @@ INTERVAL: Final = "95 % interval of the {by}: {ends}"
 NO_INTERVAL: Final = "the runs saw too few events for an interval"
 UNTESTED: Final = "untested, for lack of repetitions"
 RANGE: Final = "{range}, depending on {keys}"
-CONSTANT: Final = "{range}, whatever {keys}"
 
 ALONE: Final = "{metric} is {value}"
 NO_VALUES: Final = "no run has a value of {noun}"
