@@ -5,11 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorbit import simulate
+from quorbit import run_study, simulate
 from quorbit.cli import main
+from quorbit.commands.demo import NEXT
 from quorbit.example_menu import STUDIES
 from quorbit.study.demo import compare_on_nodes, describe_comparison, plan_demo, shown_case
+from quorbit.study.output.stored_study import read_stored_study
 from quorbit.study.plan import plan_study
+from tests.study.verdicts import words_of
 
 
 @pytest.mark.validate
@@ -20,7 +23,7 @@ def test_the_demo_says_what_its_runs_establish_and_its_reports_agree(tmp_path, c
 
     folder = str(tmp_path)
     said = printed("demo", "--no-nodes", "--out", folder)
-    assert said.out.startswith("Is a blockchain faster in orbit than over fibre?")
+    assert said.out.startswith("Is a blockchain faster on Starlink's first shell, as filed, than over fibre?")
     assert "warning" not in said.err
     study = json.loads(printed("report", folder, "--format", "json").out)
     assert all(each in " ".join(said.out.split()) for each in study["sentences"])
@@ -31,6 +34,27 @@ def test_the_demo_says_what_its_runs_establish_and_its_reports_agree(tmp_path, c
     for column in json.loads(printed("report", folder, "--format", "json").out)["columns"].values():
         found = json.loads(printed("report", folder, "--format", "json", "--metric", column["metric"]).out)
         assert found["verdict"].startswith(column["verdict"])
+
+
+@pytest.mark.validate
+@pytest.mark.ci_cases("few")
+@pytest.mark.parametrize("repeat", [3, None], ids=["few", "as_shipped"])
+def test_on_starlink_as_flown_the_answer_reverses(repeat, tmp_path):
+    run_study(STUDIES / "flown_or_fibre.toml", repeat=repeat, out=tmp_path)
+    study = read_stored_study(tmp_path)
+    assert study.points["In orbit"].mean > 1.1 * study.points["Worldwide fibre"].mean
+    if repeat is None:
+        assert words_of(study) == {("In orbit", "Worldwide fibre"): "higher"}
+
+
+def test_the_next_study_differs_from_the_demo_only_in_its_satellites():
+    assert "quorbit sweep flown_or_fibre " in NEXT
+    filed, flown = plan_demo().sweep.variants, plan_study(STUDIES / "flown_or_fibre.toml", {}).sweep.variants
+    assert flown["Worldwide fibre"].toml() == filed["Worldwide fibre PBFT"].toml()
+    own, demos = flown["In orbit"], filed["In orbit PBFT"]
+    for key in ("consensus", "workload", "compute", "duration_s"):
+        assert getattr(own, key) == getattr(demos, key)
+    assert own.network.transport == demos.network.transport
 
 
 @pytest.mark.parametrize("name", ["orbit_or_fibre", "tour"])
