@@ -25,7 +25,7 @@ from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.shreds import ShredRules
 from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario.access_presets import STARLINK_CROSSING_MS
-from quorbit.scenario.assumptions.alternatives import allows_full_model, has_access_delay, uses_satellites
+from quorbit.scenario.assumptions.alternatives import allows_full_model, has_access_delay, has_queues, uses_satellites
 from quorbit.scenario.features import Feature
 from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import GROUND, shells_of
@@ -37,6 +37,7 @@ from quorbit.world.missing_routes import keys_for_waiting
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
     from quorbit.network.traffic_statistics import NetworkUsage
+    from quorbit.scenario import Scenario
     from quorbit.world.build import World
     from quorbit.world.run_settings import Setup
 
@@ -98,7 +99,7 @@ NO_FULL_MODEL: Final = msgspec.structs.replace(
     NO_TRANSPORT,
     remedy='a real network has TCP and queues, and may be several times slower, so set network.model = "full"',
 )
-"""The same caveat for a scenario that can run in that model."""
+"""The same caveat for a scenario that lacks queues too, and can run in that model."""
 
 
 def as_notes(caveats: Iterable[RunCaveat]) -> list[RunCaveat]:
@@ -261,16 +262,21 @@ def _missing_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCavea
     blocks = len(block_log.blocks if setup.facts.forks else metrics.finality_ns[0])
     regular = [kind for kind, count in block_log.messages.items() if 2 * count >= blocks * (block_log.n - 1) > 0]
     if any(block_log.bytes[kind] > window_bytes * block_log.messages[kind] for kind in regular):
-        yield NO_FULL_MODEL if allows_full_model(setup.scenario) else NO_TRANSPORT
+        yield _caveat_on_transport(setup.scenario)
+
+
+def _caveat_on_transport(scenario: Scenario) -> RunCaveat:
+    return NO_FULL_MODEL if allows_full_model(scenario) and not has_queues(scenario) else NO_TRANSPORT
 
 
 def _handover_gaps(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
     if Feature.TRANSPORT not in setup.features and (gap := find_handover_gap(setup.world, metrics.duration_ns)):
+        scenario = setup.scenario
         yield RunCaveat(
             kind="handover_gaps",
             summary="handovers interrupt routes, and no transport sends lost messages again",
             detail=f"{gap.source} has no route to {gap.target} at {format_duration(gap.at_ns / SECOND_NS)}",
-            remedy=NO_FULL_MODEL.remedy if allows_full_model(setup.scenario) else _NEVER_ARRIVED,
+            remedy=_caveat_on_transport(scenario).remedy if allows_full_model(scenario) else _NEVER_ARRIVED,
         )
 
 

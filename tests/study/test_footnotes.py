@@ -289,7 +289,7 @@ def test_a_check_does_not_clear_a_run_that_stopped():
     checks = {"a": CrossCheck(full=Rerun(name="queues", settings=[], blocks=6, block=block))}
     for outcomes, kept in (("hh", False), ("hs", True)):
         rows = [msgspec.structs.replace(row, caveats=[NO_TRANSPORT]) for row in success_rows({"a": outcomes})]
-        assert bool(analyse(rows, "network.bytes", (), checks=checks).describe_network()) == kept
+        assert bool(analyse(rows, "network.bytes", (), checks=checks).describe_caveats()) == kept
 
 
 @pytest.mark.parametrize(

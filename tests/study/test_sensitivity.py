@@ -22,6 +22,7 @@ from quorbit.study.verdict.answer import MINING_INTERVAL
 
 FINALITY = "consensus.finality_ms.p50"
 BYZANTINE = ("fault.0.kind=byzantine", "fault.0.behaviour=silent", "fault.0.target=all", "fault.0.count=1")
+LARGE_BLOCKS = ("workload.block_bytes=20000", "duration_s=1", "committee.0.count=4", "compute.signatures=modelled")
 LAB = """
 duration_s = 60
 consensus = { protocol = "pbft", parameters = { block_interval_ms = 1000 } }
@@ -168,6 +169,57 @@ def test_with_variants_it_says_whether_the_verdict_holds():
         f"As written and under {changes - 1} of {changes} changes, PBFT is ahead.",
         "With radiation-hardened processors, HotStuff is ahead.",
     ]
+
+
+def test_an_effect_is_large_only_if_its_whole_interval_is():
+    def outcome(*factors):
+        study = made_up(planned("smoke"), lambda name, number: 100.0 * (factors[number] if name == "gossip" else 1))
+        return next(each.outcome for each in study.sensitivity[0].effects if each.change == "gossip")
+
+    assert outcome(1.19, 1.2, 1.21) == outcome(0.79, 0.8, 0.81) == "large"
+    assert outcome(1.10, 1.12, 1.14) == outcome(0.87, 0.88, 0.895) == "small"
+    assert outcome(1.2, 1.3, 1.4) == "unsure"
+
+
+@pytest.mark.parametrize(
+    ("factors", "expected"), [((1.2, 1.3, 1.4), "same_verdict"), ((2, 2.01, 2.02), "other_verdict")]
+)
+def test_a_lead_that_only_a_change_shows_allows_for_the_number_of_changes(factors, expected):
+    def finality_ms(name, number):
+        if name.startswith("pbft"):
+            return 100.0
+        return 100.0 * (factors if name == "hotstuff gossip" else (0.7, 1.1, 1.5))[number]
+
+    study = made_up(planned("smoke", vary=("consensus.protocol=pbft,hotstuff",)), finality_ms)
+    assert [each.outcome for each in study.sensitivity[0].effects if each.change == "gossip"] == [expected]
+
+
+def test_each_variant_has_the_settings_of_a_change_that_was_named_for_another():
+    variants = planned("smoke", vary=("consensus.protocol=pbft,tendermint",)).sweep.variants
+    for change in ("CometBFT's gossip", "gossip"):
+        assert variants[f"pbft {change}"].network == variants[f"tendermint {change}"].network
+        assert variants[f"pbft {change}"].network.dissemination == "gossip"
+
+
+def test_a_variant_that_cannot_have_a_change_gets_no_run_and_an_empty_cell():
+    plan, absent = planned("smoke", vary=("consensus.protocol=pbft,longest_chain",)), "pbft half the block interval"
+    assert absent in plan.design.variants.keys() - plan.sweep.variants.keys()
+    numbers = {"engine.virtual_s": 5.0, FINALITY: 100.0}
+    rows = [Row(key="", variant=name, repetition=1, ok=True, numbers=numbers) for name in plan.sweep.variants]
+    study = plan.analyse(rows)
+    (row,) = (each for each in make_tables(study)[0].texts if each[0] == "Half the block interval")
+    assert row[1:4] == ["–", "100", "Does not apply to PBFT"]
+    assert study.points[absent].mean is None
+    assert "No value" not in as_markdown(study)
+    assert "half the block interval, which some variants cannot have." in study.verdict
+
+
+def test_the_row_with_queues_is_not_told_that_it_lacks_them():
+    def remedies(model):
+        result = quorbit.simulate(load_scenario("smoke", [f"network.model={model}", *LARGE_BLOCKS]))
+        return [each.remedy for each in result.caveats if each.kind == "no_transport"]
+
+    assert ["queues" in each for each in (*remedies("latency"), *remedies("links"))] == [True, False]
 
 
 def test_a_winner_keeps_a_name_with_brackets(tmp_path):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorbit import simulate
+from quorbit import run_study, simulate
 from quorbit.cli import main
 from quorbit.result.stable_leader import leader_hits
 from quorbit.study.analysis import analyse
@@ -65,6 +65,18 @@ def test_a_spared_leader_beside_leaders_in_turn_is_ranked_with_a_note():
     words, (caveat,) = compared(("RRRRR", "SSSSS"))
     assert words == {("a", "b"): "higher"}
     assert (caveat.variants, caveat.comparable) == (["b"], True)
+
+
+def test_the_answer_and_the_warnings_tell_of_a_spared_leader_also_for_another_metric(tmp_path):
+    scenario = lab(fault("replica/2"), protocol="raft", duration_s=2.0)
+    protocols = {"consensus.protocol": ["raft", "jolteon"]}
+    (tmp_path / "lab.toml").write_text(scenario.toml())
+    (tmp_path / "study.toml").write_text('[study]\nscenario = "lab.toml"\nover = ["chance"]')
+    study = run_study(tmp_path / "study.toml", vary=protocols, metrics=[STALL], repeat=2, out=tmp_path / "out")
+    told = "the target replica/2 was not the leader when the first fault began"
+    assert study.answer.splitlines()[1] == f"- With Raft, {told}."
+    assert any(each.startswith(f"With Raft: T{told[1:]}, whereas") for each in study.warnings)
+    assert told in study.markdown("consensus.finality_ms.p50")
 
 
 @pytest.mark.parametrize(

@@ -167,6 +167,7 @@ def test_the_verdict_in_words() -> None:
     assert "a factor of 2,000 (95 % interval 1,955 to 2,047)." in compared(1000).verdict
     assert compared().remarks() == [
         "Intervals are 95 %, over 3 repetitions that vary the start time and the placement."
+        " Means are geometric for times."
     ]
 
 

@@ -65,14 +65,14 @@ def style_of(design: Design, series: int, *, line: bool) -> dict[str, Any]:
 def group_like_metrics(findings: Findings, *, curves: bool) -> list[dict[str, Measure]]:
     """Divide the shown metrics into panels. Like metrics share one, if their series can still be told apart."""
     design, families = findings.design, dict[str, dict[str, Measure]]()
-    for name, measure in findings.shown.items():
+    for name, measure in findings.drawn.items():
         families.setdefault(family_of(Metric(measure.metric)), {})[name] = measure
     most = len(SERIES)  # a colour for each metric
     if len(design.groups()) > 1:  # colours are taken, and only curves have dashes
         has_dashes_left = curves and design.axis.numeric and len(design.others) == 1
         most = MOST_DASHES if has_dashes_left and len(design.groups()) <= MOST_DASHES else 1
     panels: dict[tuple[str, str], dict[str, Measure]] = {}
-    for name, measure in findings.shown.items():
+    for name, measure in findings.drawn.items():
         family = family_of(Metric(measure.metric))
         apart = name if len(families[family]) > most else ""
         panels.setdefault((family, apart), {})[name] = measure
@@ -143,7 +143,7 @@ class Panel:
         axes.set_yticks(range(len(order)), names)
         axes.set_ylim(len(order) - 0.5, -0.5)
         _scale_values(axes, "x", all_series[0].measure, drawn, scale)
-        axes.set_xlabel(textwrap.fill(heading, 26) if len(self.findings.shown) > 1 else heading, loc="center")
+        axes.set_xlabel(textwrap.fill(heading, 26) if len(self.findings.drawn) > 1 else heading, loc="center")
         self._name_metrics(line=False)
 
     def _display(self) -> tuple[str, DisplayUnit]:
@@ -161,7 +161,7 @@ class Panel:
     def _places_of_family(self, unit: DisplayUnit) -> list[Place]:
         """Return the values that the axis must cover. Like metrics have one scale, even in separate panels."""
         family = family_of(Metric(next(iter(self.measures.values())).metric))
-        likes = [each for each in self.findings.shown.values() if family_of(Metric(each.metric)) == family]
+        likes = [each for each in self.findings.drawn.values() if family_of(Metric(each.metric)) == family]
         return [place for each in likes for place in _read_places(each, unit.size).values()]
 
     def _list_series(self, *, line: bool) -> list[_Series]:

@@ -249,7 +249,7 @@ def table_footnotes(findings: Findings, tables: Sequence[Table], *, unmarked: bo
     used = {mark for each in tables for row in each.rows for cell in row for mark in cell.marks.split()}
     unused = set(findings.marks.values()) - used  # a table of knees leaves out the points that only the figure has
     notes = [note for note in findings.footnotes(unmarked=unmarked) if note.split()[0] not in unused]
-    return notes if unmarked else [*notes, *findings.remarks()]
+    return [*notes, *findings.describe_means()] if unmarked else [*notes, *findings.remarks()]
 
 
 def _join_tables(tables: Sequence[Table], write: Callable[..., str], notes: Sequence[str]) -> str:

@@ -16,7 +16,7 @@ from quorbit.study.runs.row import Job, Row, with_cut
 
 _FIELDS: Final = (
     *("key", "variant", "repetition", "ok", "error", "digest", "cpu_s"),
-    *("warnings", "never_committed", "last_final_s", "overloaded", "mined"),
+    *("warnings", "never_committed", "last_final_s", "overloaded", "mined", "partitioned"),
     *("outcome", "outcome_detail", "outcome_cut", "timers"),
 )
 """The fields of `Row` that become columns of the table of runs. Releases before 0.3.0 wrote only the first seven."""
@@ -32,6 +32,7 @@ def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> p
     drawn = [scenarios[row.key] for row in rows]
     columns: dict[str, Any] = {name: [getattr(row, name) for row in rows] for name in _FIELDS}
     columns["caveats"] = pa.array([msgspec.to_builtins(row.caveats) for row in rows], _CAVEATS)
+    columns["leader_hits"] = pa.array([list(row.leader_hits.items()) for row in rows], pa.map_(pa.string(), pa.bool_()))
     columns["seed"] = [scenario.seed for scenario in drawn]
     columns["start"] = [scenario.start for scenario in drawn]
     columns["first_leader"] = [scenario.consensus.first_leader for scenario in drawn]
@@ -70,6 +71,7 @@ def rows_in_table(table: pa.Table, design: Design) -> list[Row]:
         Row(
             **{name: found[name] for name in _FIELDS if name in found},
             caveats=msgspec.convert(found.get("caveats", []), list[RunCaveat]),
+            leader_hits=dict(found.get("leader_hits", ())),
             numbers={name: found[name] for name in metrics if found[name] is not None},
         )
         for found in map(with_cut, table.to_pylist())

@@ -44,8 +44,8 @@ def cross_with_changes(
 ) -> tuple[dict[str, Scenario], Design, list[Change], list[Caveat]]:
     """Return the scenarios, the design, the changes and the caveats of a study with every alternative.
 
-    `written` has the scenarios of the variants `chosen`. A variant stays as written under a change that does not apply
-    to it, such as other antennas where there are no stations.
+    `written` has the scenarios of the variants `chosen`. A variant without a form of its own of some alternative takes
+    another's settings, or else has no runs. It stays as written only if it lacks the part that they would change.
     """
     lengths = {name: _length_in_seconds(each) for name, each in written.items()}
     in_seconds = {one.name: merged.scenario_of(one, lengths[one.name]) for one in chosen if lengths[one.name]}
@@ -57,27 +57,41 @@ def cross_with_changes(
         text = f"Runs have {' or '.join(longer)} instead of counting blocks, so that handovers and dish pauses show."
         notes.append(Caveat("model", [], "", text, marked=False))
 
+    def name_of(variant: str, change: str) -> str:
+        return f"{variant} {change}" if kept else change
+
     def add(change: str, changed: Mapping[str, Scenario], alternatives: Mapping[str, Alternative]) -> None:
         for variant in written:
-            name = f"{variant} {change}" if kept else change
-            # The user wrote none of the changes, so they add no warnings about keys without effect.
-            scenario = changed.get(variant, written[variant])
-            scenarios[name] = excuse(scenario, unused_keys(scenario).keys() - unused_keys(written[variant]).keys())
+            name = name_of(variant, change)
             indices[name] = [*(old.variants[variant][factor] for factor in kept), len(levels)]
             values[name] = dict(old.values.get(variant, {}))
+            if (scenario := changed.get(variant)) is not None:
+                # The user wrote none of the changes, so they add no warnings about keys without effect.
+                scenarios[name] = excuse(scenario, unused_keys(scenario).keys() - unused_keys(written[variant]).keys())
             if variant in alternatives:
                 values[name] |= dict(each.split("=", 1) for each in alternatives[variant].settings)
                 if doubt := alternatives[variant].doubt:
                     notes.append(Caveat("model", [name], doubt, doubt, comparable=True))
         levels.append(Level(change, change))
 
-    add(AS_WRITTEN, {}, {})
+    add(AS_WRITTEN, written, {})
     for assumption, alternatives in _collect_alternatives(written):
         first = next(iter(alternatives.values()))
         changed, refused = _load_changed(merged, chosen, alternatives, lengths)
-        changes.append(Change(first.name, assumption.topic, assumption.text, [*first.settings], first.source, refused))
+        skipped = []
         if not refused:
+            for variant in [each for each in chosen if each.name not in changed]:
+                own = written[variant.name]
+                scenario = _load_with(merged, variant, [*lengths[variant.name], *first.settings])
+                if scenario is not None and _can_take(assumption, own, scenario):
+                    changed[variant.name], alternatives[variant.name] = scenario, first
+                elif scenario is None and assumption.topic not in _list_assumed(own):
+                    changed[variant.name] = own
+                else:
+                    skipped.append(name_of(variant.name, first.name))
             add(first.name, changed, alternatives)
+        about = first.name, assumption.topic, assumption.text, [*first.settings], first.source
+        changes.append(Change(*about, refused, skipped))
     factors = [*(old.factors[index] for index in kept), Factor("change", Label("Change"), levels)]
     return scenarios, Design(factors, indices, values, main=len(kept)), changes, notes
 
@@ -129,6 +143,27 @@ def _load_changed(
     return changed, ""
 
 
+def _load_with(merged: MergedStudy, variant: Variant, settings: Sequence[str]) -> Scenario | None:
+    try:
+        return merged.scenario_of(variant, settings)
+    except ScenarioError:
+        return None
+
+
+def _can_take(assumption: Assumption, written: Scenario, changed: Scenario) -> bool:
+    """Return True if a variant can take the settings of an alternative to another variant's `assumption`.
+
+    They must not replace a different assumption, for which their name is false, such as "half the block interval".
+    """
+    before = _list_assumed(written).get(assumption.topic)
+    after = _list_assumed(changed).get(assumption.topic)
+    return before in (None, assumption.text, after)
+
+
+def _list_assumed(scenario: Scenario) -> dict[str, str]:
+    return {each.topic: each.text for each in list_assumptions(scenario)}
+
+
 def shorten_runs(
     sweep: Sweep, design: Design, metric: Metric, run: Callable[[Sequence[Job]], Sequence[Row]]
 ) -> tuple[Sweep, list[Caveat]]:
@@ -138,7 +173,11 @@ def shorten_runs(
     longer runs only if it has less than half of the blocks.
     """
     steady = {name for name, each in sweep.variants.items() if _is_steady(each) and each.duration_blocks is None}
-    groups = [group for group in design.groups() if steady.issuperset(group)]
+    groups = []
+    for group in design.groups():
+        planned = [name for name in group if name in sweep.variants]
+        if steady.issuperset(planned):
+            groups.append(planned)
     if not groups or not metric.is_steady:
         return sweep, []
     durations_s = _lengthen(sweep, {group[0]: FIRST_TRIAL_S for group in groups}, metric, run, 1.0)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -39,7 +39,7 @@ WIDE: Final = 0.25
 """An effect that is not large is unsure if its interval reaches further than this share."""
 MOST_LISTED: Final = 3
 """The largest number of changes that a clause names. The table has them all."""
-_ORDER: Final = ("stops", "other_verdict", "large", "unsure", "small", "same_verdict", "no_value", "refused")
+_ORDER: Final = ("stops", "other_verdict", "large", "unsure", "small", "same_verdict", "no_value", "partial", "refused")
 _BLOCKS: Final = "consensus.committed_blocks"
 _TIMEOUTS: Final = "Views time out, unlike as written; a larger consensus.delta_ms may help."
 _LENGTHS: Final = "The runs differ in length, which this metric depends on; give it to quorbit sweep as --metric."
@@ -53,6 +53,7 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
     found = [analyst.analyse(grid) for grid in analyst.lay_out()]
     # Here it is an answer, and no mistake, that a change has no effect. Open comparisons are other ones.
     caveats = [each for each in findings.caveats if each.kind not in ("no_effect", "wide")]
+    caveats = list(_without_variants(caveats, analyst.skipped))
     caveats += of_one_metric(analyst.find_caveats())
     described = [list(analyst.describe(each)) for each in found]
     caveats += of_one_metric(analyst.writer.find_wide_intervals())
@@ -73,6 +74,14 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
         if column.metric == findings.metric:
             columns[name] = msgspec.structs.replace(column, **answer)
     return msgspec.structs.replace(findings, **answer, columns=columns, changes=list(changes), sensitivity=found)
+
+
+def _without_variants(caveats: Sequence[Caveat], skipped: Collection[str]) -> Iterator[Caveat]:
+    """Take the variants that were never to run out of the caveats, because their lack of values is no failure."""
+    for caveat in caveats:
+        names = [name for name in caveat.variants if name not in skipped]
+        if names or not caveat.variants:
+            yield msgspec.structs.replace(caveat, variants=names)
 
 
 def describe_refusal(change: Change) -> str:
@@ -98,6 +107,7 @@ class _Analyst:
     def __init__(self, comparison: Comparison, changes: Sequence[Change]) -> None:
         self.comparison, self.design, self.writer = comparison, comparison.design, Writer(comparison)
         self.refused = [change for change in changes if change.refused]
+        self.skipped = {name for change in changes for name in change.skipped}
         design, factors = self.design, self.design.factors
         self.compared = sorted(design.others, key=lambda at: (factors[at].numeric, factors[at].key != PROTOCOL))[:1]
         """The factor whose values are ranked under each change; none if there is only one scenario."""
@@ -170,27 +180,30 @@ class _Analyst:
         """Say how much a change moves a variant that has a value, as it has as written."""
         pair = self.pairs[name]
         found = pair.found
-        if pair.is_large:
+        may_be_small = found.compared and found.low <= 1 + LARGE and found.high >= 1 - LARGE
+        if pair.is_large and not may_be_small:
             return "large"
         is_narrow = found.low >= 1 - WIDE and found.high <= 1 + WIDE
-        is_wide = pair.word.is_open and not is_narrow
+        is_wide = (pair.word.is_open or pair.is_large) and not is_narrow
         saw_too_little = found.has_few_events and (found.compared or self._ratio(name) is None)
         return "unsure" if is_wide or saw_too_little else "small"
 
     def _judge_variants(self, names: list[str], grid: Sequence[Sequence[str]]) -> Effect:
         change = self.design.level(names[0]).text
         ratios = [self._ratio(name) for name in names]
+        if skipped := [self._label(name) for name in names if name in self.skipped]:
+            return Effect(change, "partial", f"does not apply to {join_words(skipped)}", names, ratios)
         stops = []
         for name in names:
             if stop := self._describe_stop(name):
                 stops.append(f"{self._label(name)} {stop}")
         if stops:
             return Effect(change, "stops", join_words(stops), names, ratios)
-        # Among many changes, one would reverse a close ranking at random. Only this claim allows for their number.
+        # Among many changes, one would decide a close ranking at random. So a new lead allows for their number.
         before = set(self._name_leaders(grid[0], self._compare_with_best(grid[0])))
         after = set(self._name_leaders(names, self._compare_with_best(names)))
-        is_reversal = bool(before) and after.isdisjoint(before)
-        verdict = self._find_verdict(names, len(grid) - 1 if is_reversal else 1)
+        is_new_lead = not before or not after >= before
+        verdict = self._find_verdict(names, len(grid) - 1 if is_new_lead else 1)
         outcome: EffectOutcome = "unsure" if verdict.is_open else "other_verdict"
         if verdict.clause == self._find_verdict(grid[0]).clause:
             outcome = "same_verdict"
@@ -283,7 +296,7 @@ class _Analyst:
         by: dict[str, list[Effect]] = {outcome: [] for outcome in _ORDER}
         for effect in found.effects:
             by[effect.outcome].append(effect)
-        tried = len(found.effects) - len(by["refused"])
+        tried = len(found.effects) - len(by["refused"]) - len(by["partial"])
         describe = self._describe_verdicts if self.compared else self._describe_effects
         for clause in describe(found.as_written, by, tried):
             yield as_line(self.design, clause, found.as_written.variants, without=self.design.main)
@@ -337,7 +350,9 @@ class _Analyst:
         under = f"all {tried}" if same == tried > 1 else f"{same or 'none'} of {tried}"
         yield f"as written and under {under} changes, {self._find_verdict(written.variants).clause}"
         yield from _group_by_clause([*by["stops"], *by["other_verdict"], *by["unsure"]])
-        effects = [*by["other_verdict"], *by["unsure"], *by["same_verdict"]]
+        if by["partial"]:
+            yield f"there is no comparison with {_join_changes(by['partial'])}, which some variants cannot have"
+        effects = [*by["other_verdict"], *by["unsure"], *by["same_verdict"], *by["partial"]]
         large = sorted(filter(self._moves_some, effects), key=self._size, reverse=True)[:MOST_LISTED]
         if named := [f"{each.change} (a factor of up to {format_ratio(self._size(each))})" for each in large]:
             yield f"{self.writer.subject} changes most with {join_words(named)}"

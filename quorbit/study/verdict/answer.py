@@ -9,7 +9,7 @@ from quorbit.study.design.factors import Design, join_words
 from quorbit.study.design.names import FLIGHT, as_line, name_condition, name_key
 from quorbit.study.design.repetition import CAN_VARY
 from quorbit.study.findings import ONE_SUFFICES, Caveat, Contrast
-from quorbit.study.metrics.defaults import COUNTED_STALE, WRONG_VOTES
+from quorbit.study.metrics.defaults import COUNTED_STALE, STALL, WRONG_VOTES
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict import templates
@@ -110,14 +110,24 @@ def _wait_metrics(rows: Sequence[Row], metric: Metric) -> list[str]:
 
 
 def loss_metrics(rows: Sequence[Row], metric: str) -> list[str]:
-    """Return the losses with which a variant may pay for `metric`: none unless it is a time, and some run may fork."""
+    """Return the losses that the time `metric` may hide: forks, and the longest stall under faults.
+
+    A latency covers only the blocks that were made, so a chain that stands still for half of a run may not move it.
+    """
     if Metric(metric).label.unit != "ms":
         return []
+    losses = []
     if any(WRONG_VOTES in row.numbers for row in rows):
-        return [COUNTED_STALE, WRONG_VOTES]
-    if any(row.mined for row in rows):
-        return [COUNTED_STALE]
-    return []
+        losses += [COUNTED_STALE, WRONG_VOTES]
+    elif any(row.mined for row in rows):
+        losses.append(COUNTED_STALE)
+    if any(map(_has_faults, rows)):
+        losses.append(STALL)
+    return losses
+
+
+def _has_faults(row: Row) -> bool:
+    return STALL in row.numbers and any(key.startswith("faults.") for key in row.numbers)
 
 
 def _describe_alone(writer: Writer) -> str:

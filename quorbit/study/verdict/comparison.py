@@ -6,7 +6,7 @@ import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from itertools import combinations
+from itertools import chain, combinations
 from statistics import fmean
 from types import MappingProxyType
 from typing import Any, Final
@@ -93,8 +93,16 @@ class Comparison:
         known = {}
         for name, row in self.values.items():
             known[name] = [value for value in row if value is not None]
-        geometric = not self.metric.adds_up and all(value > 0 for row in known.values() for value in row)
-        return {name: self._estimate(name, row, geometric=geometric) for name, row in known.items()}
+        return {name: self._estimate(name, row, geometric=self.is_geometric) for name, row in known.items()}
+
+    @cached_property
+    def is_geometric(self) -> bool:
+        """True if the means are geometric, which needs positive values that do not add up over the runs."""
+        metric = self.metric
+        if metric.adds_up or metric.is_share or metric.is_success:
+            return False
+        values = chain.from_iterable(self.values.values())
+        return all(value is None or value > 0 for value in values)
 
     def _estimate(self, name: str, values: Sequence[float], *, geometric: bool) -> Estimate:
         metric, runs = self.metric, self.runs[name]

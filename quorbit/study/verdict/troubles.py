@@ -14,6 +14,7 @@ from quorbit.study.verdict import templates
 from quorbit.study.verdict.caveats import REVERSED, SILENT, advise_duration, format_times, normalise_warning
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.pairs import find_comparable
+from quorbit.study.verdict.spared_leaders import SPARED_LEADER
 
 _RESTATED: Final = {"partitioned": (SPLIT,)} | dict.fromkeys(("stopped", "incomplete", UNDECIDED), (STOPPED, UNDECIDED))
 """The outcomes that a kind of caveat only restates."""
@@ -40,7 +41,7 @@ def _find_untold(comparison: Comparison, caveat: Caveat) -> list[str]:
     """Return the variants for which a caveat is trouble that no line on outcomes tells."""
     if caveat.kind == FAILED:
         return [name for name in caveat.variants if _fails_otherwise(comparison, name)]
-    if caveat.is_doubt or caveat.kind in (REVERSED, SILENT):
+    if caveat.is_doubt or caveat.kind in (REVERSED, SILENT, SPARED_LEADER):
         outcomes = _RESTATED.get(caveat.kind, ())
         told = {row.variant for row in comparison.rows if row.outcome in outcomes}
         return [name for name in caveat.variants if name not in told]

@@ -1,0 +1,73 @@
+"""Under faults, a study shows the longest stall, which a median of the blocks' times hides."""
+
+import csv
+import io
+
+import pytest
+from msgspec.structs import replace
+
+from quorbit import run_study
+from quorbit.study.analysis import analyse, reanalyse
+from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.metrics.defaults import FINALITY, STALL
+from quorbit.study.output.tables import as_csv, as_latex, as_markdown, make_tables
+from quorbit.study.runs.row import Row
+from tests.study.verdicts import words_of
+
+DESIGN = design_of(variants_of(["fault.0.count=0,2"]))
+SCENARIO = """
+duration_s = 4
+consensus = { protocol = "pbft", delta_ms = 100 }
+committee = [{ on = "laboratory", count = 4 }]
+network = { model = "fixed", delay_ms = 40 }
+compute = { signatures = "modelled" }
+fault = [{ kind = "crash", target = "all", count = 1, window_s = [1, 3] }]
+"""
+
+
+def rows_of(stall_ms, *, has_faults=True):
+    fault = {"faults.0.effect.count": 1.0} if has_faults else {}
+    return [
+        Row(key="", variant=name, repetition=at, ok=True, numbers={FINALITY: 250.0 + at, STALL: ms + at, **fault})
+        for name, ms in zip(DESIGN.variants, (250.0, stall_ms), strict=True)
+        for at in range(3)
+    ]
+
+
+@pytest.mark.parametrize(("stall_ms", "words"), [(8000.0, ["higher"]), (260.0, [])])
+def test_the_stall_has_a_column_and_a_panel_and_a_line_if_it_differs(stall_ms, words):
+    study = analyse(rows_of(stall_ms), FINALITY, ("chance",), DESIGN)
+    assert list(words_of(study, STALL).values()) == words
+    assert "Longest stall (ms)" in make_tables(study)[0].header
+    assert [each.metric for each in study.drawn.values()] == [FINALITY, STALL]
+    assert [row["metric"] for row in csv.DictReader(io.StringIO(as_csv(study)))] == [FINALITY] * 2
+
+
+def test_without_faults_there_is_no_stall():
+    study = analyse(rows_of(8000.0, has_faults=False), FINALITY, ("chance",), DESIGN)
+    assert (study.losses, words_of(study, STALL), len(study.drawn)) == ({}, {}, 1)
+
+
+def test_a_figure_of_named_metrics_has_only_those():
+    rows = rows_of(8000.0)
+    study = reanalyse(analyse(rows, FINALITY, ("chance",), DESIGN), rows, [FINALITY])
+    assert [each.metric for each in study.drawn.values()] == [FINALITY]
+    assert words_of(study, STALL)
+
+
+def test_tables_say_that_their_means_are_geometric():
+    rows, said = rows_of(8000.0), "Means are geometric for times."
+    study = analyse(rows, FINALITY, ("chance",), DESIGN)
+    assert all(said in text for text in (as_markdown(study), as_latex(study), " ".join(study.remarks())))
+    assert said not in as_markdown(analyse(rows[::3], FINALITY, ("chance",), DESIGN))
+    with_zero = [replace(row, numbers={FINALITY: float(row.repetition)}) for row in rows]
+    assert said not in as_markdown(analyse(with_zero, FINALITY, ("chance",), DESIGN))
+
+
+@pytest.mark.validate
+def test_a_chain_without_a_quorum_for_half_of_its_run_is_told_and_drawn(tmp_path):
+    (tmp_path / "stall.toml").write_text(SCENARIO)
+    study = run_study(tmp_path / "stall.toml", vary={"fault.0.count": [0, 2]}, repeat=3, out=tmp_path / "out")
+    assert "longest stall is higher with 2 faulty replicas" in study.answer
+    assert [axes.get_ylabel() for axes in study.plot().axes] == ["Median finality (ms)", "Longest stall (ms)"]
+    assert study.table()["metric"].to_pylist() == [FINALITY] * 2
