@@ -53,7 +53,7 @@ def demo(
     from quorbit.study.output.study_page import study_page
 
     with ProgressLine("drawing the page"):
-        page = study_page(findings, globe=globe_page(virtual), on_nodes=on_nodes)
+        page = study_page(findings, folder, globe=globe_page(virtual), on_nodes=on_nodes)
     with report_write_errors(folder, "--out"):
         write_atomically(folder / "report.html", page)
     print_table(f"\n{NEXT}\n")

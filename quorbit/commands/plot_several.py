@@ -11,6 +11,7 @@ import typer
 from quorbit.commands.forecasts import name_cost
 from quorbit.commands.progress import ProgressLine, progress_text
 from quorbit.commands.run_folder import load_run_protocol, read_run, resolve_run_folder
+from quorbit.commands.study_run import incomplete_study
 from quorbit.commands.terminal import warn
 from quorbit.escaping import command_line
 
@@ -108,10 +109,7 @@ def _read_first_runs(folder: Path, study: "Findings") -> "list[Row]":
 
 
 def _incomplete(folder: Path, study: "Findings", part: str) -> typer.BadParameter:
-    from quorbit.network.tables.text_files import without_controls
-
-    command = f": {without_controls(study.command)}" if study.command else ""
-    return typer.BadParameter(f"{folder}: lacks {part}; run the study again{command}", param_hint="STUDY")
+    return incomplete_study(f"{folder}: lacks {part}", study)
 
 
 def _choose_rows(rows: "Sequence[Row]", metric: str) -> "Sequence[Row]":
@@ -133,7 +131,7 @@ def _load_scenarios(folder: Path, study: "Findings", rows: "Sequence[Row]", *, r
 
     scenarios = []
     for row in rows:
-        if (file := find_first_run(folder, row)) is None:
+        if (file := find_first_run(folder, row.variant, row.key)) is None:
             raise _incomplete(folder, study, f"a scenario in {FIRST_RUNS}/")
         try:
             scenario = stored_scenario(file)

@@ -43,7 +43,7 @@ def _study_page(study: "Findings", folder: Path) -> str:
 
     if has_mismatched_runs(folder, study):
         warn([f"{folder / TABLE_FILE}: does not match this study; quorbit sweep rewrites both files"])
-    return study_page(study)
+    return study_page(study, folder)
 
 
 def _emulation_page(folder: Path) -> str | None:

@@ -23,7 +23,9 @@ from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.study.design.factors import AxisScale
 from quorbit.study.findings import Findings
 from quorbit.study.metrics.metric import Metric
+from quorbit.study.output.notable_runs import RunsByVariant
 from quorbit.study.output.panels import THEORY, Panel, group_like_metrics, style_of
+from quorbit.study.output.run_dots import NO_RUNS
 from quorbit.study.output.tornado import draw_tornado
 
 PHONE_IN: Final = 3.7
@@ -38,7 +40,7 @@ def is_drawable(findings: Findings) -> bool:
     return any(measure.has_values for measure in findings.shown.values())
 
 
-def chart_svg(findings: Findings, width_in: float = FULL_IN) -> str:
+def chart_svg(findings: Findings, width_in: float = FULL_IN, runs: RunsByVariant = NO_RUNS) -> str:
     """Render a study's figure as SVG in the page's theme colours.
 
     The element ids depend on `width_in`, so that one page can embed the figure at several widths. The page has the
@@ -46,7 +48,7 @@ def chart_svg(findings: Findings, width_in: float = FULL_IN) -> str:
     """
     findings = findings.for_people()
     name = "study" if width_in == FULL_IN else f"study-{width_in * 100:.0f}"
-    return themed_svg(chart(findings, width_in, footnotes=False), name, findings.title, findings.verdict)
+    return themed_svg(chart(findings, width_in, footnotes=False, runs=runs), name, findings.title, findings.verdict)
 
 
 @styled
@@ -57,14 +59,15 @@ def chart(
     x_scale: AxisScale | None = None,
     y_scale: AxisScale | None = None,
     footnotes: bool = True,
+    runs: RunsByVariant = NO_RUNS,
 ) -> Figure:
     """Draw a study's figure: curves if the x-axis is numeric, otherwise one row per category.
 
-    `x_scale` and `y_scale` override the scales stored with the study.
+    `x_scale` and `y_scale` override the scales stored with the study. Each of the `runs` is drawn as a dot.
     """
     findings = findings.for_people()
     if findings.sensitivity:
-        return draw_tornado(findings, width_in, x_scale or findings.x_scale, footnotes=footnotes)
+        return draw_tornado(findings, width_in, x_scale or findings.x_scale, runs, footnotes=footnotes)
     design = findings.design
     curves = findings.x is not None or design.axis.numeric
     shown = group_like_metrics(findings, curves=curves)
@@ -77,7 +80,7 @@ def chart(
     if curves:
         panel_in = min(max(0.62 * width_in / columns, 2.3), 3.4)
     else:
-        panel_in = 0.65 + len(names) * max(0.26, 0.1 + 0.075 * len(design.groups()) * likes)
+        panel_in = 0.65 + len(names) * max(0.26, 0.1 + (0.16 if runs else 0.075) * len(design.groups()) * likes)
     panel_in += LINE_IN * likes if likes > 1 else 0.0
     entries = _legend_entries(findings, width_in, curves=curves)
     per_line = max(1, int((width_in - 0.1) / (0.55 + 0.9 * LETTER_IN * max(map(len, entries), default=0))))
@@ -92,7 +95,7 @@ def chart(
     layout = ConstrainedLayoutEngine(rect=(0, notes_in / height_in, 1, rows * panel_in / height_in), w_pad=0.06)
     figure = Drawing(figsize=(width_in, height_in), layout=layout)
     for index, measures in enumerate(shown):
-        panel = Panel(figure.add_subplot(rows, columns, index + 1), findings, measures)
+        panel = Panel(figure.add_subplot(rows, columns, index + 1), findings, measures, runs)
         scales = x_scale or findings.x_scale, y_scale or findings.y_scale
         if curves:
             panel.draw_curves(*scales)
@@ -100,19 +103,23 @@ def chart(
             scale = next((each for each in scales if each != "auto"), scales[0])
             panel.draw_categories(names if index % columns == 0 else [""] * len(names), scale)
     if entries:
-        figure.legend(
-            list(entries.values()),
-            list(entries),
-            ncols=math.ceil(len(entries) / math.ceil(len(entries) / per_line)),
-            loc="upper left",
-            title=title or None,
-            alignment="left",
-            handlelength=2.4,
-            labelspacing=0.3,
-        )
+        _add_legend(figure, entries, title, per_line)
     if notes:
         write_footnotes(figure, notes)
     return figure
+
+
+def _add_legend(figure: Figure, entries: dict[str, Line2D], title: str, per_line: int) -> None:
+    figure.legend(
+        list(entries.values()),
+        list(entries),
+        ncols=math.ceil(len(entries) / math.ceil(len(entries) / per_line)),
+        loc="upper left",
+        title=title or None,
+        alignment="left",
+        handlelength=2.4,
+        labelspacing=0.3,
+    )
 
 
 def _explain_theory(findings: Findings) -> list[str]:

@@ -21,6 +21,8 @@ from quorbit.study.findings import Findings, Measure
 from quorbit.study.metrics.families import family_of, label_family
 from quorbit.study.metrics.metric import SUCCESS, Metric
 from quorbit.study.metrics.units import DisplayUnit
+from quorbit.study.output.notable_runs import RunsByVariant
+from quorbit.study.output.run_dots import BESIDE_PT, draw_dots, pairs_of, values_of
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -32,6 +34,7 @@ DECADES: Final = 20
 """Values get a logarithmic axis if the largest is at least this many times the smallest."""
 DODGE_PT: Final = 3.0
 """The sideways distance between a few curves, so that their error bars do not hide each other."""
+DODGE_WITH_DOTS_PT: Final = 9.0
 MOST_TICKS: Final = 7
 MOST_DASHES: Final = 3
 """Like metrics of several series share a panel only if there are at most this many of either."""
@@ -94,6 +97,8 @@ class Panel:
     axes: Axes
     findings: Findings
     measures: Mapping[str, Measure]
+    runs: RunsByVariant
+    """The runs to draw as dots."""
 
     def draw_curves(self, x_scale: AxisScale, y_scale: AxisScale) -> None:
         """Plot this panel's metrics on the y-axis, with one curve per data series."""
@@ -106,9 +111,14 @@ class Panel:
         hides_bars = self.findings.x is None and len(all_series) <= 4 and self.findings.repetitions > 1
         for index, series in enumerate(all_series):
             ys, points = _read_places(series.measure, unit.size), series.measure.points
-            shift_pt = DODGE_PT * (index - (len(all_series) - 1) / 2) if hides_bars else 0.0
+            shift_pt = (
+                (DODGE_WITH_DOTS_PT if self.runs else DODGE_PT) * (index - (len(all_series) - 1) / 2)
+                if hides_bars
+                else 0.0
+            )
             places = {name: (xs[name], ys[name]) for name in series.variants if name in xs and name in ys}
             self._draw_series(series, places, shift_pt, _join(series, {name: y[0] for name, y in ys.items()}, xs))
+            self._draw_dots_on_curve(series, xs, unit, shift_pt)
             predicted = {name: value / unit.size for name in series.variants if (value := points[name].predicted)}
             known = _join(series, predicted, xs)
             if any(point is not _GAP for point in known) and design.axis.numeric:
@@ -119,7 +129,7 @@ class Panel:
         for line, colour in theory.items():
             axes.plot(*zip(*line, strict=True), color=colour, zorder=1, **THEORY)
         drawn += [(y, y, y) for line in theory for _, y in line if y > 0]
-        _scale_values(axes, "y", all_series[0].measure, drawn, y_scale)
+        _scale_values(axes, "y", all_series[0].measure, drawn, y_scale, self._dots_of_family(unit))
         axes.set_ylabel(textwrap.fill(heading, 28), labelpad=4)
         axes.spines["left"].set_visible(True)
         _thin_marks(axes)
@@ -133,16 +143,18 @@ class Panel:
         all_series = self._list_series(line=False)
         for index, series in enumerate(all_series):
             xs = _read_places(series.measure, unit.size)
-            shift = min(0.25, 0.8 / len(all_series)) * (index - (len(all_series) - 1) / 2)
+            shift = min(0.4 if self.runs else 0.25, 0.8 / len(all_series)) * (index - (len(all_series) - 1) / 2)
             rows = {name: order.index(design.variants[name][design.main]) + shift for name in series.variants}
             places = {name: (xs[name], (row, row, row)) for name, row in rows.items() if name in xs}
             self._draw_series(series, places)
+            dots = [(x, row) for name, row in rows.items() for x in values_of(self.runs, name, series.measure, unit)]
+            draw_dots(axes, dots, series.style["color"], (0, -BESIDE_PT))
         for row in range(1, len(order)):
             axes.axhline(row - 0.5, color=RULE, linewidth=0.6, zorder=0)
         axes.grid(visible=False, axis="y")
         axes.set_yticks(range(len(order)), names)
         axes.set_ylim(len(order) - 0.5, -0.5)
-        _scale_values(axes, "x", all_series[0].measure, drawn, scale)
+        _scale_values(axes, "x", all_series[0].measure, drawn, scale, self._dots_of_family(unit))
         axes.set_xlabel(textwrap.fill(heading, 26) if len(self.findings.drawn) > 1 else heading, loc="center")
         self._name_metrics(line=False)
 
@@ -160,9 +172,25 @@ class Panel:
 
     def _places_of_family(self, unit: DisplayUnit) -> list[Place]:
         """Return the values that the axis must cover. Like metrics have one scale, even in separate panels."""
+        return [place for each in self._family() for place in _read_places(each, unit.size).values()]
+
+    def _dots_of_family(self, unit: DisplayUnit) -> list[float]:
+        return [dot for each in self._family() for name in self.runs for dot in values_of(self.runs, name, each, unit)]
+
+    def _family(self) -> list[Measure]:
         family = family_of(Metric(next(iter(self.measures.values())).metric))
-        likes = [each for each in self.findings.drawn.values() if family_of(Metric(each.metric)) == family]
-        return [place for each in likes for place in _read_places(each, unit.size).values()]
+        return [each for each in self.findings.drawn.values() if family_of(Metric(each.metric)) == family]
+
+    def _draw_dots_on_curve(self, series: _Series, xs: Mapping[str, Place], unit: DisplayUnit, shift_pt: float) -> None:
+        """Draw the runs left of their variant's marker or, if the x-axis has a metric too, at their own values."""
+        along, dots = self.findings.x, []
+        for name in series.variants:
+            if along is None:
+                dots += [(xs[name][0], y) for y in values_of(self.runs, name, series.measure, unit)]
+            else:
+                _, x_unit = along.display(along.label)
+                dots += pairs_of(self.runs, name, (along, x_unit), (series.measure, unit))
+        draw_dots(self.axes, dots, series.style["color"], (0 if along else shift_pt - BESIDE_PT, 0))
 
     def _list_series(self, *, line: bool) -> list[_Series]:
         found = []
@@ -215,7 +243,8 @@ class Panel:
     def _set_metric_axis(self, measure: Measure, scale: AxisScale) -> dict[str, Place]:
         heading, unit = measure.display(measure.label)
         places = _read_places(measure, unit.size)
-        _scale_values(self.axes, "x", measure, list(places.values()), scale)
+        dots = [dot for name in self.runs for dot in values_of(self.runs, name, measure, unit)]
+        _scale_values(self.axes, "x", measure, list(places.values()), scale, dots)
         self.axes.set_xlabel(heading, loc="center")
         return places
 
@@ -280,11 +309,13 @@ def _read_places(measure: Measure, size: float) -> dict[str, Place]:
     return places
 
 
-def _scale_values(axes: Axes, which: str, measure: Measure, places: Sequence[Place], scale: AxisScale) -> None:
+def _scale_values(
+    axes: Axes, which: str, measure: Measure, places: Sequence[Place], scale: AxisScale, dots: Sequence[float]
+) -> None:
     """Set the scale and limits of the axis `which` ("x" or "y") to fit the values in `places`.
 
     Each value is (mean, low, high). A linear axis always includes 0. Very wide confidence intervals are cut off,
-    except those of a share: with few events, their upper end is the result.
+    except those of a share: with few events, their upper end is the result. The `dots` of runs are never cut off.
     """
     if not places:
         return
@@ -294,12 +325,14 @@ def _scale_values(axes: Axes, which: str, measure: Measure, places: Sequence[Pla
     logarithmic = set_axis_scale(axes, which, means, scale == "log" or (scale == "auto" and wide), format_tick)
     is_cut = max(means) > 0 and not Metric(measure.metric).is_share
     top = min(max(highs), 2 * max(means)) if is_cut else max(0.0, *highs)
+    top = max([top, *dots])
     if success and not logarithmic:
         limits = -3.0, 103.0
     elif logarithmic and min(means) > 0:
-        limits = max(min(lows), min(means) / 3) / 1.25, top * 1.25
+        bottom = max(min(lows), min(means) / 3)
+        limits = min([bottom, *(dot for dot in dots if dot > 0)]) / 1.25, top * 1.25
     else:
-        limits = 1.06 * min(0.0, *lows), 1.08 * top or 1.0
+        limits = 1.06 * min(0.0, *lows, *dots), 1.08 * top or 1.0
     (axes.set_xlim if which == "x" else axes.set_ylim)(limits)
 
 

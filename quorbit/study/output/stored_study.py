@@ -22,13 +22,15 @@ from quorbit.study.findings import Caveat, Findings
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.output.tables import make_tables
 from quorbit.study.runs.first_runs import FIRST_RUNS, write_first_runs
+from quorbit.study.runs.run_draws import write_draws
 from quorbit.study.runs.run_key import digest_of
+from quorbit.study.runs.run_table import rows_in_table
 from quorbit.study.verdict.answer import INTERVALS
 
 if TYPE_CHECKING:
     from pyarrow import Table
 
-    from quorbit.study.runs.row import Job
+    from quorbit.study.runs.row import Job, Row
 
 STUDY_FILE: Final = "study.json"
 """Name of the file with a study's findings."""
@@ -190,13 +192,26 @@ def has_mismatched_runs(folder: Path, study: Findings) -> bool:
     return bool(about.get(b"runs") != study.runs.encode())
 
 
+def read_rows(folder: Path, study: Findings) -> list[Row]:
+    """Return the runs of the `study` in `folder`, or none if their table is missing, damaged or another study's."""
+    from pyarrow import ArrowException, parquet
+
+    if has_mismatched_runs(folder, study):
+        return []
+    try:
+        with parquet.ParquetFile(folder.absolute() / TABLE_FILE) as stored:
+            return rows_in_table(stored.read(), study.design)
+    except (OSError, ArrowException, TypeError, msgspec.ValidationError):
+        return []
+
+
 def write_study(
     folder: Path, study: Findings, runs: Table, scenarios: Mapping[str, str], jobs: Sequence[Job] = ()
 ) -> Path | None:
     """Save a study's findings and its table of runs in `folder`. Raises OSError if writing fails.
 
-    `scenarios` holds extra files to write, as {file name: TOML text}. Of the `jobs`, the scenario of each variant's
-    first run is kept. If `folder` holds a different study, that study is backed up and the backup's path is returned.
+    `scenarios` holds extra files to write, as {file name: TOML text}. Of the `jobs`, enough is kept to repeat each
+    run. If `folder` holds a different study, that study is backed up and the backup's path is returned.
     """
     # Older files of the same study are replaced, and an outdated HTML report is deleted.
     from pyarrow import parquet
@@ -210,6 +225,7 @@ def write_study(
         for name, scenario in scenarios.items():
             (unfinished / name).write_text(scenario, encoding="utf-8")
         write_first_runs(unfinished, runs, jobs)
+        write_draws(unfinished, runs, jobs)
         return _back_up_earlier_study(folder, unfinished, written)
 
 

@@ -27,7 +27,10 @@ from quorbit.report.figures.canvas import (
 )
 from quorbit.study.design.factors import AxisScale
 from quorbit.study.findings import Effect, Findings, Sensitivity
+from quorbit.study.metrics.units import DisplayUnit
+from quorbit.study.output.notable_runs import RunsByVariant
 from quorbit.study.output.panels import format_tick, set_axis_scale
+from quorbit.study.output.run_dots import BESIDE_PT, draw_dots, values_of
 from quorbit.time_units import three_digits
 
 if TYPE_CHECKING:
@@ -43,9 +46,11 @@ LINE_IN: Final = 0.125
 """Height in inches of one line of a verdict."""
 
 
-def draw_tornado(findings: Findings, width_in: float, scale: AxisScale, *, footnotes: bool) -> Figure:
+def draw_tornado(
+    findings: Findings, width_in: float, scale: AxisScale, runs: RunsByVariant, *, footnotes: bool
+) -> Figure:
     """Draw a panel for each of `findings.sensitivity`, one below the other."""
-    panels = [_Tornado(findings, each, width_in) for each in findings.sensitivity]
+    panels = [_Tornado(findings, each, width_in, runs) for each in findings.sensitivity]
     notes, notes_in = wrap_footnotes(findings.figure_keys() * footnotes, width_in)
     top_in = height_in = sum(each.head_in + each.rows_in + FOOT_IN for each in panels) + notes_in
     figure = Drawing(figsize=(width_in, height_in))
@@ -66,6 +71,8 @@ class _Tornado:
     findings: Findings
     found: Sensitivity
     width_in: float
+    runs: RunsByVariant
+    """The runs to draw as dots."""
 
     @property
     def narrow(self) -> bool:
@@ -117,12 +124,19 @@ class _Tornado:
             first_in = first_in if self.narrow else (row + 0.5) * self.row_in - self.bars_in / 2
             for index, name in enumerate(effect.variants):
                 if name in means:
-                    self._draw_bar(axes, effect, index, first_in + (index + 0.5) * BAR_IN, unit.size)
+                    self._draw_bar(axes, effect, index, first_in + (index + 0.5) * BAR_IN, unit)
         shown = [means[name] for effect in self.effects for name in effect.variants if name in means]
         if shown:
             wide = scale == "log" or (scale == "auto" and max(shown) > 3 * min(shown) > 0)
             logarithmic = set_axis_scale(axes, "x", shown, wide, format_tick) and min(shown) > 0
             low, high = max(axes.dataLim.x0, min(shown) / 2), min(axes.dataLim.x1, 2 * max(shown))
+            dots = [
+                x
+                for each in self.effects
+                for name in each.variants
+                for x in values_of(self.runs, name, self.findings, unit)
+            ]
+            low, high = min([low, *(x for x in dots if x > 0 or not logarithmic)]), max([high, *dots])
             axes.set_xlim((low / 1.12, high * 1.12) if logarithmic else (0.88 * low, 1.1 * high or 1.0))
         axes.set(ylim=(self.rows_in, 0), yticks=[])
         axes.grid(visible=not self.narrow, axis="x")
@@ -130,10 +144,10 @@ class _Tornado:
         if self.compared:
             self._add_legend(axes)
 
-    def _draw_bar(self, axes: Axes, effect: Effect, index: int, y: float, size: float) -> None:
+    def _draw_bar(self, axes: Axes, effect: Effect, index: int, y: float, unit: DisplayUnit) -> None:
         """Draw one variant's value under a change, with the interval of its paired difference from as written."""
         point, written = (self.findings.points[each.variants[index]] for each in (effect, self.found.as_written))
-        mean, ratio = point.mean or 0.0, effect.ratios[index]
+        mean, ratio, size = point.mean or 0.0, effect.ratios[index], unit.size
         start = mean if written.mean is None else written.mean
         ends = [mean if end is None else end for end in (point.start, point.end)]
         if point is not written and ratio is not None and ratio[0]:
@@ -147,6 +161,8 @@ class _Tornado:
         axes.plot([end / size for end in ends], [y, y], color=colour if self.compared else INK, linewidth=0.8)
         face = PAPER if self.findings.marked_caveats(point.name) else colour
         axes.plot(mean / size, y, **self._marker(index, colour), markerfacecolor=face, label=point.name)
+        dots = [(x, y) for x in values_of(self.runs, point.name, self.findings, unit)]
+        draw_dots(axes, dots, colour, (0, -BESIDE_PT))
         if self.narrow or point is written:
             span = (y - BAR_IN / 2, y + BAR_IN / 2) if self.narrow else (y, self.rows_in)
             line: dict[str, Any] = {"linewidth": 0.8, "linestyle": "-" if self.narrow else DASHES, "zorder": 1}

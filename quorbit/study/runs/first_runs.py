@@ -44,9 +44,18 @@ def first_runs_in(runs: Table) -> Table:
     return runs.take(list(firsts.values())) if firsts else runs.slice(0, 0)
 
 
+def kept_keys(runs: Table) -> dict[str, str]:
+    """Return the key of the run whose scenario is kept, by variant: its first with a result, or else its very first."""
+    keys: dict[str, str] = {}
+    for table in (first_runs_in(runs), runs):
+        for variant, key in zip(table["variant"].to_pylist(), table["key"].to_pylist(), strict=True):
+            keys.setdefault(variant, key)
+    return keys
+
+
 def write_first_runs(folder: Path, runs: Table, jobs: Sequence[Job]) -> None:
     """Write the scenario of each variant's first run into a study's `folder`. Raises OSError."""
-    firsts = set(first_runs_in(runs)["key"].to_pylist()) if jobs else set()
+    firsts = set(kept_keys(runs).values()) if jobs else set()
     for job in {(job.variant, job.key): job for job in jobs if job.key in firsts}.values():
         portable = Portable.of(job.scenario)
         place = folder / FIRST_RUNS / _hash_files(portable)
@@ -70,9 +79,9 @@ def _file_name(variant: str, key: str) -> str:
     return f"{words or 'variant'}-{blake2b(key.encode(), digest_size=6).hexdigest()}.toml"
 
 
-def find_first_run(folder: Path, row: Row) -> Path | None:
-    """Return the scenario file of a row of `first_runs_in`, or None if the study in `folder` does not have it."""
-    return next((folder / FIRST_RUNS).glob(f"*/{_file_name(row.variant, row.key)}"), None)
+def find_first_run(folder: Path, variant: str, key: str) -> Path | None:
+    """Return the scenario file of a variant's run with that key, or None if the study in `folder` does not have it."""
+    return next((folder / FIRST_RUNS).glob(f"*/{_file_name(variant, key)}"), None)
 
 
 def check_repeatable(scenario: Scenario) -> None:

@@ -1,0 +1,121 @@
+"""Records what each run of a study was, so that any of them can be repeated without drawing it again.
+
+A whole scenario for each run could take gigabytes. So a run keeps only the keys in which it differs from its variant's
+scenario in `first-runs/`, whatever has changed them: a draw, a move to orbit, or the search for a load.
+"""
+
+from __future__ import annotations
+
+import tomllib
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import tomli_w
+
+from quorbit.network.tables.json_and_toml import parse_toml
+from quorbit.study.runs.first_runs import FIRST_RUNS, find_first_run, kept_keys
+
+if TYPE_CHECKING:
+    from pyarrow import Table
+
+    from quorbit.study.runs.row import Job, Row
+
+DRAWS_FILE: Final = Path(FIRST_RUNS, "draws.parquet")
+"""It has a row for each run: its variant and key, the key of the variant's stored scenario, and the changes as TOML."""
+Change = dict[str, Any]
+"""The `path` of a key, and its new `value`. A change without a value removes the key."""
+
+
+class StoredTables(NamedTuple):
+    """A run's scenario as parsed TOML, and the folder from which its relative paths start."""
+
+    tables: dict[str, Any]
+    folder: Path
+
+
+def write_draws(folder: Path, runs: Table, jobs: Sequence[Job]) -> None:
+    """Record the `runs` in a study's `folder`, after `write_first_runs`. `jobs` has their scenarios. Raises OSError."""
+    import pyarrow as pa
+    from pyarrow import parquet
+
+    if not jobs or not len(runs):
+        return
+    scenarios = {job.key: job.scenario for job in jobs}
+    keys_by_variant: dict[str, list[str]] = {}
+    for variant, key in zip(runs["variant"].to_pylist(), runs["key"].to_pylist(), strict=True):
+        keys_by_variant.setdefault(variant, []).append(key)
+    draws = []
+    for variant, first_key in kept_keys(runs).items():
+        first = scenarios[first_key].tables()
+        for key in keys_by_variant[variant]:
+            changes = list(find_changes(first, scenarios[key].tables()))
+            text = tomli_w.dumps({"changes": changes})
+            draws.append({"variant": variant, "key": key, "first_key": first_key, "changes": text})
+    # pyarrow takes a relative path with a colon for a URI.
+    parquet.write_table(pa.Table.from_pylist(draws), folder.absolute() / DRAWS_FILE, compression="zstd")
+
+
+def read_run_tables(folder: Path, row: Row) -> StoredTables | None:
+    """Return the scenario of a run of the study in `folder`, or None if the study has no record of it.
+
+    Releases 1.3.0 to 1.5.0 kept only the first run of each variant. Raises ValueError if the record is damaged.
+    """
+    from pyarrow import ArrowException
+
+    try:
+        first_key, changes = _read_draw(folder, row)
+        file = find_first_run(folder, row.variant, first_key)
+        if file is None:
+            return None
+        tables = parse_toml(file.read_text(encoding="utf-8"))
+        for change in changes:
+            apply_change(tables, change)
+    except (OSError, ArrowException, ValueError, LookupError, TypeError, AttributeError) as error:
+        raise ValueError(f"{folder / FIRST_RUNS}: is damaged") from error
+    return StoredTables(tables, file.parent)
+
+
+def _read_draw(folder: Path, row: Row) -> tuple[str, list[Change]]:
+    """Return the key of the scenario from which a run differs, and how. Without a record, that is the run's own key."""
+    from pyarrow import parquet
+
+    if (folder / DRAWS_FILE).is_file():
+        with parquet.ParquetFile(folder.absolute() / DRAWS_FILE) as stored:
+            draws = stored.read().to_pylist()
+        for draw in draws:
+            if (draw["variant"], draw["key"]) == (row.variant, row.key):
+                return draw["first_key"], tomllib.loads(draw["changes"])["changes"]
+    return row.key, []
+
+
+def find_changes(before: Any, after: Any, path: tuple[str | int, ...] = ()) -> Iterator[Change]:
+    """Yield the changes that turn one parsed TOML value into another."""
+    if before == after:
+        return
+    if isinstance(before, dict) and isinstance(after, dict):
+        for key in before:
+            if key not in after:
+                yield {"path": [*path, key]}
+        for key, value in after.items():
+            yield from find_changes(before.get(key), value, (*path, key))
+    elif _are_tables(before) and _are_tables(after) and len(before) == len(after):
+        for index, (old, new) in enumerate(zip(before, after, strict=True)):
+            yield from find_changes(old, new, (*path, index))
+    else:
+        yield {"path": list(path), "value": after}
+
+
+def _are_tables(value: object) -> bool:
+    return isinstance(value, list) and all(isinstance(item, dict) for item in value)
+
+
+def apply_change(tables: dict[str, Any], change: Change) -> None:
+    *outer, last = change["path"]
+    table: Any = tables
+    for key in outer:
+        table = table[key]
+    if "value" in change:
+        table[last] = change["value"]
+    else:
+        del table[last]
