@@ -58,7 +58,6 @@ def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *
     from quorbit.report.number_format import counted
     from quorbit.study.design.names import as_line
     from quorbit.study.design.run_labels import label_variant
-    from quorbit.study.runs.first_runs import FIRST_RUNS
 
     if name not in SHARED_FIGURES:
         why = f"{name}: shows one run; for a study, draw {' or '.join(SHARED_FIGURES)}, or name no figure"
@@ -78,7 +77,8 @@ def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *
     notes = [f"One run of {each}, from a study of {counted(study.repetitions, 'repetition')}."]
     if len(rows) < len(with_curve):
         notes.append("They are spread from the fastest to the slowest.")
-        print(f"to draw others, quorbit run their files in {folder / FIRST_RUNS}, and plot these runs", file=sys.stderr)
+        repeat = command_line("quorbit", "run", folder, "--variant", "NAME")
+        print(f"to draw others, repeat them with {repeat}, and plot these runs", file=sys.stderr)
     notes += study.describe_assumed()
     runs = _repeat(study, rows, scenarios, name)
     runs += [

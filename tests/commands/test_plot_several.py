@@ -279,7 +279,7 @@ def test_of_too_many_variants_the_first_the_fastest_and_the_slowest_are_drawn(mo
     assert len(digests) == 3
     assert [ms for ms, _ in ends_of(figure)] == pytest.approx([10, 10, 30], rel=0.02)
     assert "One run of 3 of 6 variants" in notes_of(figure)
-    assert "to draw others, quorbit run their files in study/first-runs" in capsys.readouterr().err
+    assert "to draw others, repeat them with quorbit run study --variant NAME" in capsys.readouterr().err
 
 
 @pytest.mark.validate

@@ -50,7 +50,8 @@ def choose_runs(rows: Sequence[Row], metric: Metric) -> dict[str, Row]:
     if best_first:
         chosen["typical"] = best_first.pop((len(best_first) - 1) // 2)
     lacking = [row for row in rows if row.repetition not in values]
-    if lacking:
+    has_defeat = metric.is_success and 0 in values.values()  # that is worse than an undecided run
+    if lacking and not has_defeat:
         chosen["worst"] = min(lacking, key=lambda row: row.ok)
     elif best_first and metric.has_direction:
         chosen["worst"] = best_first[-1]
