@@ -285,7 +285,7 @@ def add_legend(axes: Axes, entries: Mapping[str, Artist], **looks: Any) -> Legen
 
 def _add_legend_above(axes: Axes, entries: Mapping[str, Artist], **looks: Any) -> Legend | None:
     """Add a one-row legend beside the title of the axes. Return None, and add nothing, if it does not fit."""
-    place = {"ncols": len(entries), "loc": "lower right", "bbox_to_anchor": (1.0, 1.0)}
+    place: dict[str, Any] = {"ncols": len(entries), "loc": "lower right", "bbox_to_anchor": (1.0, 1.0)}
     legend = axes.legend(list(entries.values()), legend_labels(entries), **place, **looks)
     if legend.get_window_extent().x0 > axes.title.get_window_extent().x1:
         return legend

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
 
@@ -47,7 +47,7 @@ def draw_transaction_latency(axes: Axes, windows: Table, clock: TimeUnit) -> Non
     if share.any():
         colour = LOST if _is_overdue(windows, share) else DIM
         edges, lower = np.column_stack((begin, end)).ravel(), np.repeat(1 - share, 2)
-        looks = {"color": colour, "alpha": 0.25, "lw": 0, "transform": axes.get_xaxis_transform()}
+        looks: dict[str, Any] = {"color": colour, "alpha": 0.25, "lw": 0, "transform": axes.get_xaxis_transform()}
         axes.fill_between(edges, lower, 1, where=(lower < 1).tolist(), label="share not final by the end", **looks)
 
 

@@ -214,7 +214,8 @@ class Panel:
         if len(self.measures) == 1:
             return
         names = [Metric(each.metric).label.text if name == each.label else name for name, each in self.measures.items()]
-        styles = [{"color": DIM} | self._style_of_metric(number, line=line) for number in range(len(names))]
+        plain: dict[str, Any] = {"color": DIM}
+        styles = [plain | self._style_of_metric(number, line=line) for number in range(len(names))]
         labels = legend_labels(shorten_labels(names, _LEGEND_FIGURE_IN)[0])
         marks = [Line2D([], [], **style) for style in styles]
         self.axes.legend(marks, labels, loc="lower right", bbox_to_anchor=(1, 1), handlelength=2.4, labelspacing=0.3)
