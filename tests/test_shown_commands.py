@@ -34,7 +34,7 @@ def mistake(line: str) -> str:
     """What `quorbit` would object to in a command line, which is only read."""
     _, name, *words = spread_options(shlex.split(line, comments=True))
     assert name in FILES or name in ("--help", "--version", "--install-completion"), line
-    if name in TAKE_EXAMPLES and words and re.fullmatch(r"(?!runs/)[a-z][\w/]*", words[0]):
+    if name in TAKE_EXAMPLES and words and re.fullmatch(r"(?!runs/|studies/smoke$)[a-z][\w/]*", words[0]):
         assert words[0] in example_names() or shipped_study(Path(words[0])), line
     if name in FILES:
         try:

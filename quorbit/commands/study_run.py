@@ -19,13 +19,11 @@ if TYPE_CHECKING:
     from quorbit.study.runs.row import Row
     from quorbit.study.runs.run_draws import StoredTables
 
-_PANEL: Final = "Options for a run of a study, whose folder takes the place of SCENARIO"
 VariantName = Annotated[
-    str | None,
-    typer.Option(metavar="NAME", help="The run's variant, if the study has several.", rich_help_panel=_PANEL),
+    str | None, typer.Option(metavar="NAME", help="With a study's folder as SCENARIO: repeat a run of this variant.")
 ]
 Repetition = Annotated[
-    int | None, typer.Option(metavar="N", min=1, help="The run's repetition. [default: 1]", rich_help_panel=_PANEL)
+    int | None, typer.Option(metavar="N", min=1, help="With a study's folder: the repetition to repeat. [default: 1]")
 ]
 _MOST_NAMED: Final = 8
 

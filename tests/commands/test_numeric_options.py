@@ -29,6 +29,7 @@ BOUNDED_OTHERWISE = {
     "--replica",  # by the committee, as is the next one
     "--by-hand",
     "--processes",  # by the committee too
+    "--repetition",  # by the study
     "--between",  # by the length of the run
     "--minutes",  # a campaign may go on until Ctrl-C
     "--seed",  # costs nothing

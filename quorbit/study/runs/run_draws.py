@@ -47,9 +47,9 @@ def write_draws(folder: Path, runs: Table, jobs: Sequence[Job]) -> None:
         keys_by_variant.setdefault(variant, []).append(key)
     draws = []
     for variant, first_key in kept_keys(runs).items():
-        first = scenarios[first_key].tables()
+        first = scenarios[first_key]._tables()
         for key in keys_by_variant[variant]:
-            changes = list(find_changes(first, scenarios[key].tables()))
+            changes = list(find_changes(first, scenarios[key]._tables()))
             text = tomli_w.dumps({"changes": changes})
             draws.append({"variant": variant, "key": key, "first_key": first_key, "changes": text})
     # pyarrow takes a relative path with a colon for a URI.
