@@ -448,6 +448,6 @@ class Dealer:
         up, change_ns = hosts_up(self.windows_down, now_ns)
         until_ns = min(change_ns, now_ns + 1 + int(min(_DEALT_AT_ONCE * 1e9 / self.rate_per_s, self.end_ns - now_ns)))
         arrived = self.source.arrived(until_ns - 1)
-        arrivals_ns = self.source.arrivals_ns(Payload(dealt, arrived - dealt, 0))
+        arrivals_ns = self.source.arrivals_ns(Payload(dealt, arrived - dealt, 0)).tolist()
         self.exchange.add_transactions(arrivals_ns, self.transaction_bytes, up or range(len(self.windows_down)))
         self.clock.at(until_ns, self.deal, arrived)

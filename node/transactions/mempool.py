@@ -127,9 +127,9 @@ class Mempool:
         """Return 0: this pool has no clients for a censor to target."""
         return 0
 
-    def arrivals_ns(self, payload: AnyPayload) -> list[int]:
-        """Return the submission time of each transaction in `payload`."""
-        return self._arrivals_ns[payload.first : payload.end].tolist()
+    def arrivals_ns(self, payload: AnyPayload) -> array[int]:
+        """Return the submission time of each transaction in `payload`. numpy converts an array faster than a list."""
+        return self._arrivals_ns[payload.first : payload.end]
 
     entries_ns = arrivals_ns
 
@@ -181,10 +181,12 @@ class PartitionedMempool(Mempool):
         """Return the function that builds block payloads from the transactions assigned to replica `me`."""
         return partial(self._build_own_payload, me)
 
-    def arrivals_ns(self, payload: AnyPayload) -> list[int]:
+    def arrivals_ns(self, payload: AnyPayload) -> array[int]:
         """Return the submission time of each transaction in `payload`."""
-        spans = (self._lanes_ns.get(lane, ())[first : first + count] for lane, first, count in payload.lanes)
-        return [at_ns for span in spans for at_ns in span]
+        times_ns = array("q")
+        for lane, first, count in payload.lanes:
+            times_ns.extend(self._lanes_ns.get(lane, ())[first : first + count])
+        return times_ns
 
     entries_ns = arrivals_ns
 

@@ -45,12 +45,14 @@ def measure_latency_windows(whole: BlockMetrics, pool: Pool) -> list[LatencyWind
         begin, end = end, end + len(submitted_ns)
         numbers[begin:end] = submitted_ns // window_ns
         latencies_ns[begin:end] = final_ns - submitted_ns
+    order = np.argsort(numbers, kind="stable")  # a radix sort
+    rows_by_window = np.split(order, np.cumsum(np.bincount(numbers, minlength=wanted)))
     windows = []
     for number, (from_ns, until_ns) in enumerate(pairwise([*range(0, end_ns, window_ns), end_ns])):
         submitted = pool.arrived(until_ns - 1) - pool.arrived(from_ns - 1)
         if not submitted:
             continue
-        ascending = np.sort(latencies_ns[numbers == number])
+        ascending = np.sort(latencies_ns[rows_by_window[number]])
         median_ns = int(percentile(ascending, 0.5)) if len(ascending) else None
         longest_ns = int(ascending[-1]) if len(ascending) else None
         windows.append(LatencyWindow(from_ns, until_ns, submitted, len(ascending), median_ns, longest_ns))

@@ -42,8 +42,8 @@ def _row(client: ClientMetrics) -> tuple[str, str]:
     parts = [f"median latency {time_text(client.latency_ms.p50)}", f"max {time_text(client.latency_ms.max)}"]
     if client.confirmation_ms is not None:
         parts.append(f"median confirmation {time_text(client.confirmation_ms.p50)}")
-    if client.final_share is not None and client.final_share < _COMPLETE:
-        parts.append(f"{format_percent(1 - client.final_share)} not final")
+    if _is_incomplete(client):
+        parts.append(f"{format_percent(1 - (client.final_share or 0))} not final")
     return label, ", ".join(parts)
 
 
@@ -52,6 +52,10 @@ def _describe_range(clients: list[ClientMetrics]) -> str:
     parts = []
     if medians_ms:
         parts.append(f"median latencies from {time_text(min(medians_ms))} to {time_text(max(medians_ms))}")
-    if len(medians_ms) < len(clients):
-        parts.append(f"{len(clients) - len(medians_ms):,} with nothing final")
+    if incomplete := sum(map(_is_incomplete, clients)):
+        parts.append(f"{incomplete:,} with over {format_percent(1 - _COMPLETE)} not final")
     return ", ".join(parts)
+
+
+def _is_incomplete(client: ClientMetrics) -> bool:
+    return client.final_share is not None and client.final_share < _COMPLETE

@@ -41,6 +41,6 @@ def test_a_peer_that_has_not_started_was_never_connected(lost_after_ns, start_ns
 @pytest.mark.parametrize("downtimes", [(), DOWNTIMES, (((100, 200),),) * 3], ids=["none", "one", "all"])
 def test_each_transaction_goes_to_one_replica_that_is_up_if_any_is(downtimes):
     pool, end_ns = PartitionedMempool(lambda count: [10] * count, 1, 3, downtimes), 100_000
-    lanes = [pool.arrivals_ns(pool.payloads(me)(end_ns, 10**6, GENESIS)) for me in range(3)]
+    lanes = [list(pool.arrivals_ns(pool.payloads(me)(end_ns, 10**6, GENESIS))) for me in range(3)]
     assert sorted(at_ns for lane in lanes for at_ns in lane) == [*range(10, end_ns + 1, 10)]
     assert lanes[1] == ([20, 50, 80, 200, 230, 260, 290] if downtimes is DOWNTIMES else [*range(20, end_ns, 30)])

@@ -21,7 +21,7 @@ def child(payload: Payload) -> Block:
 def test_arrivals_accumulate_and_may_be_asked_out_of_order() -> None:
     pool = every(10)
     assert [pool.arrived(now) for now in (0, 9, 10, 99, 100, 50, 10**6)] == [0, 0, 1, 9, 10, 5, 10**5]
-    assert pool.arrivals_ns(Payload(3, 2, 200)) == [40, 50]
+    assert list(pool.arrivals_ns(Payload(3, 2, 200))) == [40, 50]
 
 
 def test_a_payload_takes_the_oldest_that_its_chain_has_not() -> None:
