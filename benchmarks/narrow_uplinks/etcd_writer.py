@@ -13,7 +13,9 @@ import random
 import sys
 import time
 
-RATES_PER_S = (7, 14, 19, 22, 31)
+RATES_PER_S = (7, 14, 19, 22, 26)
+"""The last is an overload. After a much higher one, so many small packets arrive at once that the emulation is
+invalid."""
 VALUE_BYTES = 10_000
 LOAD_S = 24
 REST_S = 6

@@ -1,0 +1,34 @@
+"""The comparisons with etcd and Litecoin Core under load: their arithmetic, and the figures that the manual shows."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from benchmarks.narrow_uplinks import etcd_load, litecoin_hops
+from benchmarks.narrow_uplinks.etcd_writer import send_times_s
+
+PAGE = Path(__file__).parents[2] / "docs/trust.md"
+
+
+def test_an_overloaded_server_shows_its_own_rate_and_a_growing_wait():
+    done_s = [(number + 0.5) / 10 for number in range(len(send_times_s(20)))]
+    figures = etcd_load.figures_of(20, done_s)
+    assert (figures.writes, figures.committed_per_s) == (20 * 16, 10)
+    assert figures.mean_ms == pytest.approx(16_000, rel=0.03), "a write that is sent at t waits for t"
+
+
+def numbers_in(line):
+    return [float(each.replace(",", "")) for each in re.findall(r"\d[\d,.]*", line)]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("comparison", [etcd_load, litecoin_hops], ids=["etcd", "litecoin"])
+@pytest.mark.ci_cases("litecoin")
+def test_the_manual_has_the_stored_measurements_and_todays_simulations(comparison):
+    section = PAGE.read_text(encoding="utf-8").partition("### Real programs on narrow links")[2].partition("###")[0]
+    shown = [numbers_in(line) for line in section.splitlines() if line.startswith("|")]
+    _, _, *lines = comparison.compare()
+    assert lines
+    for line in lines:
+        assert pytest.approx(numbers_in(line), rel=0.02) in shown
