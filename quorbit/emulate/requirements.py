@@ -28,7 +28,7 @@ SUPPORTS: Final = frozenset(
 UP_TO_PROGRAMS: Final = frozenset(
     {
         *(Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.UNEQUAL_CPUS, Feature.UNEQUAL_PARAMETERS),
-        *(Feature.RECENT_VOTERS, Feature.CLIENTS, Feature.BATCHES),
+        *(Feature.RECENT_VOTERS, Feature.KEPT_LEADER, Feature.CLIENTS, Feature.BATCHES),
         *(Feature.MULTICAST, Feature.FLOODING, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),
         *(Feature.SHREDS, Feature.COMPACT_BLOCKS, Feature.LANES),
     }

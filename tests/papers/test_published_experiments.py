@@ -79,6 +79,7 @@ def test_their_numbers_are_those_of_the_tests_and_their_scenarios_load() -> None
         "jolteon_50": jolteon.MEASURED_MS[50],
         "jolteon_one_dead": jolteon.ONE_DEAD_MS,
         "jolteon_three_dead": jolteon.THREE_DEAD_MS[10_000],
+        "kauri_hotstuff_100": 2537,
         "mysticeti_49": 367,
         "mysticeti_mean": 347,
         "mysticeti_two_down": 304,
@@ -86,6 +87,7 @@ def test_their_numbers_are_those_of_the_tests_and_their_scenarios_load() -> None
         "solana_live": 426,
         **{name: pytest.approx(np.mean(measured_on_starlink(name)), abs=0.05) for name in STARLINK},
         "tendermint_qa": 60_000 / 10,  # ms between some 10 blocks a minute
+        "three_chain_20": 1225,
     }
     for each in found.values():
         assert load_scenario(Path(each.study.scenario), each.study.settings).committee
@@ -202,7 +204,15 @@ def first_value(experiment):
 @pytest.mark.validate
 @pytest.mark.parametrize("name", [name for name in example_menu.published_names() if name not in STARLINK])
 @pytest.mark.ci_cases(
-    "bitcoin_*", "cardano_*", "co*", "ethereum_*", "jolteon_10", "jolteon_*_dead", "mysticeti_two_down", "solana_live"
+    "bitcoin_*",
+    "cardano_*",
+    "co*",
+    "ethereum_*",
+    "jolteon_10",
+    "jolteon_*_dead",
+    "kauri_*",
+    "mysticeti_two_down",
+    "solana_live",
 )
 def test_the_pinned_values_are_what_this_release_measures(name, tmp_path, monkeypatch):
     """CI holds only the first of several repetitions to its value, with the tolerance that their mean has."""

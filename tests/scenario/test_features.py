@@ -115,6 +115,12 @@ def test_emulate_reports_keys_that_programs_do_not_use():
     ]
 
 
+@pytest.mark.parametrize("leaders", SWITCHES["consensus.leaders"])
+def test_emulate_leaves_the_choice_of_leaders_to_the_programs(leaders):
+    scenario = laboratory(PROGRAM | {"consensus.protocol": "jolteon", "consensus.leaders": leaders})
+    assert named_as_unused(scenario) == ["consensus and compute are"]
+
+
 def test_emulate_reports_the_unused_keys_of_a_preset():
     of_replicas, of_transport = named_as_unused(load_scenario("cosmos_hub", set=PROGRAM))
     assert "network.gossip" in of_replicas
