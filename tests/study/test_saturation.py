@@ -213,10 +213,11 @@ def test_a_failure_in_a_run_that_was_too_short_is_tried_again():
     assert _capacity_with(carry, "workload.batches={}").transactions_per_s == 3000
 
 
-def test_a_latency_that_grows_with_the_run_is_an_overload():
+@pytest.mark.parametrize("power", [1, 0.6])
+def test_a_latency_that_grows_with_the_run_is_an_overload(power):
     def carry(job, rate):
         """Beyond 3,000 per second, a burst of commits gives the throughput of the load."""
-        return rate, {LATENCY: 100.0 if rate <= 3000 else 200 * job.scenario.duration_s}
+        return rate, {LATENCY: 100.0 if rate <= 3000 else 4000 * (job.scenario.duration_s / 20) ** power}
 
     assert _capacity_with(carry, "workload.batches={}").transactions_per_s == pytest.approx(3000, rel=0.15)
 
@@ -264,7 +265,8 @@ def test_batches_are_never_overloaded_in_a_run_that_counts_blocks():
         assert job.scenario.duration_s <= 20
         return rate if rate <= 500 else 0
 
-    capacity = _capacity_with(carry, "workload.batches={}", "duration_blocks=20", "duration_s=3600")
+    two_digests = ("workload.batches={}", "workload.block_max_bytes=64")
+    capacity = _capacity_with(carry, *two_digests, "duration_blocks=20", "duration_s=3600")
     assert capacity.transactions_per_s == pytest.approx(500, rel=0.15)
 
 

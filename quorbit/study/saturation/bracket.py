@@ -18,6 +18,8 @@ CLEAR_SHORTFALL: Final = 0.1
 STEADY_LATENCIES: Final = 7
 """A run that lasts fewer mean latencies shows no steady state. Under overload, latency grows with the run's length, and
 commits may come in bursts whose throughput exceeds the load."""
+SLOWDOWN: Final = 1.5
+"""Nor does a longer repetition of a run show one, if its latency is this many times as high."""
 LEAST_GROWTH: Final = 0.01
 """A chain also falls behind if its backlog grows significantly, and by this share of the load. Where each replica has a
 queue of its own, as in a DAG, the slowest one overflows long before the total throughput shows it."""
@@ -43,6 +45,8 @@ class Trial:
     rate: float
     duration_s: float
     row: Row
+    shorter: Trial | None = None
+    """The doubtful trial that this one repeats."""
 
     @property
     def throughput(self) -> float:
@@ -64,6 +68,8 @@ class Trial:
 
     @property
     def _is_steady(self) -> bool:
+        if self.shorter is not None and 0 < SLOWDOWN * self.shorter.latency_s < self.latency_s:
+            return False
         return self.duration_s >= STEADY_LATENCIES * self.latency_s
 
     @property

@@ -69,7 +69,7 @@ def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> No
         if scenario.application is not None and not scenario.client:
             text = "takes its transactions from clients, so --saturate needs a [[client]] table, whose rate it raises"
             raise scenario.error([Mistake(("application",), text)])
-        if workload.block_max_bytes < workload.transaction_bytes:
+        if workload.batches is None and workload.block_max_bytes < workload.transaction_bytes:
             text = f"must be at least transaction_bytes = {workload.transaction_bytes} for --saturate"
             raise scenario.error([Mistake(("workload", "block_max_bytes"), text, workload.block_max_bytes)])
 

@@ -26,6 +26,8 @@ MOST_STRETCH: Final = 20
 MOST_STEPS: Final = 20
 _LONGER: Final = 3
 """The factor by which the repetition of a doubtful run is longer."""
+_SHORT_STEP: Final = 1.4
+"""The factor between a load and the next, if the knee is probably near."""
 _FIRST_S: Final = 1.0
 """The first length of runs in seconds for a scenario that counts blocks."""
 _MARGIN: Final = 1.2
@@ -107,7 +109,7 @@ def search_knee(scenario: Scenario) -> Search[Knee]:
     return (yield from close_in(in_seconds, Lengths(shortest_s, longest_s), rate, WIDE_STEP))
 
 
-def close_in(scenario: Scenario, lengths: Lengths, first_rate: float, growth: float = 1.4) -> Search[Knee]:
+def close_in(scenario: Scenario, lengths: Lengths, first_rate: float, growth: float = _SHORT_STEP) -> Search[Knee]:
     """Try loads from `first_rate` on, until the knee is known. The default `growth` suits a good first guess."""
     trials: dict[float, Trial] = {}
     bracket, rate = Bracket.of([]), round_rate(first_rate)
@@ -119,7 +121,8 @@ def close_in(scenario: Scenario, lengths: Lengths, first_rate: float, growth: fl
         if Bracket.of(trials.values()).carried is trial:
             lengths = lengths.after(trial)
         bracket = Bracket.of(each for each in trials.values() if each.is_carried or not lengths.is_too_short(each))
-        following = bracket.choose_rate(growth)
+        is_near = any(not each.is_carried and 2 * rate >= each.rate >= rate for each in trials.values())
+        following = bracket.choose_rate(_SHORT_STEP if is_near else growth)
         if following is None:
             return Knee(scenario, lengths, bracket, bracketed=True)
         if following * lengths.longest_s < LEAST_BLOCKS:  # so few transactions tell nothing
@@ -137,7 +140,7 @@ def _try_load(scenario: Scenario, rate: float, lengths: Lengths) -> Search[Trial
     if scenario.duration_blocks:
         scenario = scenario.model_copy(update={"duration_blocks": _LONGER * scenario.duration_blocks})
     duration_s = min(lengths.longest_s, _two_digits(_LONGER * duration_s))
-    return Trial(rate, duration_s, (yield with_load(scenario, rate, duration_s)))
+    return Trial(rate, duration_s, (yield with_load(scenario, rate, duration_s)), shorter=trial)
 
 
 def _fill_blocks_until_steady(scenario: Scenario) -> Search[tuple[Scenario, float]]:
