@@ -38,6 +38,7 @@ PAGES = {
     "study_chart": ROOT / "docs/studies.md",
     "leader_crash": ROOT / "docs/faults.md",
     "redial": ROOT / "docs/faults.md",
+    "etcd_knee": ROOT / "docs/saturation.md",
 }
 """The page of each walkthrough."""
 REWRITE = bool(os.environ.get("QUORBIT_REWRITE"))
