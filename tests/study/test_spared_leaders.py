@@ -115,6 +115,6 @@ def test_raft_and_pbft_are_compared_only_if_both_lose_their_leader(tmp_path, mon
     numbered = printed("--over", "chance")
     assert "The effect of the protocol is unknown" in numbered
     assert "had the lead in 3 of 3 runs with Raft, but in 0 of 3 runs with PBFT" in numbered
-    by_role = printed("--set", "fault.0.target=leader", "--metric", "consensus.view_changes")
+    by_role = printed("--set", "fault.0.target=leader", "--metric", "consensus.view_changes", "--over", "chance")
     assert "not compared" not in by_role
     assert "is the same with PBFT as with Raft: 1" in by_role
