@@ -100,6 +100,9 @@ NO_FULL_MODEL: Final = msgspec.structs.replace(
     remedy='a real network has TCP and queues, and may be several times slower, so set network.model = "full"',
 )
 """The same caveat for a scenario that lacks queues too, and can run in that model."""
+_ONLY_QUEUES: Final = msgspec.structs.replace(
+    NO_TRANSPORT, remedy='a real network has TCP, and may be several times slower, so set network.model = "full"'
+)
 
 
 def as_notes(caveats: Iterable[RunCaveat]) -> list[RunCaveat]:
@@ -266,7 +269,9 @@ def _missing_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCavea
 
 
 def _caveat_on_transport(scenario: Scenario) -> RunCaveat:
-    return NO_FULL_MODEL if allows_full_model(scenario) and not has_queues(scenario) else NO_TRANSPORT
+    if not allows_full_model(scenario):
+        return NO_TRANSPORT
+    return _ONLY_QUEUES if has_queues(scenario) else NO_FULL_MODEL
 
 
 def _handover_gaps(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
