@@ -1,6 +1,7 @@
 """Like metrics share a panel of a study's figure, or at least its scale."""
 
 import pytest
+from msgspec.structs import replace
 
 from quorbit.scenario.models import label_of
 from quorbit.study.analysis import analyse, name_columns
@@ -15,10 +16,14 @@ SIZES = [[("committee.0.count", count)] for count in ("4", "7")]
 PROTOCOLS = [[("consensus.protocol", name)] for name in ("pbft", "raft")]
 
 
-def panels_of(settings, *metrics):
+def panels_of(settings, *metrics, dots=False):
     variants = [Variant(str(each), tuple(each), tuple(each)) for each in settings]
     rows = [Row(key="", variant=each.name, repetition=1, ok=True, numbers=NUMBERS) for each in variants]
-    return chart(analyse(rows, metrics[0], (), design_of(variants), name_columns(metrics))).axes
+    rows += [replace(row, repetition=2) for row in rows] * dots
+    runs = {each.name: [row for row in rows if row.variant == each.name] for each in variants if dots}
+    return chart(
+        analyse(rows, metrics[0], (), design_of(variants), name_columns(metrics)), 3.7 if dots else 10, runs=runs
+    ).axes
 
 
 def legend_of(axes):
@@ -44,6 +49,14 @@ def test_with_several_series_dashes_tell_the_metrics_apart():
     (shared,) = panels_of([one + other for one in SIZES for other in PROTOCOLS], T50, T90)
     curves = [line for line in shared.lines if len(line.get_ydata()) == 2]
     assert len({(line.get_color(), line.get_linestyle()) for line in curves}) == 4
+
+
+def test_the_dots_of_runs_beside_four_curves_are_inside_the_panel():
+    (shared,) = panels_of([one + other for one in SIZES for other in PROTOCOLS], T50, T90, dots=True)
+    shared.figure.draw_without_rendering()
+    dots = [dot for line in shared.lines if line.get_gid() for dot in line.get_transform().transform(line.get_xydata())]
+    assert len(dots) == 16
+    assert all(shared.get_window_extent().contains(*dot) for dot in dots)
 
 
 def test_like_metrics_that_could_not_be_told_apart_have_one_scale():

@@ -125,6 +125,17 @@ def test_a_run_uses_the_protocol_and_the_data_that_the_study_stored():
     assert (result["digest"], result["workload"]["final"]) == (last["digest"], 2)
 
 
+@pytest.mark.validate
+def test_a_run_without_a_result_fails_again_in_the_same_way():
+    code = "from quorbit.consensus.protocols.pbft import Pbft\nclass Mine(Pbft):\n    def on_message(self, *_): 1 / 0\n"
+    Path("single_broken.py").write_text(code)
+    Path("s.toml").write_text(LAB.replace('"pbft"', '"single_broken:Mine"'))
+    assert main(["sweep", "s.toml", "--repeat", "2", "--out", "made"]) == 1
+    Path("single_broken.py").unlink()
+    command = [sys.executable, "-m", "quorbit", "run", "made", "--repetition", "2"]
+    assert "ZeroDivisionError" in subprocess.run(command, capture_output=True, text=True, check=False).stderr
+
+
 def test_another_digest_is_said_plainly(moved, capsys):
     for file in moved.glob("first-runs/*/*.toml"):
         file.write_text(file.read_text().replace("delay_ms = 10.0", "delay_ms = 11.0"))

@@ -109,6 +109,8 @@ class Panel:
         drawn = self._places_of_family(unit)
         all_series = self._list_series(line=design.axis.numeric)
         hides_bars = self.findings.x is None and len(all_series) <= 4 and self.findings.repetitions > 1
+        if self.runs:
+            _widen_margins(axes, DODGE_WITH_DOTS_PT * hides_bars * (len(all_series) - 1) / 2 + 2 * BESIDE_PT)
         for index, series in enumerate(all_series):
             ys, points = _read_places(series.measure, unit.size), series.measure.points
             shift_pt = (
@@ -266,6 +268,12 @@ class Panel:
             axes.set_xticks(values, ticks)
         axes.set_xlabel(label.heading, loc="center")
         return {name: (at := values[each[design.main]], at, at) for name, each in design.variants.items()}
+
+
+def _widen_margins(axes: Axes, room_pt: float) -> None:
+    """Leave `room_pt` before the first x and after the last, so that the dots beside them are not cut off."""
+    width_pt = 72 * axes.get_window_extent().width / axes.figure.dpi
+    axes.set_xmargin(max(axes.margins()[0], room_pt / (width_pt - 2 * room_pt)))
 
 
 def _join(series: _Series, ys: Mapping[str, float], xs: Mapping[str, Place]) -> Line:
