@@ -52,7 +52,7 @@ def measure_latency_windows(whole: BlockMetrics, pool: Pool) -> list[LatencyWind
         submitted = pool.arrived(until_ns - 1) - pool.arrived(from_ns - 1)
         if not submitted:
             continue
-        ascending = np.sort(latencies_ns[rows_by_window[number]])
+        ascending = np.sort(latencies_ns[rows_by_window[number]]).astype(np.float64)
         median_ns = int(percentile(ascending, 0.5)) if len(ascending) else None
         longest_ns = int(ascending[-1]) if len(ascending) else None
         windows.append(LatencyWindow(from_ns, until_ns, submitted, len(ascending), median_ns, longest_ns))

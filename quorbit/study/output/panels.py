@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from matplotlib import rcParams
 from matplotlib.lines import Line2D
 from matplotlib.text import Annotation
 from matplotlib.ticker import FuncFormatter, LogLocator, MaxNLocator, NullLocator
@@ -273,7 +274,7 @@ class Panel:
 def _widen_margins(axes: Axes, room_pt: float) -> None:
     """Leave `room_pt` before the first x and after the last, so that the dots beside them are not cut off."""
     width_pt = 72 * axes.get_window_extent().width / axes.figure.dpi
-    axes.set_xmargin(max(axes.margins()[0], room_pt / (width_pt - 2 * room_pt)))
+    axes.set_xmargin(max(rcParams["axes.xmargin"], room_pt / (width_pt - 2 * room_pt)))
 
 
 def _join(series: _Series, ys: Mapping[str, float], xs: Mapping[str, Place]) -> Line:
