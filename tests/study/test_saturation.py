@@ -79,6 +79,7 @@ def test_the_knee_is_the_known_capacity(settings, capacity, bottleneck, tmp_path
 
 
 @pytest.mark.validate
+@pytest.mark.full
 def test_blocks_that_grow_for_the_whole_run_do_not_hide_the_knee(capsys):
     """A full block would take 50 s to execute, so the runs of 2 s that suit the clients' own load never settle."""
     settings = [CLIENTS, "compute.execute_us=5000", "workload.block_max_bytes=10000000"]
