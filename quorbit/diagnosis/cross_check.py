@@ -38,6 +38,13 @@ _EVENTS: Final = {
     PROPAGATION_TO_50: "a block reaches 50 % of the replicas",
     PROPAGATION_TO_90: "a block reaches 90 % of the replicas",
 }
+_MEDIANS: Final = {
+    FINALITY: "median finality",
+    CONFIRMATION: "median confirmation time",
+    TRANSACTION_LATENCY: "median transaction latency",
+    PROPAGATION_TO_50: "median propagation time to 50 % of the replicas",
+    PROPAGATION_TO_90: "median propagation time to 90 % of the replicas",
+}
 
 
 class ScaledTime(ReportPart, frozen=True, kw_only=True):
@@ -67,6 +74,11 @@ class ScaledTime(ReportPart, frozen=True, kw_only=True):
         """A clause such as "a block is final after about 1.1 s"."""
         return f"{_EVENTS.get(self.metric, self.metric)} after about {self.estimate}"
 
+    @property
+    def prospect(self) -> str:
+        """A clause such as "median finality would be about 1.1 s"."""
+        return f"{_MEDIANS.get(self.metric, self.metric)} would be about {self.estimate}"
+
 
 class ScaledLoss(ReportPart, frozen=True, kw_only=True):
     """The change of one host group's predicted stale rate under a fuller model."""
@@ -84,9 +96,17 @@ class ScaledLoss(ReportPart, frozen=True, kw_only=True):
 
     @property
     def finding(self) -> str:
+        return f'host group "{self.table}" loses {self._change}'
+
+    @property
+    def prospect(self) -> str:
+        return f'host group "{self.table}" would lose {self._change}'
+
+    @property
+    def _change(self) -> str:
         after = f"about {format_factor(100 * self.estimate)}" if self.in_range else f"over {100 * MOST_STALE:g}"
         before = format_factor(100 * self.estimate / self.ratio)
-        return f'host group "{self.table}" loses {after} % of its blocks instead of {before} %'
+        return f"{after} % of its blocks instead of {before} %"
 
 
 class Rerun(ReportPart, frozen=True, kw_only=True):

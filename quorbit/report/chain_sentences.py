@@ -1,4 +1,4 @@
-"""The sentences of an answer on the host groups' stale rates, and on the real chain that a scenario stands for."""
+"""The lines of an answer on stale rates, and on the real chain that a scenario stands for."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from quorbit.measure.stale_shares import ENOUGH_STALE, contradicts_estimate
+from quorbit.report.line import Line
 from quorbit.report.number_format import (
     counted,
     describe_interval,
@@ -32,7 +33,7 @@ FEWEST_COUNTED, ADVISED_COUNTED = 20, 40
 """A table's stale rate is given from the first number of its own blocks, and the advised run aims at the second."""
 
 
-def has_sampled_losses(consensus: ConsensusMetrics) -> bool:
+def _has_sampled_losses(consensus: ConsensusMetrics) -> bool:
     """Return True if sample blocks have given each host group's stale rate."""
     return any(share.stale_rate.estimated is not None for share in (consensus.by_committee or {}).values())
 
@@ -46,29 +47,54 @@ def leads_with_estimate(consensus: ConsensusMetrics) -> bool:
     return not any(contradicts_estimate(rate.count, rate.of, rate.estimated or 0.0, len(rates)) for rate in rates)
 
 
-def describe_estimated_losses(consensus: ConsensusMetrics) -> list[tuple[str, str, str]]:
-    """Return sentences on the estimated stale rates, each as (beginning, figure, end).
+def describe_stale_blocks(result: Result) -> Iterator[Line]:
+    """Yield the stale rates of a longest chain: estimated if stale blocks are too rare to count."""
+    consensus, rate = result.consensus, result.consensus.stale_rate
+    if leads_with_estimate(consensus):
+        yield from describe_estimated_losses(consensus)
+        seen = f"{rate.count or 'none'} of {counted(rate.of, 'decided block')} went stale"
+        yield Line(f"The stale rate is estimated from the delays of blocks; in the run itself, {seen}.")
+        if not _has_sampled_losses(consensus):
+            yield from describe_counted_losses(result)
+        return
+    groups = list(_describe_attackers(consensus)) or list(describe_counted_losses(result))
+    yield from groups
+    figure, after = rate_parts(rate, "blocks")[0], f" of the blocks went stale{describe_interval(consensus)}."
+    yield Line("In the whole chain, ", figure, after) if groups else Line("", figure.capitalize(), after)
 
-    If several tables mine, those of `_named_tables` are compared with the others.
-    """
+
+def _describe_attackers(consensus: ConsensusMetrics) -> Iterator[Line]:
+    miners, total = consensus.byzantine_revenue, consensus.byzantine_revenue_total
+    if not miners or total is None:
+        return
+    who = f"The {len(miners):,} attackers" if miners[1:] else "The attacker"
+    power = format_percent(sum(each.power for each in miners))
+    figure, evidence = _with_evidence(total)
+    yield Line(f"{who} mined ", figure, f" of the final blocks ({evidence}), with {power} of the power.")
+
+
+def _with_evidence(rate: Rate) -> tuple[str, str]:
+    """Return a rate as a percentage, and its counts with its interval."""
+    figure, *evidence = rate_parts(rate, "blocks")
+    return figure, "; ".join(filter(None, evidence))
+
+
+def describe_estimated_losses(consensus: ConsensusMetrics) -> Iterator[Line]:
+    """Yield the estimated stale rates. If several tables mine, those of `_named_tables` stand beside the others."""
     mining = {name: share for name, share in (consensus.by_committee or {}).items() if share.power_share}
-    if len(mining) == 1 or not has_sampled_losses(consensus):
+    interval = describe_interval(consensus)
+    if len(mining) == 1 or not _has_sampled_losses(consensus):
         rate = format_estimate(consensus.stale_rate.estimated or 0.0)
-        return [("About ", rate, f" of the blocks go stale{describe_interval(consensus)}.")]
-    sentences: list[tuple[str, str, str]] = []
+        yield Line("About ", rate, f" of the blocks go stale{interval}.")
+        return
     for name in _named_tables(mining, lambda rate: rate.estimated):
+        own = format_estimate(mining[name].stale_rate.estimated or 0.0)
         others = format_estimate(_mean_rate([share for other, share in mining.items() if other != name]))
-        interval = "" if sentences else describe_interval(consensus)
-        own, contact = format_estimate(mining[name].stale_rate.estimated or 0.0), mining[name].out_of_contact
-        waits = "" if contact is None else f" {format_percent(round(contact, 2))} of its blocks wait for a contact."
-        sentences.append(
-            (
-                f'Host group "{name}" loses an estimated ',
-                own,
-                f" of its blocks, and the others {others}{interval}.{waits}",
-            )
-        )
-    return sentences
+        after = f" of its blocks, and the others {others}{interval}."
+        yield Line(f'Host group "{name}" loses an estimated ', own, after)
+        interval = ""
+        if (contact := mining[name].out_of_contact) is not None:
+            yield Line(f'In host group "{name}", {format_percent(round(contact, 2))} of the blocks wait for a contact.')
 
 
 def _named_tables(mining: dict[str, CommitteeShare], loss_of: Callable[[Rate], float | None]) -> list[str]:
@@ -88,8 +114,8 @@ def _named_tables(mining: dict[str, CommitteeShare], loss_of: Callable[[Rate], f
     return ranked[:MOST_TABLES]
 
 
-def describe_counted_losses(result: Result) -> Iterator[tuple[str, str, str]]:
-    """Yield a sentence for each of `_named_tables`: its counted stale rate, or the run that would count it."""
+def describe_counted_losses(result: Result) -> Iterator[Line]:
+    """Yield a line for each of `_named_tables`: its counted stale rate, or the run that would count it."""
     consensus, interval_ms = result.consensus, result.consensus.mining_interval_ms
     if interval_ms is None or not any(table.name or table.parameters for table in result.scenario.committee):
         return
@@ -105,12 +131,12 @@ def describe_counted_losses(result: Result) -> Iterator[tuple[str, str, str]]:
             advice = f"--set duration_blocks={blocks} gives it about {ADVISED_COUNTED}"
             if any(fault.end_s is not None and not fault.recurs for fault in result.scenario.active_faults):
                 advice += ", but a fault that ends weighs less in a longer run, unless its every_s repeats it"
-            yield "This run is ", "too short to tell", f' what host group "{name}" loses: it {seen}; {advice}.'
+            yield Line("This run is ", "too short to tell", f' what host group "{name}" loses: it {seen}; {advice}.')
         elif rate.of:
-            figure, *evidence = rate_parts(rate, "blocks")
-            yield f'Host group "{name}" lost ', figure, f" of its blocks ({'; '.join(filter(None, evidence))})."
+            figure, evidence = _with_evidence(rate)
+            yield Line(f'Host group "{name}" lost ', figure, f" of its blocks ({evidence}).")
         else:
-            yield f'Host group "{name}" has ', "no block", " that became final or stale."
+            yield Line(f'Host group "{name}" has ', "no block", " that became final or stale.")
 
 
 def _mean_rate(shares: list[CommitteeShare]) -> float:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from rich.table import Table
@@ -60,15 +61,14 @@ def weight_heading(consensus: ConsensusMetrics) -> str:
     return "Weight" if consensus.reversals is not None and consensus.heads is None else "Stake"
 
 
-def describe_missed_signatures(consensus: ConsensusMetrics, scenario: Scenario) -> str:
+def describe_missed_signatures(consensus: ConsensusMetrics, scenario: Scenario) -> Iterator[str]:
     """Name the host group that misses most signatures, if it clearly misses more than one that is not its equal."""
     rates = {name: rate for name, share in (consensus.by_committee or {}).items() if (rate := share.missed_signatures)}
     rates = {name: rate for name, rate in rates.items() if rate.of}
     worst = max(rates, key=lambda name: rates[name].low or 0.0, default="")
     better = [name for name, rate in rates.items() if (rates[worst].low or 0.0) > (rate.high or 0.0)]
-    if all(_are_equal(worst, name, scenario) for name in better):
-        return ""
-    return f'Host group "{worst}" missed {rates[worst].count:,} of {counted(rates[worst].of, "signature")}.'
+    if not all(_are_equal(worst, name, scenario) for name in better):
+        yield f'Host group "{worst}" missed {rates[worst].count:,} of {counted(rates[worst].of, "signature")}.'
 
 
 def _are_equal(one: str, other: str, scenario: Scenario) -> bool:

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from quorbit.report.answer import answer, other_violations
 from quorbit.report.committee_table import committee_table
-from quorbit.report.cross_check_sentences import full_run_options
 from quorbit.report.figures.canvas import Drawing
 from quorbit.report.figures.registry import FIGURES, figures_of, standalone_figure
+from quorbit.report.line import OPTION_LABEL, Line
 from quorbit.report.run_tables import cells, head
 from quorbit.report.summary import summary_table
 
@@ -25,8 +25,14 @@ def notebook_html(result: Result) -> str:
     failed = "".join(f"<p><b>FAILED</b> {escape(sentence)}</p>" for sentence in other_violations(result))
     tables = "".join(_html(table) for table in (summary_table(result), committee_table(result.consensus)))
     figure = "".join(_picture(result, name) for name in figures_of(result)[:1])
-    options = "".join(f"<p>{label}: <code>{escape(option)}</code></p>" for label, option in full_run_options(result))
-    return f"<p>{escape(answer(result).text)}</p>{options}{failed}{tables}{figure}"
+    found = answer(result)
+    lines = "".join(map(_item, found.others))
+    return f"<p>{escape(found.headline)}</p>{lines and f'<ul>{lines}</ul>'}{failed}{tables}{figure}"
+
+
+def _item(line: Line) -> str:
+    option = f"<br>{OPTION_LABEL}: <code>{escape(line.option)}</code>" if line.option else ""
+    return f"<li>{escape(line.text)}{option}</li>"
 
 
 def _html(table: Table) -> str:

@@ -39,6 +39,7 @@ from quorbit.report.number_format import (
 from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import count_blocks, unsent_blocks
 from quorbit.result.stable_leader import lasting_leaders, sole_leader
+from quorbit.scenario.quantities import seconds
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, format_duration, unit_of
 
 if TYPE_CHECKING:
@@ -317,7 +318,8 @@ def _describe_most_stale_replica(result: Result) -> str | None:
     Returns None unless the run has a Byzantine replica and some honest replica lost a block.
     """
     honest = result.replicas["honest"].to_numpy(zero_copy_only=False)
-    kept, lost = count_blocks(result.blocks, len(honest), result.consensus.main_chain)
+    since_ns = seconds(result.engine.lead_in_s or 0.0)
+    kept, lost = count_blocks(result.blocks, len(honest), result.consensus.main_chain, since_ns)
     if honest.all() or not lost[honest].any():
         return None
     worst = int(np.where(honest, lost / np.maximum(kept + lost, 1), 0).argmax())
@@ -355,6 +357,8 @@ def _add_bound(table: Table, result: Result) -> None:
     if bound.ignored_faults:
         table.add_row("", Text(f"the bound is that of the intact network, without: {'; '.join(bound.ignored_faults)}"))
     table.add_row("Bound check", bound.check)
+    if (satellites_ms := result.propagation.satellites_ms) is not None:
+        table.add_row("All satellites", f"could have the first block after {time_text(satellites_ms)}")
 
 
 def describe_traffic(result: Result) -> str:

@@ -3,25 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rich.console import Group, RenderableType
+from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
 from rich.table import Table
 from rich.text import Text
 
-from quorbit.report.answer import (
-    answer,
-    client_wait_parts,
-    describe_depth,
-    describe_length,
-    describe_long_stall,
-    has_reversals,
-    shown_propagation,
-    violation_text,
-)
+from quorbit.report.answer import Answer, answer, answers_invalid, has_reversals, violation_text
 from quorbit.report.client_rows import MOST_IN_SUMMARY, client_rows
 from quorbit.report.committee_table import committee_table
-from quorbit.report.cross_check_sentences import full_run_options, summarise_cross_check
+from quorbit.report.cross_check_sentences import summarise_cross_check
+from quorbit.report.line import OPTION_LABEL
 from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import counted, time_text
 from quorbit.report.run_tables import (
@@ -41,6 +34,8 @@ from quorbit.report.run_tables import (
     times_table,
 )
 from quorbit.report.stake_rows import stake_rows
+from quorbit.report.stall_sentences import find_stall, is_long_pause
+from quorbit.report.time_sentences import client_wait_parts, describe_depth, describe_length
 from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import SPLIT
 
@@ -57,13 +52,22 @@ def render_summary(result: Result, *, verbose: bool = False) -> RenderableType:
     tables = [times_table(result), facts_table(result)] if verbose else [summary_table(result)]
     tables.append(committee_table(result.consensus, verbose=verbose))
     spaced = [part for table in tables if table.row_count for part in (table, "")]
-    options = [_unwrapped(f"{label}: {option}") for label, option in full_run_options(result)]
-    return Group(_title(result), answer(result).text, *options, "", *spaced, *_check_lines(result, verbose))
+    return Group(_title(result), _AnswerLines(answer(result)), "", *spaced, *_check_lines(result, verbose))
 
 
-def _unwrapped(line: str) -> Text:
-    """Leave wrapping to the terminal, so that a long option can be copied in one piece."""
-    return Text(line, no_wrap=True, overflow="ignore")
+@dataclass(frozen=True)
+class _AnswerLines:
+    """Renders an answer as a list whose wrapped lines are indented."""
+
+    answer: Answer
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        yield Text(self.answer.headline)
+        for line in self.answer.others:
+            for number, part in enumerate(Text(line.text).wrap(console, max(1, options.max_width - 2))):
+                yield Text.assemble("  " if number else "- ", part)
+            if line.option:  # the terminal wraps it, so that it can be copied in one piece
+                yield Text(f"  {OPTION_LABEL}: {line.option}", no_wrap=True, overflow="ignore")
 
 
 def summary_table(result: Result) -> Table:
@@ -78,7 +82,7 @@ def summary_table(result: Result) -> Table:
         add_transport(table, result.network)
     for name, text in stake_rows(result):
         table.add_row(name, text)
-    if result.active_faults or result.outcome.is_interrupted:  # their times need the run's clock
+    if result.active_faults or result.outcome.is_interrupted or find_stall(result):  # times need the run's clock
         for name, text in lead_in_rows(result):
             table.add_row(name, text)
     add_faults(table, result)
@@ -88,7 +92,7 @@ def summary_table(result: Result) -> Table:
 
 def _measurements(result: Result) -> Iterator[tuple[str, str]]:
     consensus = result.consensus
-    share, spread_ms = shown_propagation(result)
+    share, spread_ms = _shown_propagation(result)
     describe = _median_and_tail if result.scenario.real_chain is None else _median
     if result.running.finality_ms is not None:
         yield "Finality", describe(result.running.finality_ms) + describe_depth(result)
@@ -116,6 +120,11 @@ def _measurements(result: Result) -> Iterator[tuple[str, str]]:
     yield from value_rows(result)
 
 
+def _shown_propagation(result: Result) -> tuple[int, Summary | None]:
+    """Return a percentage of the replicas, and the time to reach it. A preset's tail is too short to quote."""
+    return (90, result.propagation.t90_ms) if result.scenario.real_chain is None else (50, result.propagation.t50_ms)
+
+
 def _median(times_ms: Summary) -> str:
     return f"median {time_text(times_ms.p50)}"
 
@@ -126,15 +135,20 @@ def _median_and_tail(times_ms: Summary) -> str:
 
 
 def _title(result: Result) -> Text:
-    protocol = result.scenario.consensus.protocol
     return Text.assemble(
-        (result.scenario.title or protocol, "bold"),
-        f"  {protocol}, {describe_period(result)}, seed {result.seed}",
+        (result.scenario.title or result.scenario.consensus.protocol, "bold"),
+        f"  {describe_setup(result)}",
         (status_marks(partial=result.partial, invalid=result.invalid), BAD),
     )
 
 
-def describe_period(result: Result) -> str:
+def describe_setup(result: Result) -> str:
+    """Return a heading such as "pbft, 4 replicas, 5 s, seed 1"."""
+    replicas = counted(result.committee_size, "replica")
+    return f"{result.scenario.consensus.protocol}, {replicas}, {_describe_period(result)}, seed {result.seed}"
+
+
+def _describe_period(result: Result) -> str:
     """Name the time that a run's metrics cover: "60 s", "20 blocks in 7.1 s", or "15 s from 240 s of flight"."""
     at_s, length = result.scenario.at_s, describe_length(result)
     if (blocks := result.engine.counted_blocks) is not None:
@@ -156,7 +170,7 @@ def status_marks(*, partial: bool, invalid: str | None) -> str:
 
 def untold_invalidity(result: Result) -> list[str]:
     """Return the reason why a run is invalid, unless its answer gives it. A failed check takes its place there."""
-    return [result.invalid] if result.invalid and result.invalid not in answer(result).text else []
+    return [result.invalid] if result.invalid and not answers_invalid(result) else []
 
 
 def count_checks(result: Result) -> str:
@@ -177,15 +191,12 @@ def count_checks(result: Result) -> str:
 
 
 def _check_lines(result: Result, verbose: bool) -> Iterator[Text]:
-    safety, stall = result.safety, describe_long_stall(result)
+    safety = result.safety
     if not verbose:
-        went_on = not stall and not result.outcome.is_interrupted and not has_reversals(result)
+        has_paused = is_long_pause(result) or find_stall(result) is not None
+        went_on = not has_paused and not result.outcome.is_interrupted and not has_reversals(result)
         style = "green" if all(check.ok for check in safety.checks) and went_on else ""
-        yield Text.assemble(
-            (count_checks(result), style),
-            (stall and f" {stall}", "yellow"),
-            (" Add --verbose for all measurements.", "dim"),
-        )
+        yield Text.assemble((count_checks(result), style), (" Add --verbose for all measurements.", "dim"))
     else:
         if passed := [check.name for check in safety.checks if check.ok and check.applies]:
             yield Text.assemble(("checks passed", "green"), f": {', '.join(passed)}")
@@ -197,8 +208,6 @@ def _check_lines(result: Result, verbose: bool) -> Iterator[Text]:
                 yield Text.assemble((check.name, "dim"), f": {check.detail}")
         if measured := summarise_cross_check(result):
             yield Text.assemble(("cross-check", "dim"), f": {measured}")
-        if stall:
-            yield Text(stall, "yellow")
     for reason in untold_invalidity(result):
         yield Text.assemble(("INVALID", BAD), f" {reason}")
     for violation in safety.violations:

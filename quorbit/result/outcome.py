@@ -72,10 +72,12 @@ def decide_outcome(
     tables: Sequence[int],
     main: MainChain | None = None,
     split: Split | None = None,
+    since_ns: int = 0,
 ) -> Outcome:
     """Decide the outcome of a run, or of one that an earlier release stored.
 
     `safety` is that part of `result.json`. `tables` has the number of each host's `[[committee]]` table, if known.
+    The lead-in ends at `since_ns`.
     """
     if unsafe := [each["name"] for each in safety["checks"] if each["kind"] == "safety" and not each["ok"]]:
         first = safety.get("first_violation")
@@ -90,7 +92,7 @@ def decide_outcome(
     if stop is not None:
         cause = stop.cause
         return Outcome(kind=STOPPED, at_s=stop.at_s, detail=cause.text, remedy=cause.remedy, cut=cause.cut)
-    counts = count_blocks(blocks, len(replicas), main)
+    counts = count_blocks(blocks, len(replicas), main, since_ns)
     honest = np.array(replicas["honest"].to_pylist(), dtype=np.bool_)
     losers = find_losers(counts, honest, tables)
     if not losers.any():
@@ -98,7 +100,8 @@ def decide_outcome(
     hosts, endpoints = np.flatnonzero(losers).tolist(), replicas["endpoint"].to_pylist()
     own, others = counts.stale_rate(losers), counts.stale_rate(honest & ~losers)
     names = in_short([endpoints[host] for host in hosts], 3)
-    who, its = (f"the {len(hosts):,} replicas at {names}", "their") if hosts[1:] else (f"the replica at {names}", "its")
+    numbers = in_short(hosts, 3)
+    who, its = (f"replicas {numbers} ({names})", "their") if hosts[1:] else (f"replica {numbers} ({names})", "its")
     rest = "the others" if honest.all() else "the other honest ones"
     lost = f"{others.count:,}" if others.count else "none"
     detail = f"{who} lost {own.count:,} of {its} {own.of:,} blocks, and {rest} {lost} of {others.of:,}"
@@ -127,8 +130,15 @@ def unsent_blocks(blocks: Table, main: MainChain | None) -> BoolArray:
     return beside_main_chain(blocks, main) & ~np.array(blocks["stale"].to_pylist(), dtype=np.bool_)
 
 
-def count_blocks(blocks: Table, hosts: int, main: MainChain | None = None) -> BlockCounts:
-    """Count each host's final and stale blocks in a result's table `blocks`."""
+def count_blocks(blocks: Table, hosts: int, main: MainChain | None = None, since_ns: int = 0) -> BlockCounts:
+    """Count each host's final and stale blocks in a result's table `blocks`, after a lead-in that ends at `since_ns`.
+
+    As in the run's stale rate, a stale block counts if the block that has beaten it does.
+    """
     proposer = np.array(blocks["proposer"].to_pylist(), dtype=np.int64)
     final, stale = on_main_chain(blocks, main), np.array(blocks["stale"].to_pylist(), dtype=np.bool_)
+    if since_ns:
+        heights = blocks["height"].to_numpy()
+        final &= blocks["proposed_ns"].to_numpy() >= since_ns
+        stale &= np.isin(heights, heights[final])
     return BlockCounts(*(np.bincount(proposer[some], minlength=hosts) for some in (final, stale)))

@@ -349,7 +349,7 @@ def test_a_client_that_the_network_does_not_connect_is_told_the_key(at, cause):
     sent = result.workload.submitted
     assert f"{sent} of {sent} transactions of client[0] at {at} reached no replica: " in result.warnings[-1]
     assert result.warnings[-1].endswith(cause)
-    assert answer(result).text.startswith(f"In 2 s no transaction became final, of {sent} that clients sent. A block")
+    assert answer(result).text.startswith(f"In 2 s no transaction became final, of {sent} that clients sent.\n- Median")
     assert f"{sent} no_route" in printed(result).partition("Transactions dropped")[2]
 
 
@@ -360,7 +360,7 @@ def test_transactions_that_wait_for_a_route_for_ever_are_not_blamed_on_the_load(
     assert "client[0] at net/svalbard" in warnings(result)
     assert "network.hybrid" in warnings(result)
     assert LOAD not in warnings(result)
-    assert answer(result).figure == "no transaction"
+    assert answer(result).first.figure == "no transaction"
 
 
 @pytest.mark.parametrize(
@@ -391,8 +391,7 @@ def test_a_growing_backlog_is_blamed_on_the_load_only_if_that_is_its_cause(table
 def test_transactions_under_way_at_the_end_of_a_healthy_run_are_no_alarm():
     short, _ = run([client("lab/1", 300)], duration_s=0.5)
     assert not short.warnings
-    assert "99 % of the final transactions take at most" in answer(short).text
-    assert answer(short).text.endswith("were still pending when the run ended (as expected at this latency).")
+    assert answer(short).details[0].endswith("were still pending when the run ended (as expected at this latency).")
     long, _ = run([client("lab/1", 100)], duration_s=3, consensus={"protocol": "raft"})
     without_clients = run_matrix("pbft", constant(4, 10), 0.2, workload={"transactions_per_s": 1000})
     for result in (long, without_clients):
@@ -413,7 +412,7 @@ def test_the_bound_is_called_that_of_the_intact_network_where_it_ignores_a_fault
     result.write(tmp_path / "run")
     stored = Result.read(tmp_path / "run")
     assert list(stored.bound.ignored_faults) == ["partition of replica/3"]
-    assert "the lower bound of the intact network" in answer(stored).text
+    assert "on the intact network" in answer(stored).text
     assert "the bound is that of the intact network, without: partition of replica/3" in printed(stored)
 
 

@@ -128,7 +128,7 @@ def compare(tables):
         return own_ms / full_ms, own_ms / full_ms, False
     if not rerun.moves_median:  # the answer then warns of the mean delay alone
         return own_ms / full_ms, result.propagation.mean_weighted_ms / full.propagation.mean_weighted_ms, True
-    assert rerun.times[0].finding in answer(result).details[1]
+    assert next(each for each in rerun.times if each.moves).prospect in answer(result).text
     return rerun.times[0].estimate_ms / full_ms, own_ms / full_ms, True
 
 

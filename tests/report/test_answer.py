@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from io import StringIO
 from itertools import pairwise
 from pathlib import Path
@@ -13,9 +14,10 @@ from rich.console import Console
 
 from quorbit import load_scenario, simulate
 from quorbit.checks.invariants import Violation
-from quorbit.report.answer import answer, describe_propagation, has_stalled, other_violations
+from quorbit.report.answer import answer, other_violations
 from quorbit.report.number_format import counted_in
 from quorbit.report.page.run_page import report_page
+from quorbit.report.stall_sentences import has_stalled
 from quorbit.report.summary import render_summary
 from quorbit.result.model import LatenessPercentiles
 from quorbit.virtual.reruns.finality_breakdown import FinalityParts
@@ -26,36 +28,46 @@ from tests.shipped_runs import demo
 
 
 @pytest.mark.validate
-def test_the_answer_has_the_number_and_the_range_over_blocks() -> None:
+def test_the_headline_has_the_median_and_its_bound() -> None:
     result = demo()
-    finality = result.consensus.finality_ms
-    assert finality is not None
     found = answer(result)
-    assert found.figure == f"{finality.p50:.0f} ms"
-    assert found.after == ", 4 % above the lower bound."
-    assert found.details[0].startswith(f"This time is the median of {finality.count} blocks, which took ")
-    assert found.details[0].endswith(f" to {finality.max:.0f} ms.")
+    assert found.first.figure == f"{result.consensus.finality_ms.p50:.0f} ms"
+    assert found.first.after == f", 4 % above its lower bound of {result.bound.median_ms:.0f} ms."
 
 
 def test_a_run_that_reaches_its_bound_says_so() -> None:
-    text = answer(run_matrix("pbft", constant(4, 10), 1.0)).text
-    assert text == "A block is final after 30 ms, which is the lower bound. All 33 blocks took the same time."
+    assert (
+        answer(run_matrix("pbft", constant(4, 10), 1.0)).text == "Median finality is 30 ms, which is its lower bound."
+    )
+
+
+def test_the_heading_has_the_number_of_replicas_and_wrapped_lines_are_indented() -> None:
+    crash = {"kind": "crash", "target": "replica/3", "window_s": [0]}
+    text = StringIO()
+    Console(file=text, width=50).print(render_summary(run_matrix("pbft", constant(4, 10), 1.0, fault=[crash])))
+    lines = [each.rstrip() for each in text.getvalue().splitlines()]
+    assert lines[0] == "pbft  pbft, 4 replicas, 1 s, seed 1"
+    at = lines.index("- The crashed replica 3 never led: replica 0 was")
+    assert lines[at + 1] == "  the leader throughout."
 
 
 @pytest.mark.validate
-def test_the_page_also_says_when_everybody_has_a_block() -> None:
-    result = run_matrix("pbft", constant(4, 10), 1.0)
-    assert describe_propagation(result) == "All replicas have received a block after 10 ms."
-    assert " have received a block after 10 ms.</p>" in report_page(result, Path("runs/one")).replace("\xa0", " ")
+def test_the_page_has_the_lines_of_the_terminal() -> None:
+    crash = {"kind": "crash", "target": ["replica/1", "replica/2"], "window_s": [0.5, 1.5]}
+    result = run_matrix("pbft", constant(4, 10), 3.0, fault=[crash], consensus={"delta_ms": 20})
+    page = report_page(result, Path("runs/one")).replace("\xa0", " ")
+    items = re.findall(r"<li>(.*?)</li>", page[: page.index("</header>")])
+    assert tuple(re.sub("<.*?>", "", each) for each in items) == answer(result).details != ()
 
 
 @pytest.mark.validate
-def test_nothing_is_said_of_everybody_where_that_is_no_answer() -> None:
-    """A replica alone, a longest chain, whose answer says it already, and a run without final blocks."""
-    alone = run_matrix("pbft", constant(1, 10), 0.1, compute={"signatures": "modelled", "sign_us": 1000})
-    mined = run_matrix("longest_chain", constant(4, 10), 20.0)
-    short = run_matrix("pbft", constant(4, 10), 0.015)
-    assert [describe_propagation(result) for result in (alone, mined, short)] == ["", "", ""]
+def test_the_page_blames_lost_messages_and_not_timeouts_that_never_fired() -> None:
+    settings = {"consensus.protocol": "jolteon", "network.loss": 0.05, "committee.0.count": 7, "duration_s": 8}
+    result = simulate(load_scenario("smoke", set=settings))
+    page = report_page(result, Path("runs/one"))
+    assert result.consensus.view_changes == 0
+    assert "lost messages</dt>" in page
+    assert "timeouts</dt>" not in page
 
 
 @pytest.mark.validate
@@ -66,7 +78,7 @@ def test_a_replica_alone_has_no_bound_to_speak_of() -> None:
 
 def test_nothing_is_the_least_if_blocks_were_faster_than_possible() -> None:
     result = run_matrix("pbft", constant(4, 10), 1.0)
-    for bound_ms, told in ((50.0, ", below the lower bound of 50 ms"), (29.0, "; some blocks were faster")):
+    for bound_ms, told in ((50.0, ", below its lower bound of 50 ms"), (29.0, "; some blocks were faster")):
         wrong = replace(result, bound=replace(result.bound, ok=False, finality_ms=bound_ms))
         assert told in answer(wrong).text
         assert answer(wrong).headline.endswith(": this cannot be right.")
@@ -88,11 +100,12 @@ def test_clients_ask_for_their_transactions() -> None:
     latency, finality = result.consensus.transaction_latency_ms, result.consensus.finality_ms
     assert latency is not None
     assert finality is not None
-    assert answer(result).text.startswith(f"A transaction is final {latency.p50:.0f} ms after its client has sent it")
-    assert f" A block takes {finality.p50:.0f} ms, 2 % above the lower bound." in answer(result).text
+    found = answer(result)
+    assert found.headline.startswith(f"Median transaction latency is {latency.p50:.0f} ms, from a client's sending")
+    assert f"\n- Median finality is {finality.p50:.0f} ms, 2 % above its lower bound of " in found.text
 
 
-def test_faults_cost_time_and_blocks() -> None:
+def test_a_stall_is_the_headline_and_has_its_cause() -> None:
     crash = {"kind": "crash", "target": ["replica/1", "replica/2"], "window_s": [0.5, 1.5]}
     result = run_matrix("hotstuff", constant(4, 10), 3.0, fault=[crash], consensus={"delta_ms": 20})
     first_ns: dict[int, int] = {}
@@ -101,9 +114,40 @@ def test_faults_cost_time_and_blocks() -> None:
             first_ns[row] = min(at_ns, first_ns.get(row, at_ns))
     pause_s, began_s = max(((end - start) / 1e9, start / 1e9) for start, end in pairwise(sorted(first_ns.values())))
     assert pause_s > 1
-    assert result.consensus.stale_blocks == 1
-    told = f" Nothing new was committed for up to {pause_s:.3g} s, from {began_s:.2g} s on, and 1 block went stale."
-    assert answer(result).text.endswith(told)
+    cause = "2 of 4 replicas were down, which left no quorum for 1 s"
+    assert answer(result).headline == f"The chain stalled for {pause_s:.3g} s, from {began_s:.2g} s on: {cause}."
+    assert answer(result).details[0].startswith("Median finality is 70 ms")
+
+
+def test_stalls_that_recur_are_counted() -> None:
+    """Each turn of the crashed replica costs two timeouts, and no quorum is lost."""
+    crash = {"kind": "crash", "target": "replica/2", "window_s": [0]}
+    found = answer(run_matrix("jolteon", constant(10, 10), 2.0, fault=[crash], consensus={"delta_ms": 20}))
+    assert found.headline.endswith(" on: replica 2 was down, and 2 views timed out.")
+    assert found.details[0].startswith("In all, the chain stalled 4 times, for ")
+
+
+def test_a_quiet_chain_has_not_stalled_between_its_heartbeats() -> None:
+    consensus = {"delta_ms": 100, "parameters": {"propose_empty": False}}
+    result = run_matrix("pbft", constant(4, 10), 10.0, consensus=consensus, workload={"transactions_per_s": 5})
+    assert result.consensus.longest_pause_ms > 10 * result.consensus.finality_ms.p50
+    assert answer(result).headline.startswith("Median transaction latency is ")
+
+
+@pytest.mark.validate
+def test_the_losses_of_a_window_add_up_to_its_stale_blocks() -> None:
+    crash = [{"kind": "crash", "target": "replica/2"}]
+    settings = {
+        "consensus.protocol": "hotstuff",
+        "committee.0.count": 7,
+        "at_s": 1800,
+        "duration_s": 35,
+        "fault": crash,
+    }
+    result = simulate(load_scenario("smoke", set=settings))
+    stale, kept = result.consensus.stale_blocks, result.consensus.committed_blocks
+    assert f") lost {stale} of its {stale} blocks, and the others none of {kept}." in answer(result).text
+    assert "Losses are uneven: replica 1 (sat/" in answer(result).text
 
 
 @pytest.mark.validate
@@ -117,16 +161,15 @@ def test_a_longest_chain_answers_with_its_stale_blocks() -> None:
 
 def test_nothing_was_final() -> None:
     result = run_matrix("pbft", constant(4, 10), 0.01, expect={"progress": False})
-    assert (
-        answer(result).text == "In 0.01 s no block became final. The median propagation time of its 1 block was 10 ms."
-    )
+    assert answer(result).headline == "In 0.01 s no block became final."
+    assert answer(result).details == ("The median propagation time of the run's 1 block was 10 ms.",)
 
 
 def test_a_fault_that_stops_nobody_is_no_pause() -> None:
     """Blocks come every 30 ms, with one replica of four cut off as without."""
     away = {"kind": "partition", "target": "replica/3", "window_s": [0.5, 0.7]}
     text = answer(run_matrix("pbft", constant(4, 10), 0.72, fault=[away], consensus={"delta_ms": 500})).text
-    assert text.endswith(" New blocks were committed at the usual pace all the time, and no block went stale.")
+    assert text.endswith("- Despite the faults, new blocks were committed at the usual pace all the time.")
 
 
 def test_a_fault_that_lasts_for_most_of_a_run_is_a_pause() -> None:
@@ -135,14 +178,15 @@ def test_a_fault_that_lasts_for_most_of_a_run_is_a_pause() -> None:
     assert "whether the chain goes on: nothing new was committed after 0.09 s" in answer(result).text
     assert has_stalled(result)
     longer = run_matrix("pbft", constant(4, 10), result.outcome.needed_s, fault=[away])
-    assert " Nothing new was committed for up to " in answer(longer).text
+    assert answer(longer).headline.startswith("The chain stalled for ")
+    assert 'the fault "partition" on replica/2, replica/3 was active' in answer(longer).headline
     assert has_stalled(longer)
 
 
 def test_who_never_committed_anything_is_named() -> None:
     away = {"kind": "partition", "target": "replica/3", "window_s": [0]}
     text = answer(run_matrix("pbft", constant(4, 10), 1, fault=[away], consensus={"delta_ms": 500})).text
-    assert text.startswith("A block is final after 30 ms")
+    assert text.startswith("Median finality is 30 ms")
     assert text.endswith(" Replica 3 committed nothing.")
 
 

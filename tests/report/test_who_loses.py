@@ -74,7 +74,7 @@ IN_TWO_CITIES = IN_FRANKFURT | {"cities": {"Frankfurt": 9, "Tokyo": 1}}
 def test_a_table_is_not_blamed_for_its_numbers(first, second, faults, is_named):
     scenario = make_scenario({"committee": [first, second | {"name": "b"}], "fault": faults})
     tables = {name: share(0.5, missed_signatures=proportion(count, 100)) for name, count in (("0", 12), ("b", 71))}
-    assert bool(describe_missed_signatures(with_tables(tables).consensus, scenario)) == is_named
+    assert any(describe_missed_signatures(with_tables(tables).consensus, scenario)) == is_named
 
 
 @pytest.mark.parametrize("tables", [None, {"all": share(1.0, 1, 2)}], ids=["stored by 1.0.0", "one table"])
@@ -128,16 +128,16 @@ def test_a_stored_name_stays_text(tmp_path):
 def test_the_answer_names_the_tables_that_lose_most(tables, named):
     shares = {name: share(*values) for name, values in tables.items()}
     counted = describe_counted_losses(with_tables(shares, mining_interval_ms=1000.0))
-    assert [before.split('"')[1] for before, _, _ in counted] == named
+    assert [line.before.split('"')[1] for line in counted] == named
     for name, each in shares.items():
         shares[name] = replace(each, stale_rate=replace(proportion(0, 0), estimated=each.stale_rate.value))
-    assert [before.split('"')[1] for before, _, _ in describe_estimated_losses(with_tables(shares).consensus)] == named
+    assert [line.before.split('"')[1] for line in describe_estimated_losses(with_tables(shares).consensus)] == named
 
 
 def test_a_run_that_is_too_short_for_a_rate_says_what_was_lost():
     result = with_tables({"old": share(0.5, 0, 20), "new": share(0.5, 3, 15)}, mining_interval_ms=1000.0)
-    (sentence,) = map("".join, describe_counted_losses(result))
-    assert '"new" loses: it lost 3 of its 15 blocks' in sentence
+    (line,) = describe_counted_losses(result)
+    assert '"new" loses: it lost 3 of its 15 blocks' in line.text
 
 
 def test_a_table_with_right_votes_is_named_for_its_orphans():

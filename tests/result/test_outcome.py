@@ -107,7 +107,8 @@ def test_a_run_of_format_7_keeps_its_outcome_and_gets_the_kinds_of_its_checks(tm
 
 def test_a_stop_is_told_first_and_once_and_not_as_overload():
     result = stopped()
-    assert answer(result).headline.startswith("The chain stopped after 0.3 s: 2 of 4 votes are left, and it needs 3; ")
+    assert answer(result).headline.startswith("The chain stopped after 0.3 s: 2 of 4 votes are left, and it needs 3.")
+    assert answer(result).details[0].startswith("Remedy: ")
     assert (result.ok, result.warnings, result.workload.stable) == (True, [], False)
     assert not [word for word in ("overloaded", "UNSTABLE", "lower bound.") if word in printed(result)]
     assert "checks passed, but none of them demands progress to the end" in printed(result)
@@ -130,9 +131,9 @@ def test_too_few_leaders_in_a_row_are_named_only_where_they_stop_the_chain(proto
     result = run(protocol, 2, fault("crash", 0, 3))
     assert (result.outcome.kind == "stopped") == (protocol == "hotstuff")
     if protocol == "hotstuff":
-        assert answer(result).headline == (
-            "The chain never started: the protocol needs 4 live leaders in a row, and the rotation has at most 3; set"
-            ' consensus.leaders = "recent_voters".'
+        assert answer(result).text == (
+            "The chain never started: the protocol needs 4 live leaders in a row, and the rotation has at most 3.\n"
+            '- Remedy: set consensus.leaders = "recent_voters".'
         )
         assert run(protocol, 3, fault("crash", 0, 3), consensus__leaders="recent_voters").consensus.committed_blocks
 
@@ -197,13 +198,13 @@ def test_uneven_losses_are_not_in_the_colour_of_success():
     assert '<h1 class="uneven">Losses are <strong>uneven</strong>' in report_page(uneven(), Path("runs/one"))
 
 
-@pytest.mark.parametrize(("cut_off", "opening"), [([2, 3], "Finality paused for 1,"), ([3], "Losses are uneven")])
+@pytest.mark.parametrize(("cut_off", "opening"), [([2, 3], "The chain stalled for 1."), ([3], "Losses are uneven")])
 def test_a_long_pause_of_finality_comes_before_uneven_losses(cut_off, opening):
     result = run("pbft", 3, fault("partition", 0, *cut_off, window_s=[0.5, 1.5]))
     text = answer(replace(result, outcome=replace(result.outcome, kind="uneven", detail="some lost"))).text
     assert text.startswith(opening)
-    assert "Losses are uneven: some lost. A block is final after" in text
-    assert not ("paused" in text and "Nothing new" in text), "the pause is told once"
+    assert "Losses are uneven: some lost.\n- Median finality is" in text
+    assert not ("stalled" in text and "longest pause" in text), "the pause is told once"
 
 
 def test_a_study_that_expects_no_progress_says_so_and_gives_its_result():
@@ -230,10 +231,8 @@ def test_an_attackers_revenue_is_the_answer_and_a_metric():
     selfish = fault("byzantine", 0, 0, behaviour="selfish_mining")
     result = run("longest_chain", 100, selfish, count=3, consensus__parameters__block_interval_s=1)
     revenue = result.consensus.byzantine_revenue[0].revenue.value
-    assert (
-        answer(result).headline
-        == f"The attacker mined {100 * revenue:.0f} % of the final blocks, with 33.3 % of the power."
-    )
+    assert answer(result).headline.startswith(f"The attacker mined {100 * revenue:.0f} % of the final blocks (")
+    assert answer(result).headline.endswith("), with 33.3 % of the power.")
     study = analyse([row_of(result, "", "a", 1)], "consensus.byzantine_revenue_total.value", ())
     assert study.variants[0].mean == pytest.approx(revenue)
 
@@ -280,7 +279,7 @@ def test_timers_that_make_most_of_the_finality_are_named_and_are_no_lower_bound(
     result = run(protocol, 2, **{"consensus__delta_ms": 200} | settings)
     text, study = answer(result).text, analyse([row_of(result, "", "a", 1)], "consensus.finality_ms.p50", ())
     assert ("Timers, not the network" in text) == ("Timers, not the network" in study.verdict) == bool(named)
-    assert not named or (named in text and "which is the lower bound" not in text)
+    assert not named or (named in text and "which is its lower bound" not in text)
 
 
 def test_timeouts_and_the_wait_for_a_paced_block_are_timers_too():

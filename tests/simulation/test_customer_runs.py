@@ -6,10 +6,12 @@ from msgspec.structs import replace
 
 from quorbit.network.delay_map import Outage
 from quorbit.network.model import WaitForContacts
-from quorbit.report.answer import answer, client_wait_parts, describe_long_stall, has_stalled
+from quorbit.report.answer import answer
 from quorbit.report.number_format import time_text
 from quorbit.report.run_tables import cells
+from quorbit.report.stall_sentences import has_stalled
 from quorbit.report.summary import summary_table
+from quorbit.report.time_sentences import client_wait_parts
 from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.study.metrics.metric import Metric
@@ -49,7 +51,7 @@ def test_a_confirmation_is_the_second_reply_to_reach_the_customer(one_transactio
     ]
     assert 24 < result.workload.confirmation_ms.p50 - (sorted(down_ns)[1] / 1e6 - 1e6) < 24 + 8
     assert result.workload.confirmed_share == 1
-    assert answer(result).headline.startswith("A client has its confirmation")
+    assert answer(result).headline.startswith("Median confirmation time is ")
 
 
 def test_the_parts_of_a_confirmation_add_up_to_it(one_transaction):
@@ -78,9 +80,10 @@ def test_a_clients_wait_is_split_in_the_summary():
 def test_a_gap_of_hours_between_commits_is_stated_even_without_a_fault(one_transaction):
     assert one_transaction.consensus.longest_pause_ms > HOUR_MS
     assert has_stalled(one_transaction)
-    assert describe_long_stall(one_transaction).startswith("The chain stood still for up to")
+    longest = time_text(one_transaction.consensus.longest_pause_ms)
     usual = time_text(one_transaction.consensus.block_interval_ms.p50)
-    assert describe_long_stall(one_transaction).endswith(f"; the median block interval is {usual}.")
+    told = f"The chain stood still for up to {longest}; the median block interval is {usual}."
+    assert told in answer(one_transaction).details
 
 
 @pytest.mark.parametrize(("share", "explained"), [(0.9, True), (1.0, False), (1.1, False)])

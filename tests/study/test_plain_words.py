@@ -134,7 +134,7 @@ def test_a_run_and_a_study_that_are_too_short_for_finality_show_their_propagatio
     monkeypatch.chdir(tmp_path)
     settings = [*SHORT_ETHEREUM, "duration_s=60"]
     result = simulate(load_scenario("ethereum", settings))
-    assert f"of its 4 blocks was {time_text(result.propagation.pooled_ms.p50)}" in answer(result).text
+    assert f"of the run's 4 blocks was {time_text(result.propagation.pooled_ms.p50)}" in answer(result).text
     sweep = ["sweep", "ethereum", "--set", *settings, "--repeat", "2", "--workers", "1", "--metric"]
     assert main([*sweep, "propagation.pooled_ms.p50"]) == 0
     printed = capsys.readouterr()

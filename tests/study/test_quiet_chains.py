@@ -108,8 +108,11 @@ def test_a_host_group_may_overrule_the_parameter():
 def test_a_run_leads_with_the_latency_if_it_has_one():
     loaded, idle = (simulate(quiet_chain(transactions_per_s=rate)) for rate in (3, 0))
     latency_ms = loaded.running.transaction_latency_ms.p50
-    assert answer(loaded).headline == f"A transaction is final {time_text(latency_ms)} after its submission."
-    assert answer(idle).headline.startswith("A block is final after")
+    assert (
+        answer(loaded).headline
+        == f"Median transaction latency is {time_text(latency_ms)}, from submission to finality."
+    )
+    assert answer(idle).headline.startswith("Median finality is")
 
 
 @pytest.mark.validate

@@ -83,10 +83,8 @@ def test_the_printed_option_leads_to_the_figure_in_one_step(command):
     slow = ("--set", *SLOW_START)
     code, out, warnings = command("run", SIMPLEX, *slow, "--out", "first")
     assert (code, warnings) == (0, [])
-    assert "That is on an ideal network. With Linux's TCP and queues, a block is final after about" in " ".join(
-        out.split()
-    )
-    (option,) = (line.partition("add: ")[2] for line in out.splitlines() if line.startswith("For a whole run"))
+    assert "no TCP or queues. With Linux's TCP and queues, median finality would be about" in " ".join(out.split())
+    (option,) = (line.partition(": ")[2] for line in out.splitlines() if line.startswith("  To run that"))
     assert "consensus.delta_ms=600" in option
     code, out, warnings = command("run", SIMPLEX, *slow, *shlex.split(option), "--out", "full")
     first, full = Result.read("first"), Result.read("full")
@@ -107,7 +105,8 @@ def test_a_measured_caveat_replaces_the_guess_and_the_metrics_stay():
     assert result.cross_check.full.block.ratio == pytest.approx(7, rel=0.1)
     assert result.cross_check.tuned.block.ratio == pytest.approx(1, rel=0.1)
     assert result.cross_check.full.mean_delay_ratio == pytest.approx(7, rel=0.1)
-    assert answer(result).details[2].startswith("Forks depend on the mean delay of all blocks, which is then 7")
+    estimate = result.cross_check.full.block.estimate
+    assert f"to 90 % of the replicas would be about {estimate}, or " in answer(result).details[-1]
 
 
 def test_forks_are_judged_also_by_the_blocks_of_a_slow_minority():
@@ -151,7 +150,7 @@ def test_a_small_table_is_judged_by_its_own_loss(rate_mbps, moves):
     assert (rerun.moves_delays, rerun.moves, after > 2 * before) == (False, moves, moves)
     (small,) = (each for each in rerun.losses if each.table == "small")
     assert (small.ratio, small.estimate) == pytest.approx((after / before, after), rel=0.2)
-    assert ('queues, host group "small" loses about' in " ".join(answer(result).details)) == moves
+    assert ('queues, host group "small" would lose about' in " ".join(answer(result).details)) == moves
 
 
 def test_the_first_table_has_the_largest_change_in_points_and_not_the_largest_factor():
@@ -177,20 +176,22 @@ def two_small_miners():
 
 
 def test_a_small_loss_that_multiplies_is_named_beside_a_large_one_that_stays():
-    _, loss, _, own, *_ = with_losses(("small", 1.1, 0.011), ("other", 4, 0.0008))
-    assert loss == 'With queues, host group "other" loses about 0.08 % of its blocks instead of 0.02 %.'
-    assert own == "The remaining figures are this run's own."
+    *_, loss = with_losses(("small", 1.1, 0.011), ("other", 4, 0.0008))
+    assert loss.endswith('With queues, host group "other" would lose about 0.08 % of its blocks instead of 0.02 %.')
 
 
 def test_a_loss_beyond_the_range_of_the_formula_gets_no_figure():
-    assert with_losses(("small", 3, 0.18))[1].endswith("loses over 10 % of its blocks instead of 6 %.")
+    assert with_losses(("small", 3, 0.18))[-1].endswith("would lose over 10 % of its blocks instead of 6 %.")
 
 
 def test_only_three_changed_losses_are_given():
-    loss = with_losses(*((name, 2, 0.02) for name in "abcde"))[1]
-    assert loss.endswith(
-        '"c" loses about 2 % of its blocks instead of 1 %; the losses of 2 other host groups change too.'
-    )
+    *_, third, rest = with_losses(*((name, 2, 0.02) for name in "abcde"))
+    assert third == 'With queues, host group "c" would lose about 2 % of its blocks instead of 1 %.'
+    assert rest == "With queues, the losses of 2 other host groups would change too."
+
+
+def test_a_mean_delay_that_the_median_hides_is_given():
+    assert with_losses(mean_delay_ratio=5)[-1].endswith("on which forks depend, would be about 5 times as long.")
 
 
 def test_a_loss_that_stays_is_not_mentioned():
@@ -236,22 +237,28 @@ def test_a_slow_minority_does_not_move_the_estimate_of_the_median(slow_ns):
 
 
 def test_a_run_with_queues_is_not_called_ideal():
-    assert answer(checked(MINERS, "network.model=links")).details[0] == "The run was simulated without a transport."
+    assert answer(checked(MINERS, "network.model=links")).details[-1].startswith("This run has no TCP. With ")
 
 
-def test_only_a_headline_with_a_time_is_referred_to():
+def test_a_network_that_loses_messages_is_not_called_ideal():
+    block = ScaledTime(metric="running.finality_ms.p50", ratio=0.5, estimate_ms=15)
+    check = CrossCheck(adds_transport=True, full=Rerun(name="TCP", settings=[], blocks=6, block=block))
+    lossy = run_matrix("pbft", constant(4, 10), 0.1, network={"model": "fixed", "delay_ms": 10, "loss": 0.01})
+    assert answer(msgspec.structs.replace(lossy, cross_check=check)).details[-1].startswith("This run loses messages")
+
+
+def test_an_estimate_is_the_last_line_and_the_same_under_any_headline():
     block = ScaledTime(metric="running.finality_ms.p50", ratio=3, estimate_ms=90)
-    check = CrossCheck(full=Rerun(name="TCP", settings=[], blocks=6, block=block))
+    check = CrossCheck(full=Rerun(name="TCP", settings=["network.model=full"], blocks=6, block=block))
     result = msgspec.structs.replace(run_matrix("pbft", constant(4, 10), 0.1), cross_check=check)
-    assert answer(result).details[:2] == (
-        "That is without queues at links.",
-        "With TCP, a block is final after about 90 ms.",
+    estimate = (
+        "\n- This run has no queues at links. With TCP, median finality would be about 90 ms."
+        "\n  To run that: --set network.model=full"
     )
+    assert answer(result).text.endswith(estimate)
     stopped = msgspec.structs.replace(result.outcome, kind="stopped", detail="two replicas are down")
     found = answer(msgspec.structs.replace(result, outcome=stopped))
-    assert found.headline == "The chain never started: two replicas are down."
-    assert found.details[0] == "The run was simulated without queues at links."
-    assert found.details[1].endswith("after about 90 ms instead of 30 ms.")
+    assert found.text == f"The chain never started: two replicas are down.{estimate}"
 
 
 def test_nothing_is_said_if_nothing_moves(command):
@@ -268,7 +275,7 @@ def test_an_own_transport_is_kept_and_only_queues_are_added():
     result = checked(MINERS, *tuned)
     assert (result.cross_check.full.settings, result.cross_check.tuned) == (["network.model=full"], None)
     assert kinds(result) == ["overloaded_link"]
-    assert "which is then 0." in answer(result).text  # a satellite has four lasers
+    assert "on which forks depend, would be about 0." in answer(result).text  # a satellite has four lasers
 
 
 def test_one_antenna_is_tried_unless_the_user_chose():
@@ -276,7 +283,7 @@ def test_one_antenna_is_tried_unless_the_user_chose():
     one = simulate(make_scenario(ON_STATIONS, result.cross_check.one_antenna.settings))
     assert result.cross_check.one_antenna.block.estimate_ms == pytest.approx(one.running.finality_ms.p50, rel=0.1)
     assert kinds(result) == ["unlimited_antennas"]
-    assert answer(result).details[0].startswith("The run assumes")
+    assert answer(result).details[-1].startswith("This run assumes")
     assert checked(ON_STATIONS, "network.gsl_policy=all").cross_check.one_antenna is None
 
 
@@ -321,7 +328,7 @@ def test_a_costly_check_is_not_begun_unless_it_is_forced_and_one_warning_says_so
     assert warning.count("may be several times slower") == 1
     assert re.search("skipped, because the reruns would take about .*; --cross-check makes them anyway$", warning)
     assert kinds(Result.read("run")) == ["overloaded_link", "no_transport"]
-    assert "simulated on an ideal network" in command("run", MINERS, "--cross-check")[1]
+    assert "This run has no TCP or queues." in command("run", MINERS, "--cross-check")[1]
 
 
 def test_only_a_suspect_run_gets_the_larger_limit(command, monkeypatch):
@@ -490,12 +497,12 @@ def footnotes():
 def test_a_run_that_slow_start_decides_gives_both_figures_and_the_option(tables, command):
     slow = ("--set", "workload.block_bytes=500000", "consensus.delta_ms=2000", "consensus.protocol=tendermint")
     _, out, warnings = command("run", tables, *slow, "--out", "default")
-    (option,) = re.findall(r"For a whole run with tuned TCP, add: (.*)", out)
+    (option,) = re.findall(r"To run that: (.*)", out)
     assert command("run", tables, *slow, *shlex.split(option), "duration_s=2", "--out", "tuned")[2] == warnings == []
     default, tuned = Result.read("default"), Result.read("tuned")
     estimate = default.cross_check.tuned.block
     assert estimate.estimate_ms == pytest.approx(tuned.running.finality_ms.p50, rel=0.1)
-    assert f"With tuned TCP, a block is final after about {estimate.estimate}." in " ".join(out.split())
+    assert f"With tuned TCP, median finality would be about {estimate.estimate}." in " ".join(out.split())
     assert (kinds(default), tuned.cross_check) == (["slow_start"], None)
 
 

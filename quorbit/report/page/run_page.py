@@ -13,30 +13,24 @@ from markupsafe import Markup, escape
 
 from quorbit.escaping import command_line
 from quorbit.node.protocol_registry import BUILT_IN
-from quorbit.report.answer import (
-    answer,
-    client_wait_parts,
-    describe_long_stall,
-    describe_propagation,
-    has_reversals,
-    has_stalled,
-    other_violations,
-    shows_overload,
-)
+from quorbit.report.answer import answer, has_reversals, other_violations, shows_overload
 from quorbit.report.committee_table import committee_table
-from quorbit.report.cross_check_sentences import full_run_options, other_warnings, summarise_cross_check
+from quorbit.report.cross_check_sentences import other_warnings, summarise_cross_check
 from quorbit.report.figures.canvas import FULL_IN
 from quorbit.report.figures.message_picker import message_picker
 from quorbit.report.figures.registry import FIGURES, figure_svg, figures_of
 from quorbit.report.globe.page import globe_page
 from quorbit.report.globe.scene import why_no_globe
-from quorbit.report.number_format import counted, number, time_text
+from quorbit.report.line import OPTION_LABEL
+from quorbit.report.number_format import number, time_text
 from quorbit.report.page.glossary import Glossary
 from quorbit.report.race_tables import RIVAL_COLUMNS, rival_rows
 from quorbit.report.races import Races
 from quorbit.report.run_tables import cells, facts_table, head, times_table
+from quorbit.report.stall_sentences import find_stall, has_stalled, is_long_pause
 from quorbit.report.stored_report_parts import failure_excerpt, finality_parts_ms
-from quorbit.report.summary import count_checks, describe_period, untold_invalidity
+from quorbit.report.summary import count_checks, describe_setup, untold_invalidity
+from quorbit.report.time_sentences import client_wait_parts
 from quorbit.result.outcome import SPLIT, UNEVEN
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions import list_assumptions
@@ -69,7 +63,6 @@ _PARTS: Final = {
         "processors",
         "The time saved when the first blocks are repeated with infinitely fast processors.",
     ),
-    "timeouts": ("timeouts", ""),
     "others": ("everything else", "Its causes were not measured."),
 }
 """The label and the explanation of each part of finality on the page."""
@@ -104,7 +97,8 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
         style=Markup(report_style()),
         number=number,
         time_text=time_text,
-        answer=answer(result).with_details(describe_propagation(result)),
+        answer=answer(result),
+        option_label=OPTION_LABEL,
         assumptions=_list_assumptions(result.scenario),
         glossary=Glossary(),
         races=_list_races(result),
@@ -176,8 +170,6 @@ def _list_assumptions(scenario: Scenario) -> list[Assumption]:
 def _header_context(result: Result) -> dict[str, Any]:
     """Return the template variables for the top of the page: title, question, verdict and warnings."""
     scenario, safety = result.scenario, result.safety
-    replicas = counted(result.committee_size, "replica")
-    run = f"{scenario.consensus.protocol}, {replicas}, {describe_period(result)}"
     no_blocks = [] if len(result.blocks) else ["No block was proposed in this run, so there are no figures of blocks."]
     is_troubled = has_stalled(result) or has_reversals(result)
     return {
@@ -186,14 +178,13 @@ def _header_context(result: Result) -> dict[str, Any]:
         "expectation": scenario.expectation,
         "tone": "bad" if not result.ok or result.invalid else "neutral" if is_troubled else "good",
         "verdict": _verdict(result),
-        "passed": f"{count_checks(result)} {describe_long_stall(result)}".strip(),
-        "long_stall": bool(describe_long_stall(result)) or result.outcome.is_interrupted,
+        "passed": count_checks(result),
+        "long_stall": is_long_pause(result) or find_stall(result) is not None or result.outcome.is_interrupted,
         "uneven": result.outcome.kind in (SPLIT, UNEVEN) or has_reversals(result) or shows_overload(result),
         "violated": bool(safety.violations),
         "violations": other_violations(result),
-        "options": full_run_options(result),
         "cross_check": summarise_cross_check(result),
-        "run": f"{run}, seed {result.seed}{', stopped before its end' if result.partial else ''}",
+        "run": f"{describe_setup(result)}{', stopped before its end' if result.partial else ''}",
         "warnings": [*other_warnings(result), *untold_invalidity(result), *no_blocks],
     }
 
@@ -209,7 +200,7 @@ def _verdict(result: Result) -> str:
         return "The replicas disagree"
     if has_reversals(result):
         return "Final blocks were reversed"
-    return "No safety violation, but long waits" if describe_long_stall(result) else "No safety violation"
+    return "No safety violation, but long waits" if is_long_pause(result) else "No safety violation"
 
 
 def _finality_parts(result: Result) -> list[dict[str, Any]]:
@@ -217,7 +208,8 @@ def _finality_parts(result: Result) -> list[dict[str, Any]]:
 
     Each entry has a label, an explanation and a time in ms. Negligible causes are omitted.
     """
-    parts, words = finality_parts_ms(result), _PARTS
+    parts = finality_parts_ms(result)
+    words = _PARTS | {"timeouts": (_name_disturbances(result), "")}
     if result.network.storage is not None:
         words = words | _STORE_AND_FORWARD_PARTS
     if result.network.most_utilised_link is not None and result.network.delays_ms is None:
@@ -232,6 +224,16 @@ def _finality_parts(result: Result) -> list[dict[str, Any]]:
         for name, ms in sorted(parts.items(), key=lambda part: part[0] == "others")
         if name in words and ms >= max(0.05, 1e-3 * sum(parts.values()))
     ]
+
+
+def _name_disturbances(result: Result) -> str:
+    """Name what has raised the median above that of the undisturbed blocks, among what the run recorded."""
+    recorded = {
+        "timeouts": result.consensus.view_changes,
+        "faults": result.active_faults,
+        "lost messages": result.network.drops and result.scenario.network.loss,
+    }
+    return " and ".join(name for name, count in recorded.items() if count) or "fetching of blocks"
 
 
 def _figure(result: Result, name: str) -> dict[str, Any]:

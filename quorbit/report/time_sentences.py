@@ -1,0 +1,190 @@
+"""The lines of an answer on how long blocks and transactions take."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+
+from quorbit.consensus.pace import USUAL_NAMES
+from quorbit.measure.running_chain import final_after
+from quorbit.measure.statistics import MS, percentile
+from quorbit.report.line import Line
+from quorbit.report.number_format import counted, describe_pace, format_percent, time_text
+from quorbit.scenario.checks.timeline import needs_timeline
+from quorbit.scenario.merge.protocol_swap import advise_no_pace
+from quorbit.scenario.shared_parameters import waits_for_transactions
+from quorbit.time_units import format_duration, three_digits
+
+if TYPE_CHECKING:
+    from quorbit.measure.statistics import Summary
+    from quorbit.result.model import Result
+
+NOTABLE_PENDING, NOTABLE_FAILED = 0.05, 0.01
+"""Smallest fractions of transactions that the answer mentions: still in flight, and dropped or overdue."""
+NOTABLY_LONGER: Final = 1.005
+"""Smallest ratio of two times that shows in three digits."""
+IDLE_FACTOR: Final = 1.5
+"""A chain is idle between its blocks if their median interval is this many times their median finality."""
+_WAITS: Final = {
+    "to_leader": "to the leader",
+    "waiting": "waiting for a block",
+    "consensus": "consensus",
+    "reply": "reply",
+}
+
+
+def describe_waits(result: Result) -> Iterator[Line]:
+    """Yield the wait of the transactions, if they matter more than blocks.
+
+    That is so with clients, and on a quiet chain, whose finality includes empty blocks that wait for a heartbeat.
+    """
+    running, has_clients = result.running, bool(result.scenario.client)
+    if running.confirmation_ms is not None:
+        yield from _describe_confirmations(result, running.confirmation_ms)
+    elif (has_clients or waits_for_transactions(result.scenario)) and running.transaction_latency_ms is not None:
+        yield from _describe_transactions(result, running.transaction_latency_ms)
+    elif has_clients and result.workload.submitted:
+        after = f" became final, of {result.workload.submitted:,} that clients sent."
+        yield Line(f"In {describe_length(result)} ", "no transaction", after)
+
+
+def _describe_confirmations(result: Result, confirmation_ms: Summary) -> Iterator[Line]:
+    span = ", from a client's sending of a transaction to its confirmation."
+    yield Line("Median confirmation time is ", time_text(confirmation_ms.p50), span)
+    share = result.workload.confirmed_share or 0.0
+    if share < 1 - NOTABLE_PENDING:
+        confirmed = f"the {format_percent(share)} of the transactions that were confirmed before the run ended"
+        yield Line(f"Confirmation times cover only {confirmed}.")
+    latency_ms = result.running.transaction_latency_ms
+    if latency_ms is not None and latency_ms.p50 > NOTABLY_LONGER * confirmation_ms.p50:
+        yield Line(
+            "Transaction latency is longer than the confirmation time: it ends when half of the replicas have"
+            " committed, while a confirmation needs only f + 1 replies."
+        )
+    yield from describe_unfinished(result)
+
+
+def _describe_transactions(result: Result, latency_ms: Summary) -> Iterator[Line]:
+    start = "a client's sending" if result.scenario.client else "submission"
+    span = f", from {start} to finality{describe_depth(result)}."
+    yield Line("Median transaction latency is ", time_text(latency_ms.p50), span)
+    yield from describe_unfinished(result, also_in_flight=True)
+    if result.workload.confirmed_share == 0:
+        yield Line("No confirmation was back with a client when the run ended.")
+
+
+def describe_unfinished(result: Result, *, also_in_flight: bool = False) -> Iterator[Line]:
+    """Say how many transactions were dropped or still pending when a run ended, unless few were.
+
+    A small backlog at the end is normal, so it is mentioned only if `also_in_flight` is set.
+    """
+    workload, latency_ms = result.workload, result.running.transaction_latency_ms
+    if not workload.submitted or result.scenario.workload.block_bytes is not None:
+        return
+    if latency_ms is None:
+        yield Line(f"No transaction became final, of {workload.submitted:,} that were submitted.")
+        return
+    pending = workload.backlog / workload.submitted
+    # A normal backlog is at most the transactions submitted within the longest latency, plus three standard deviations.
+    usual = (workload.submitted_per_s or 0.0) * latency_ms.max / 1e3
+    overdue = workload.stable is False or workload.backlog > usual + 3 * math.sqrt(usual) + 1
+    if (overdue and pending >= NOTABLE_FAILED) or (also_in_flight and pending >= NOTABLE_PENDING):
+        expected = "" if overdue else " (as expected at this latency)"
+        yield Line(f"Of all transactions, {format_percent(pending)} were still pending when the run ended{expected}.")
+    dropped = sum(workload.dropped.values()) / workload.submitted
+    if dropped >= NOTABLE_FAILED:
+        yield Line(f"Of all transactions, {format_percent(dropped)} were dropped.")
+
+
+def describe_finality(result: Result) -> Iterator[Line]:
+    finality_ms, heads = result.running.finality_ms, result.consensus.heads
+    if finality_ms is None:
+        scope = " for half of the replicas" if result.consensus.committed_blocks else ""
+        yield Line("In ", describe_length(result), f" no block became final{scope}.")
+        return
+    comparison = _compare_with_bound(result, finality_ms)
+    yield Line("Median finality is ", time_text(finality_ms.p50), f"{describe_depth(result)}{comparison}.")
+    if result.running.warm_up_s:
+        blocks = counted(finality_ms.count, "block")
+        yield Line(f"Finality counts the {blocks} after the first epoch, which takes longer than later ones.")
+    elif heads is not None and heads.votes:  # only chains with epochs have such votes
+        yield Line("Only the first epoch became final, which takes longer than later ones; run for longer.")
+    elif finality_ms.count == 1:
+        yield Line("Only 1 block became final.")
+
+
+def _compare_with_bound(result: Result, finality_ms: Summary) -> str:
+    """Return a clause such as ", 12 % above its lower bound of 193 ms", or "" if no comparison is meaningful."""
+    bound = result.bound
+    if bound.ok is False and bound.finality_ms is not None:
+        if finality_ms.p50 < bound.finality_ms:
+            return f", below its lower bound of {time_text(bound.finality_ms)}: this cannot be right"
+        return "; some blocks were faster than their lower bound: this cannot be right"
+    bound_ms = _median_bound_ms(result)
+    if not bound_ms:
+        return ""
+    ratio = finality_ms.p50 / bound_ms
+    # Finality may be below a bound that does not apply. A bound that is close to a finality which timers make consists
+    # of those timers too, and is not the network's.
+    if ratio < 0.995 or (result.timers is not None and ratio < 1.995):
+        return ""
+    network = " on the intact network" if bound.ignored_faults else ""
+    if ratio < NOTABLY_LONGER:
+        return f", which is its lower bound{network}"
+    distance = f"{100 * (ratio - 1):.0f} % above" if ratio < 1.995 else f"{three_digits(ratio)} times"
+    return f", {distance} its lower bound of {time_text(bound_ms)}{network}"
+
+
+def _median_bound_ms(result: Result) -> float | None:
+    """Return the median lower bound of the blocks that the median finality counts, if most of them have one."""
+    bounds_ns = result.blocks["bound_ns"].to_numpy().astype(np.float64)
+    bounds_ns = bounds_ns[final_after(result.blocks, result.counts_from_s)]
+    if np.isnan(bounds_ns).all():  # with random delays, there is one estimate for all blocks
+        return result.bound.median_ms or result.bound.finality_ms
+    # A block without a route has no bound, and counts as the slowest.
+    median_ns = percentile(np.sort(bounds_ns), 0.5)
+    return None if math.isnan(median_ns) else median_ns / MS
+
+
+def describe_timers(result: Result) -> Iterator[Line]:
+    """Say so if timers make most of a block's time to finality, or of a client's wait."""
+    if result.timers is not None:
+        yield Line(f"Timers, not the network, make most of a block's time: {result.timers.cause}.")
+        paces = [key for key in USUAL_NAMES if result.scenario.consensus.parameters.get(key)]
+        if paces and result.scenario.real_chain and not result.consensus.view_changes:
+            advice = advise_no_pace(paces, may_count=not needs_timeline(result.scenario))
+            yield Line(f"{advice[:1].upper()}{advice[1:]}.")
+    elif _clients_wait_for_timers(result):
+        yield Line(f"Timers, not the network, make most of a client's wait: {describe_pace(result.consensus)}.")
+
+
+def _clients_wait_for_timers(result: Result) -> bool:
+    consensus, finality_ms = result.consensus, result.running.finality_ms
+    interval_ms = consensus.round_interval_ms or consensus.block_interval_ms
+    if interval_ms is None or finality_ms is None:
+        return False
+    if consensus.reversals is not None or result.network.storage is not None:
+        return False
+    parts = {key: ms for key, _, ms in client_wait_parts(result)}
+    # A longer wait than one interval comes from a backlog.
+    waits_for_block = sum(parts.values()) / 2 < parts.get("waiting", 0.0) < interval_ms.p50
+    return waits_for_block and interval_ms.p50 >= IDLE_FACTOR * finality_ms.p50
+
+
+def client_wait_parts(result: Result) -> list[tuple[str, str, float]]:
+    """Return (key, label, ms) for each part of the wait that the headline of a run with clients reports."""
+    parts = result.running.median_parts_ms
+    return [] if parts is None else [(key, _WAITS[key], ms) for key, ms in parts.to_dict().items() if ms]
+
+
+def describe_length(result: Result) -> str:
+    """Format the time that the metrics cover. It is rounded if the run, and not the user, has chosen it."""
+    return format_duration(result.counted_s, digits=None if result.engine.counted_blocks is None else 3)
+
+
+def describe_depth(result: Result) -> str:
+    """Return a remark such as " (6 blocks deep)" if finality is a depth that the user chooses."""
+    return "" if result.running.depth is None else f" ({counted(result.running.depth, 'block')} deep)"
