@@ -123,7 +123,7 @@ def _lines(described: dict[str, Any]) -> Iterator[str]:
     if described["by_plane"]:
         yield from wrap(_PLANES, 80, initial_indent=f"  {'planes':<17} ", subsequent_indent=" " * 20)
     if described["recent_voters"]:
-        yield f"  {'leaders':<17} in turn, recent voters, or until a timeout: consensus.leaders"
+        yield f"  {'leaders':<17} in turn, recent voters, or one stays: consensus.leaders"
     yield f"  {'class':<17} {described['class']}"
     if described["parameters"]:
         yield "\nin a scenario's [consensus.parameters], with defaults"
