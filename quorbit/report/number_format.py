@@ -127,6 +127,14 @@ def format_targets(targets: Sequence[str], during: str | None) -> str:
     return ", ".join((in_short(targets, 12) or "nobody", *(() if during is None else (f"in the {during}",))))
 
 
+def name_targets(targets: Sequence[str], during: str | None = None) -> str:
+    """List a fault's targets as `format_targets` does, but call replicas by the name that an answer has for them."""
+    numbers = [name.removeprefix("replica/") for name in targets if name.startswith("replica/")]
+    if not numbers or len(numbers) < len(targets) or not all(each.isdecimal() for each in numbers):
+        return format_targets(targets, during)
+    return format_targets([named_replicas({int(each) for each in numbers})], during)
+
+
 def format_percent(value: float | None) -> str:
     """Format a fraction as a percentage with three significant digits. None becomes a dash."""
     return "–" if value is None else f"{100 * value:.3g} %"

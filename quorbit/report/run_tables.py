@@ -28,10 +28,10 @@ from quorbit.report.number_format import (
     format_precise_time,
     format_rate,
     format_seconds,
-    format_targets,
     in_unit,
     known_decimals,
     megabytes,
+    name_targets,
     named_replicas,
     number,
     time_text,
@@ -245,7 +245,7 @@ def add_faults(table: Table, result: Result) -> None:
     hosts = "voters" if result.scenario.follower or result.scenario.consensus.epochs else "replicas"
     for fault in result.faults:
         effect = counted_in(fault.effect.count, fault.effect.unit)
-        targets = format_targets(fault.target, fault.during)
+        targets = name_targets(fault.target, fault.during)
         if fault.leader is not None:
             targets += f" (replica {fault.leader} is the leader)" if fault.target[1:] else " (the leader)"
         if fault.every_s is not None:

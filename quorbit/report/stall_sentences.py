@@ -12,7 +12,7 @@ from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, IntArray
 from quorbit.report.line import Line
-from quorbit.report.number_format import counted, format_seconds, format_targets, named_replicas, time_text
+from quorbit.report.number_format import counted, format_seconds, name_targets, named_replicas, time_text
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import in_short
 
@@ -153,7 +153,8 @@ def _describe_faults(faults: list[FaultReport], down: set[int]) -> Iterator[str]
         yield f"{named_replicas(down)} {_were(len(down))} down"
     others = [_name_fault(each) for each in faults if not FAULTS[each.kind].stops_nodes]
     if others:
-        yield f"{in_short(others, MOST_FAULTS)} {_were(len(others))} active"
+        listed = " and ".join(others) if len(others) <= MOST_FAULTS else in_short(others, MOST_FAULTS)
+        yield f"the {'faults' if others[1:] else 'fault'} {listed} {_were(len(others))} active"
 
 
 def _were(count: int) -> str:
@@ -161,7 +162,7 @@ def _were(count: int) -> str:
 
 
 def _name_fault(fault: FaultReport) -> str:
-    return f'the fault "{fault.behaviour or fault.kind}" on {format_targets(fault.target, None)}'
+    return f'"{fault.behaviour or fault.kind}" on {name_targets(fault.target)}'
 
 
 def _find_down(result: Result, since_ns: int, end_ns: int) -> set[int]:

@@ -65,6 +65,7 @@ class _AnswerLines:
         yield Text(self.answer.headline)
         for line in self.answer.others:
             for number, part in enumerate(Text(line.text).wrap(console, max(1, options.max_width - 2))):
+                part.rstrip()
                 yield Text.assemble("  " if number else "- ", part)
             if line.option:  # the terminal wraps it, so that it can be copied in one piece
                 yield Text(f"  {OPTION_LABEL}: {line.option}", no_wrap=True, overflow="ignore")

@@ -179,7 +179,7 @@ def test_a_fault_that_lasts_for_most_of_a_run_is_a_pause() -> None:
     assert has_stalled(result)
     longer = run_matrix("pbft", constant(4, 10), result.outcome.needed_s, fault=[away])
     assert answer(longer).headline.startswith("The chain stalled for ")
-    assert 'the fault "partition" on replica/2, replica/3 was active' in answer(longer).headline
+    assert 'the fault "partition" on replicas 2 and 3 was active' in answer(longer).headline
     assert has_stalled(longer)
 
 
