@@ -339,8 +339,8 @@ def test_only_a_suspect_run_gets_the_larger_limit(command, monkeypatch):
 
 
 def test_a_guess_stays_if_the_tables_losses_were_not_compared():
-    plain = load_scenario("miner_with_relay", ["committee.relays.count=0"])
-    slow = load_scenario("miner_with_relay", ["committee.relays.count=0", SLOW_REPLICA])
+    settings = ["committee.relays.count=0", "network.gsl_rate_mbps.up=0.25"]
+    plain, slow = (load_scenario("miner_with_relay", each) for each in (settings, [*settings, SLOW_REPLICA]))
     compared, struck = (simulate(each, cross_check=True) for each in (plain, slow))
     assert (bool(compared.cross_check.full.losses), struck.cross_check.full.moves) == (True, False)
     assert (QUEUED_COPIES in [each.summary for each in compared.caveats], struck.caveats[0].summary) == (
