@@ -18,15 +18,30 @@ class Downtime(ReportPart, frozen=True, kw_only=True):
     """Largest number of replicas that were down at the same time."""
     without_quorum_s: Annotated[float | None, Unit("s")]
     """Time during which too few replicas were up to form a quorum; null in protocols without quorums."""
+    quorum_gaps_s: Annotated[Sequence[tuple[float, float]] | None, Unit("s")] = None
+    """Intervals [start, end] that make up that time; only if there are any, and not in runs of 1.5.0 or earlier."""
 
 
 def downtime(
     block_log: BlockLog, until_ns: int, quorum: int | None, stakes: Sequence[int] | None, since_ns: int = 0
 ) -> Downtime:
     """Measure from `since_ns` to `until_ns`. `stakes` gives each replica's votes; None means one vote each."""
-    lasted_ns, down = block_log.down_until(until_ns)
-    lasted_ns = lasted_ns - block_log.down_until(since_ns)[0]
-    lasted_ns, down = lasted_ns[lasted_ns > 0], down[lasted_ns > 0]
+    whole_ns, down = block_log.down_until(until_ns)
+    ends_ns, lasted_ns = whole_ns.cumsum(), whole_ns - block_log.down_until(since_ns)[0]
+    counts = lasted_ns > 0
+    at_once = int(down[counts].sum(axis=1).max(initial=0))
+    if quorum is None:
+        return Downtime(at_once=at_once, without_quorum_s=None)
     votes = np.ones(block_log.n, dtype=np.int64) if stakes is None else np.array(stakes, dtype=np.int64)
-    short_s = None if quorum is None else int(lasted_ns[~down @ votes < quorum].sum()) / 1e9
-    return Downtime(at_once=int(down.sum(axis=1).max(initial=0)), without_quorum_s=short_s)
+    lacks = counts & (~down @ votes < quorum)
+    gaps_s = _join((ends_ns - lasted_ns)[lacks].tolist(), ends_ns[lacks].tolist())
+    return Downtime(at_once=at_once, without_quorum_s=int(lasted_ns[lacks].sum()) / 1e9, quorum_gaps_s=gaps_s or None)
+
+
+def _join(begins_ns: Sequence[int], ends_ns: Sequence[int]) -> list[tuple[float, float]]:
+    """Join the periods that follow each other, and return them in seconds."""
+    joined: list[tuple[int, int]] = []
+    for begin_ns, end_ns in zip(begins_ns, ends_ns, strict=True):
+        continues = bool(joined) and joined[-1][1] == begin_ns
+        joined.append((joined.pop()[0] if continues else begin_ns, end_ns))
+    return [(begin_ns / 1e9, end_ns / 1e9) for begin_ns, end_ns in joined]

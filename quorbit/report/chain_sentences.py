@@ -38,6 +38,11 @@ def _has_sampled_losses(consensus: ConsensusMetrics) -> bool:
     return any(share.stale_rate.estimated is not None for share in (consensus.by_committee or {}).values())
 
 
+def _compares_groups(consensus: ConsensusMetrics) -> bool:
+    mining = [share for share in (consensus.by_committee or {}).values() if share.power_share]
+    return len(mining) != 1 and _has_sampled_losses(consensus)
+
+
 def leads_with_estimate(consensus: ConsensusMetrics) -> bool:
     """Return True if some estimated stale rate is too rare to count, and no count speaks against its estimate."""
     rates = [consensus.stale_rate, *(share.stale_rate for share in (consensus.by_committee or {}).values())]
@@ -52,8 +57,11 @@ def describe_stale_blocks(result: Result) -> Iterator[Line]:
     consensus, rate = result.consensus, result.consensus.stale_rate
     if leads_with_estimate(consensus):
         yield from describe_estimated_losses(consensus)
-        seen = f"{rate.count or 'none'} of {counted(rate.of, 'decided block')} went stale"
-        yield Line(f"The stale rate is estimated from the delays of blocks; in the run itself, {seen}.")
+        seen = f"{rate.count or 'none'} of {counted(rate.of, 'decided block')}"
+        if _compares_groups(consensus):
+            yield Line(f"Losses are estimated from the delays of blocks; the run itself lost {seen}.")
+        else:
+            yield Line(f"The stale rate is estimated from the delays of blocks; in the run itself, {seen} went stale.")
         if not _has_sampled_losses(consensus):
             yield from describe_counted_losses(result)
         return
@@ -83,7 +91,7 @@ def describe_estimated_losses(consensus: ConsensusMetrics) -> Iterator[Line]:
     """Yield the estimated stale rates. If several tables mine, those of `_named_tables` stand beside the others."""
     mining = {name: share for name, share in (consensus.by_committee or {}).items() if share.power_share}
     interval = describe_interval(consensus)
-    if len(mining) == 1 or not _has_sampled_losses(consensus):
+    if not _compares_groups(consensus):
         rate = format_estimate(consensus.stale_rate.estimated or 0.0)
         yield Line("About ", rate, f" of the blocks go stale{interval}.")
         return

@@ -1,96 +1,125 @@
-"""The lines of an answer on pauses between commits, and on what happened during the longest."""
+"""The lines of an answer on pauses between commits."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
+from statistics import fmean, median
 from typing import TYPE_CHECKING, Final, NamedTuple
-
-import numpy as np
 
 from quorbit.measure import pauses
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.statistics import MS
-from quorbit.network.arrays import SECOND_NS, IntArray
+from quorbit.network.arrays import SECOND_NS
 from quorbit.report.line import Line
-from quorbit.report.number_format import counted, format_seconds, name_targets, named_replicas, time_text
-from quorbit.scenario.fault_kinds import FAULTS
-from quorbit.scenario.quantities import in_short
+from quorbit.report.number_format import counted, format_seconds, time_text
+from quorbit.report.stall_causes import MOST_FAULTS, describe_fault, find_faults, list_causes
+from quorbit.scenario.shared_parameters import waits_for_transactions
 
 if TYPE_CHECKING:
-    from quorbit.result.model import FaultReport, Result
+    from quorbit.result.model import Result
 
 NOTABLE_FACTOR: Final = 2.0
 """Under faults, the longest pause is given if it exceeds this multiple of the median pause."""
 LONG_STALL_MS: Final = 3_600_000
 """A pause of this length is always given, even if it is usual for the run."""
-MIN_PAUSES: Final = 10
-"""Number of pauses that are needed for their median to be meaningful."""
 SIMULTANEOUS_NS: Final = MS
 """Commits within this time count as one."""
-MOST_FAULTS: Final = 2
-"""Number of faults that a stall's line names."""
+MINING_RISK: Final = 1e-3
+"""The probability that mining alone makes a pause that counts as a stall."""
+
+
+class Pause(NamedTuple):
+    length_ns: int
+    begin_ns: int
+
+    @property
+    def end_ns(self) -> int:
+        return self.begin_ns + self.length_ns
 
 
 class Stall(NamedTuple):
-    """The longest of a run's pauses, if it was far longer than a block usually takes."""
+    """The pauses of a run that were far longer than a block usually takes, the longest first."""
 
-    begin_ns: int
-    length_ns: int
-    cause: str
-    """What the run recorded meanwhile, as a clause; empty if it recorded nothing."""
+    pauses: list[Pause]
+    causes: list[str]
+    """What the run recorded during the longest, as clauses."""
     has_fault: bool
-    all_ns: list[int]
-    """The lengths of all pauses that were so much too long, this one included."""
 
 
 def find_stall(result: Result) -> Stall | None:
-    """Return the longest stall of a chain that went on. Mined blocks pause at random, so they have none."""
-    finality_ms = result.running.finality_ms
-    if finality_ms is None or result.consensus.reversals is not None or result.outcome.is_interrupted:
+    """Return the stalls of a chain that went on, or None."""
+    finality_ms, found = result.running.finality_ms, _list_pauses(result)
+    if finality_ms is None or result.outcome.is_interrupted or len(found) < 2:
         return None
-    begin_ns, length_ns, others_ns = _longest_pause(result)
-    if not others_ns:
+    others_ns = [each.length_ns for each in found[1:]]
+    if result.consensus.reversals is None:
+        usual_ns = max(median(others_ns), finality_ms.p50 * MS)
+        limit_ns = pauses.STALL_FACTOR * usual_ns
+    else:  # mined blocks have exponential gaps
+        usual_ns = max(fmean(others_ns), (result.consensus.mining_interval_ms or 0) * MS)
+        limit_ns = math.log(len(found) / MINING_RISK) * usual_ns
+    stalls = [each for each in found if each.length_ns > limit_ns and not _is_idle(result, each)]
+    if not stalls:
         return None
-    usual_ns = max(float(np.median(others_ns)), finality_ms.p50 * MS)
-    limit_ns = pauses.STALL_FACTOR * usual_ns
-    if length_ns <= limit_ns:
+    longest = stalls[0]
+    causes = list_causes(result, longest.begin_ns, longest.end_ns, round(usual_ns))
+    # A chain that waits for a satellite has many long pauses with nothing wrong.
+    if not causes and longest.length_ns <= pauses.STALL_FACTOR * pauses.usual_pause_ns(others_ns, finality_ms):
         return None
-    # Blocks that were under way when a fault ended may still become final before the chain stalls.
-    since_ns, end_ns = begin_ns - round(usual_ns), begin_ns + length_ns
-    faults = [each for each in result.active_faults if _was_active(each, since_ns, end_ns)]
-    down = _find_down(result, since_ns, end_ns)
-    causes = list(_describe_lost_quorum(result, down))
-    if not causes:
-        causes = [*_describe_faults(faults, down), *_describe_timeouts(result, begin_ns, end_ns)]
-    # A quiet chain, or one that waits for a satellite, has many long pauses with nothing wrong.
-    if not causes and length_ns <= pauses.STALL_FACTOR * pauses.usual_pause_ns(others_ns, finality_ms):
-        return None
-    all_ns = [each for each in (length_ns, *others_ns) if each > limit_ns]
-    return Stall(begin_ns, length_ns, ", and ".join(causes), bool(faults), all_ns)
+    return Stall(stalls, causes, bool(find_faults(result, longest.begin_ns - round(usual_ns), longest.end_ns)))
+
+
+def _is_idle(result: Result, pause: Pause) -> bool:
+    """Return True if leaders wait for transactions, and no transaction waited for as much as half of a pause."""
+    if not waits_for_transactions(result.scenario):
+        return False
+    for window in result.transactions.to_pylist():
+        is_early = pause.begin_ns < window["end_ns"] and window["begin_ns"] < pause.end_ns - pause.length_ns / 2
+        has_waited = window["final"] < window["submitted"] or 2 * window["longest_ns"] > pause.length_ns
+        if is_early and has_waited:
+            return False
+    return True
 
 
 def describe_stall(result: Result, stall: Stall) -> Iterator[Line]:
-    cause = f": {stall.cause}" if stall.cause else ""
-    yield Line("The chain ", f"stalled for {_seconds(stall.length_ns)}", f", {_since(result, stall.begin_ns)}{cause}.")
-    if len(stall.all_ns) > 1:
-        yield Line(
-            f"In all, the chain stalled {len(stall.all_ns):,} times, for {_seconds(sum(stall.all_ns))} together."
-        )
+    longest, cause = stall.pauses[0], ""
+    if stall.causes:
+        *others, last = stall.causes
+        cause = f": {', '.join(others)}, and {last}" if others else f": {last}"
+    since = _since(result, longest.begin_ns)
+    yield Line("The chain ", f"stalled for {_seconds(longest.length_ns)}", f", {since}{cause}.")
+    if len(stall.pauses) > 1:
+        together = _seconds(sum(each.length_ns for each in stall.pauses))
+        yield Line(f"In all, the chain stalled {len(stall.pauses):,} times, for {together} together.")
 
 
 def describe_pauses(result: Result) -> Iterator[Line]:
-    """Give the longest pause of a run without a stall, if the run has faults or the pause lasted an hour."""
+    """Say what the faults did to a run without a stall, or give its longest pause if that lasted an hour."""
     if is_long_pause(result):
         interval_ms = result.consensus.block_interval_ms
         usual = "" if interval_ms is None else f"; the median block interval is {time_text(interval_ms.p50)}"
         yield Line(f"The chain stood still for up to {time_text(result.consensus.longest_pause_ms or 0.0)}{usual}.")
-    elif not result.active_faults or result.consensus.reversals is not None or result.running.finality_ms is None:
+    elif not result.active_faults or result.running.finality_ms is None:
         return
+    elif result.consensus.reversals is not None:
+        yield from _describe_faults_of_miners(result)
     elif _has_notable_pause(result):
-        begin_ns, length_ns, _ = _longest_pause(result)
-        yield Line(f"The longest pause between commits was {_seconds(length_ns)}, {_since(result, begin_ns)}.")
+        longest = _list_pauses(result)[0]
+        since = _since(result, longest.begin_ns)
+        yield Line(f"The longest pause between commits was {_seconds(longest.length_ns)}, {since}.")
     else:
-        yield Line("Despite the faults, new blocks were committed at the usual pace all the time.")
+        yield Line("The faults did not interrupt the commits of new blocks.")
+
+
+def _describe_faults_of_miners(result: Result) -> Iterator[Line]:
+    """Name the faults that ended, with the stale blocks of their time. Miners go on, so no stall shows a fault."""
+    faults = find_faults(result, 0, round(result.engine.virtual_s * SECOND_NS))
+    costs = [(each.recovery.lost_blocks, each) for each in faults if each.recovery and len(each.times_s(0)) == 1]
+    for lost, fault in sorted(costs, key=lambda each: -each[0])[:MOST_FAULTS]:
+        begin, end = (format_seconds(time_s, 0.01) for time_s in fault.times_s(0)[0])
+        stale = f"{counted(lost, 'block') if lost else 'no block'} of that time went stale"
+        yield Line(f"From {begin} to {end}, {describe_fault(fault)}, and {stale}.")
 
 
 def is_long_pause(result: Result) -> bool:
@@ -111,81 +140,35 @@ def has_stalled(result: Result) -> bool:
     return bool(result.active_faults) and _has_notable_pause(result)
 
 
-def _pauses_ns(result: Result) -> IntArray:
+def _list_pauses(result: Result) -> list[Pause]:
+    """Return the pauses between commits after the lead-in, the longest first."""
     honest = result.replicas["honest"].to_numpy()
     committed_ns = result.arrivals["committed_ns"].fill_null(NOT_YET).to_numpy().reshape(result.voters.shape)
     until_ns = round(result.engine.virtual_s * SECOND_NS)
     since_ns = round((result.engine.lead_in_s or 0.0) * SECOND_NS)
     found_ns = pauses.pauses_ns(committed_ns, honest[result.voters], result.consensus.finality_ms, until_ns, since_ns)
-    return pauses.without_lead_in(found_ns, until_ns, since_ns)
-
-
-def _longest_pause(result: Result) -> tuple[int, int, list[int]]:
-    """Return the start and the length of the longest pause, and the lengths of the others."""
-    pauses_ns = _pauses_ns(result)
-    longest = int(pauses_ns.argmax())
+    lengths_ns = pauses.without_lead_in(found_ns, until_ns, since_ns)
     # The pauses follow each other, and the last ends with the run.
-    begin_ns = round(result.engine.virtual_s * SECOND_NS) - int(pauses_ns[longest:].sum())
-    others_ns = np.delete(pauses_ns, longest)
-    return max(begin_ns, 0), int(pauses_ns[longest]), others_ns[others_ns > SIMULTANEOUS_NS].tolist()
+    begins_ns = until_ns - lengths_ns[::-1].cumsum()[::-1]
+    counts = lengths_ns > SIMULTANEOUS_NS
+    found = map(Pause, lengths_ns[counts].tolist(), begins_ns[counts].clip(0).tolist())
+    return sorted(found, key=lambda each: -each.length_ns)
 
 
 def _has_notable_pause(result: Result) -> bool:
-    _, length_ns, others_ns = _longest_pause(result)
-    return len(others_ns) + 1 < MIN_PAUSES or length_ns > NOTABLE_FACTOR * float(np.median(others_ns))
-
-
-def _was_active(fault: FaultReport, since_ns: int, end_ns: int) -> bool:
-    times_s = fault.times_s(np.inf)
-    return any(begin_s * SECOND_NS < end_ns and since_ns < end_s * SECOND_NS for begin_s, end_s in times_s)
-
-
-def _describe_lost_quorum(result: Result, down: set[int]) -> Iterator[str]:
-    """Yield a clause if the run lost its quorum, and if at no time more replicas were down than those in `down`."""
-    downtime = result.consensus.downtime
-    if downtime is not None and downtime.without_quorum_s and len(down) >= downtime.at_once:
-        share = f"{downtime.at_once:,} of {result.committee_size:,} replicas {_were(downtime.at_once)} down"
-        yield f"{share}, which left no quorum for {format_seconds(downtime.without_quorum_s)}"
-
-
-def _describe_faults(faults: list[FaultReport], down: set[int]) -> Iterator[str]:
-    if down:
-        yield f"{named_replicas(down)} {_were(len(down))} down"
-    others = [_name_fault(each) for each in faults if not FAULTS[each.kind].stops_nodes]
-    if others:
-        listed = " and ".join(others) if len(others) <= MOST_FAULTS else in_short(others, MOST_FAULTS)
-        yield f"the {'faults' if others[1:] else 'fault'} {listed} {_were(len(others))} active"
-
-
-def _were(count: int) -> str:
-    return "was" if count == 1 else "were"
-
-
-def _name_fault(fault: FaultReport) -> str:
-    return f'"{fault.behaviour or fault.kind}" on {name_targets(fault.target)}'
-
-
-def _find_down(result: Result, since_ns: int, end_ns: int) -> set[int]:
-    """Return the replicas that were down at some time between the two."""
-    down: set[int] = set()
-    for each in result.events.select(["at_ns", "event", "replica"]).to_pylist():
-        if each["event"] == "crash" and each["at_ns"] < end_ns:
-            down.add(each["replica"])
-        elif each["event"] == "restart" and each["at_ns"] <= since_ns:
-            down.discard(each["replica"])
-    return down
-
-
-def _describe_timeouts(result: Result, begin_ns: int, end_ns: int) -> Iterator[str]:
-    events = result.events.select(["at_ns", "event", "view"]).to_pylist()
-    changes = [each for each in events if each["event"] == "view change"]
-    if views := {each["view"] for each in changes if begin_ns <= each["at_ns"] < end_ns}:
-        yield f"{counted(len(views), 'view')} timed out"
+    found = _list_pauses(result)
+    if not found or _is_idle(result, found[0]):
+        return False
+    others_ns = [each.length_ns for each in found[1:]]
+    return not others_ns or found[0].length_ns > NOTABLE_FACTOR * median(others_ns)
 
 
 def _since(result: Result, begin_ns: int) -> str:
     """Give a time on the clock of the faults and the trace, which starts before the period that the heading gives."""
-    return f"from {_seconds(begin_ns)} on{' (counting the lead-in)' if result.engine.lead_in_s else ''}"
+    since = f"from {_seconds(begin_ns)} on"
+    if lead_in_s := result.engine.lead_in_s:
+        since += f" (counting the lead-in of {format_seconds(lead_in_s, 0.01)})"
+    return since
 
 
 def _seconds(time_ns: int) -> str:

@@ -150,14 +150,14 @@ def describe_setup(result: Result) -> str:
 
 
 def _describe_period(result: Result) -> str:
-    """Name the time that a run's metrics cover: "60 s", "20 blocks in 7.1 s", or "15 s from 240 s of flight"."""
+    """Name the time that a run's metrics cover: "60 s", "20 blocks in 7.1 s", or "15 s after 240 s of flight"."""
     at_s, length = result.scenario.at_s, describe_length(result)
     if (blocks := result.engine.counted_blocks) is not None:
         length = f"{counted(blocks, 'block' if result.consensus.round_interval_ms is None else 'round')} in {length}"
     if not at_s:
         return length
     is_in_lead_in = result.partial and result.scenario.lead_in_s and not result.engine.lead_in_s
-    return f"{length} of the lead-in" if is_in_lead_in else f"{length} from {at_s:,.10g} s of flight"
+    return f"{length} of the lead-in" if is_in_lead_in else f"{length} after {at_s:,.10g} s of flight"
 
 
 def status_marks(*, partial: bool, invalid: str | None) -> str:

@@ -15,6 +15,7 @@ from quorbit.report.line import Line
 from quorbit.report.number_format import counted, describe_pace, format_percent, time_text
 from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
+from quorbit.scenario.quantities import in_short
 from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.time_units import format_duration, three_digits
 
@@ -24,10 +25,30 @@ if TYPE_CHECKING:
 
 NOTABLE_PENDING, NOTABLE_FAILED = 0.05, 0.01
 """Smallest fractions of transactions that the answer mentions: still in flight, and dropped or overdue."""
+TROUBLING_DROPS: Final = 0.05
+"""Smallest fraction of dropped transactions that comes before the times."""
+MOST_UNSERVED: Final = 3
 NOTABLY_LONGER: Final = 1.005
 """Smallest ratio of two times that shows in three digits."""
 IDLE_FACTOR: Final = 1.5
 """A chain is idle between its blocks if their median interval is this many times their median finality."""
+_DROPS: Final = {
+    "mempool_full": "a mempool was full",
+    "no_route": "their client had no route to a replica",
+    "receiver_down": "their replica was down",
+    "loss": "the network lost them",
+    "partition": "a partition cut them off",
+    "fault_loss": "a fault lost them",
+    "buffer_full": "a link's buffer was full",
+    "storage_full": "a relay's storage was full",
+    "link_lost": "a link went down",
+    "expired": "they expired",
+    "reset": "a connection was reset",
+    "invalid": "the application refused them",
+    "duplicate": "they were duplicates",
+    "too_large": "they were too large",
+}
+"""Words for the reasons in `workload.dropped`."""
 _WAITS: Final = {
     "to_leader": "to the leader",
     "waiting": "waiting for a block",
@@ -77,7 +98,7 @@ def _describe_transactions(result: Result, latency_ms: Summary) -> Iterator[Line
 
 
 def describe_unfinished(result: Result, *, also_in_flight: bool = False) -> Iterator[Line]:
-    """Say how many transactions were dropped or still pending when a run ended, unless few were.
+    """Say how many transactions were still pending when a run ended, and how many were dropped if that is no trouble.
 
     A small backlog at the end is normal, so it is mentioned only if `also_in_flight` is set.
     """
@@ -94,9 +115,32 @@ def describe_unfinished(result: Result, *, also_in_flight: bool = False) -> Iter
     if (overdue and pending >= NOTABLE_FAILED) or (also_in_flight and pending >= NOTABLE_PENDING):
         expected = "" if overdue else " (as expected at this latency)"
         yield Line(f"Of all transactions, {format_percent(pending)} were still pending when the run ended{expected}.")
-    dropped = sum(workload.dropped.values()) / workload.submitted
-    if dropped >= NOTABLE_FAILED:
-        yield Line(f"Of all transactions, {format_percent(dropped)} were dropped.")
+    if NOTABLE_FAILED <= _dropped_share(result) < TROUBLING_DROPS:
+        yield _describe_drops(result)
+
+
+def describe_lost_transactions(result: Result) -> Iterator[Line]:
+    """Yield the troubles that a latency hides, because it covers only the transactions that became final."""
+    if result.running.transaction_latency_ms is None:
+        return
+    if _dropped_share(result) >= TROUBLING_DROPS:
+        yield _describe_drops(result)
+    clients = (result.running.by_client or {}).values()
+    if unserved := [each for each in clients if each.submitted and each.latency_ms is None]:
+        names = in_short(unserved, MOST_UNSERVED, lambda each: f"{each.client} at {each.at}")
+        yield Line("", "No transaction became final", f" for {'clients' if unserved[1:] else 'client'} {names}.")
+
+
+def _dropped_share(result: Result) -> float:
+    return sum(result.workload.dropped.values()) / max(1, result.workload.submitted)
+
+
+def _describe_drops(result: Result) -> Line:
+    dropped = result.workload.dropped
+    reason = max(dropped, key=dropped.__getitem__)
+    because = _DROPS.get(reason, f"of {reason.replace('_', ' ')}")
+    cause = f"{'mostly ' if len(dropped) > 1 else ''}because {because}"
+    return Line("Of all transactions, ", f"{format_percent(_dropped_share(result))} were dropped", f", {cause}.")
 
 
 def describe_finality(result: Result) -> Iterator[Line]:

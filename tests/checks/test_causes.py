@@ -285,7 +285,7 @@ def test_a_client_whose_transactions_are_lost_is_named_with_the_cause(to, tables
     assert told.endswith(cause)
     assert LOAD not in warnings(result)
     dropped = sum(result.workload.dropped.values()) / result.workload.submitted
-    assert f"{100 * dropped:.3g} % were dropped." in answer(result).text
+    assert f"{100 * dropped:.3g} % were dropped, " in answer(result).text
 
 
 class Withholding(Mysticeti):

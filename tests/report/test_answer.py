@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 from rich.console import Console
 
-from quorbit import load_scenario, simulate
+from quorbit import load_scenario, make_scenario, simulate
 from quorbit.checks.invariants import Violation
 from quorbit.report.answer import answer, other_violations
 from quorbit.report.number_format import counted_in
@@ -42,9 +42,9 @@ def test_a_run_that_reaches_its_bound_says_so() -> None:
 
 
 def test_the_heading_has_the_number_of_replicas_and_wrapped_lines_are_indented() -> None:
-    crash = {"kind": "crash", "target": "replica/3", "window_s": [0]}
+    down = {"kind": "crash", "target": "replica/3", "window_s": [0]}
     text = StringIO()
-    Console(file=text, width=50).print(render_summary(run_matrix("pbft", constant(4, 10), 1.0, fault=[crash])))
+    Console(file=text, width=50).print(render_summary(run_matrix("pbft", constant(4, 10), 1.0, fault=[down])))
     lines = [each.rstrip() for each in text.getvalue().splitlines()]
     assert lines[0] == "pbft  pbft, 4 replicas, 1 s, seed 1"
     at = lines.index("- The crashed replica 3 never led: replica 0 was")
@@ -53,8 +53,8 @@ def test_the_heading_has_the_number_of_replicas_and_wrapped_lines_are_indented()
 
 @pytest.mark.validate
 def test_the_page_has_the_lines_of_the_terminal() -> None:
-    crash = {"kind": "crash", "target": ["replica/1", "replica/2"], "window_s": [0.5, 1.5]}
-    result = run_matrix("pbft", constant(4, 10), 3.0, fault=[crash], consensus={"delta_ms": 20})
+    down = {"kind": "crash", "target": ["replica/1", "replica/2"], "window_s": [0.5, 1.5]}
+    result = run_matrix("pbft", constant(4, 10), 3.0, fault=[down], consensus={"delta_ms": 20})
     page = report_page(result, Path("runs/one")).replace("\xa0", " ")
     items = re.findall(r"<li>(.*?)</li>", page[: page.index("</header>")])
     assert tuple(re.sub("<.*?>", "", each) for each in items) == answer(result).details != ()
@@ -106,8 +106,8 @@ def test_clients_ask_for_their_transactions() -> None:
 
 
 def test_a_stall_is_the_headline_and_has_its_cause() -> None:
-    crash = {"kind": "crash", "target": ["replica/1", "replica/2"], "window_s": [0.5, 1.5]}
-    result = run_matrix("hotstuff", constant(4, 10), 3.0, fault=[crash], consensus={"delta_ms": 20})
+    down = {"kind": "crash", "target": ["replica/1", "replica/2"], "window_s": [0.5, 1.5]}
+    result = run_matrix("hotstuff", constant(4, 10), 3.0, fault=[down], consensus={"delta_ms": 20})
     first_ns: dict[int, int] = {}
     for row, at_ns in zip(*(result.arrivals[name].to_pylist() for name in ("row", "committed_ns")), strict=True):
         if at_ns is not None:
@@ -121,28 +121,83 @@ def test_a_stall_is_the_headline_and_has_its_cause() -> None:
 
 def test_stalls_that_recur_are_counted() -> None:
     """Each turn of the crashed replica costs two timeouts, and no quorum is lost."""
-    crash = {"kind": "crash", "target": "replica/2", "window_s": [0]}
-    found = answer(run_matrix("jolteon", constant(10, 10), 2.0, fault=[crash], consensus={"delta_ms": 20}))
+    down = {"kind": "crash", "target": "replica/2", "window_s": [0]}
+    found = answer(run_matrix("jolteon", constant(10, 10), 2.0, fault=[down], consensus={"delta_ms": 20}))
     assert found.headline.endswith(" on: replica 2 was down, and 2 views timed out.")
     assert found.details[0].startswith("In all, the chain stalled 4 times, for ")
 
 
-def test_a_quiet_chain_has_not_stalled_between_its_heartbeats() -> None:
-    consensus = {"delta_ms": 100, "parameters": {"propose_empty": False}}
-    result = run_matrix("pbft", constant(4, 10), 10.0, consensus=consensus, workload={"transactions_per_s": 5})
+def crash(targets, *window_s, **more):
+    return {"kind": "crash", "target": [f"replica/{each}" for each in targets], "window_s": list(window_s), **more}
+
+
+@pytest.mark.parametrize(("faults", "stalls"), [([], False), ([crash([3], 0)], False), ([crash([2, 3], 2, 6)], True)])
+def test_a_quiet_chain_has_stalled_only_if_transactions_waited(faults, stalls):
+    tables = {"consensus": {"delta_ms": 100, "parameters": {"propose_empty": False}}, "fault": faults}
+    result = run_matrix("pbft", constant(4, 10), 10.0, workload={"transactions_per_s": 5}, **tables)
     assert result.consensus.longest_pause_ms > 10 * result.consensus.finality_ms.p50
-    assert answer(result).headline.startswith("Median transaction latency is ")
+    assert answer(result).headline.startswith("The chain stalled" if stalls else "Median transaction latency is ")
+
+
+@pytest.mark.parametrize(
+    ("faults", "cause"),
+    [
+        ([crash([2, 3], 0.2, 0.7, every_s=1.5)], "2 of 4 replicas were down, which left no quorum for 0.5 s."),
+        (
+            [
+                crash([2, 3], 0.2, 0.4),
+                {"kind": "partition", "target": ["replica/0", "replica/2"], "window_s": [0.3, 2]},
+            ],
+            "2 of 4 replicas were down, which left no quorum for 0.2 s, a partition cut off replicas 0 and 2,"
+            " and 1 view timed out.",
+        ),
+        (
+            [crash([1], 0.2, 1), {"kind": "duplicate", "target": "all", "rate": 0.5}],
+            "replica 1 was down, and 2 views timed out.",
+        ),
+    ],
+    ids=["repeated", "then a partition", "beside duplicates"],
+)
+def test_a_stall_has_the_causes_of_its_own_time(faults, cause):
+    result = run_matrix("jolteon", constant(4, 10), 2.9, fault=faults, consensus={"delta_ms": 20})
+    assert answer(result).headline.endswith(f" on: {cause}")
+
+
+@pytest.mark.parametrize(
+    ("fault", "told"),
+    [
+        (crash(range(4), 2, 8), r"The chain stalled for 6\.\d+ s, from \S+ s on: replicas 0-3 were down\.\n"),
+        (
+            {"kind": "partition", "target": "replica/3", "window_s": [2, 8]},
+            r".*\n- From 2 s to 8 s, a partition cut off replica 3, and \d+ blocks of that time went stale\.",
+        ),
+    ],
+    ids=["crash", "partition"],
+)
+def test_the_answer_of_miners_tells_of_their_faults(fault, told):
+    consensus = {"parameters": {"block_interval_s": 0.1, "confirmations": 30 if fault["kind"] == "partition" else 2}}
+    result = run_matrix("longest_chain", constant(4, 1), 12.0, fault=[fault], consensus=consensus)
+    assert re.match(told, answer(result).text, re.DOTALL)
+
+
+def test_a_client_that_never_gets_through_comes_before_the_latency():
+    clients = [{"at": f"lab/{each}", "to": f"replica/{each}", "transactions_per_s": 50} for each in (0, 3)]
+    tables = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 10}}
+    tables["consensus"] = {"protocol": "pbft"}
+    found = answer(simulate(make_scenario({**tables, "duration_s": 1, "client": clients, "fault": [crash([3], 0)]})))
+    assert re.fullmatch(r"Of all transactions, \S+ % were dropped, because their replica was down\.", found.headline)
+    assert found.details[0] == "No transaction became final for client 1 at lab/3."
 
 
 @pytest.mark.validate
 def test_the_losses_of_a_window_add_up_to_its_stale_blocks() -> None:
-    crash = [{"kind": "crash", "target": "replica/2"}]
+    down = [{"kind": "crash", "target": "replica/2"}]
     settings = {
         "consensus.protocol": "hotstuff",
         "committee.0.count": 7,
         "at_s": 1800,
         "duration_s": 35,
-        "fault": crash,
+        "fault": down,
     }
     result = simulate(load_scenario("smoke", set=settings))
     stale, kept = result.consensus.stale_blocks, result.consensus.committed_blocks
@@ -169,7 +224,7 @@ def test_a_fault_that_stops_nobody_is_no_pause() -> None:
     """Blocks come every 30 ms, with one replica of four cut off as without."""
     away = {"kind": "partition", "target": "replica/3", "window_s": [0.5, 0.7]}
     text = answer(run_matrix("pbft", constant(4, 10), 0.72, fault=[away], consensus={"delta_ms": 500})).text
-    assert text.endswith("- Despite the faults, new blocks were committed at the usual pace all the time.")
+    assert text.endswith("- The faults did not interrupt the commits of new blocks.")
 
 
 def test_a_fault_that_lasts_for_most_of_a_run_is_a_pause() -> None:
@@ -179,7 +234,7 @@ def test_a_fault_that_lasts_for_most_of_a_run_is_a_pause() -> None:
     assert has_stalled(result)
     longer = run_matrix("pbft", constant(4, 10), result.outcome.needed_s, fault=[away])
     assert answer(longer).headline.startswith("The chain stalled for ")
-    assert 'the fault "partition" on replicas 2 and 3 was active' in answer(longer).headline
+    assert "a partition cut off replicas 2 and 3" in answer(longer).headline
     assert has_stalled(longer)
 
 
@@ -277,8 +332,8 @@ def test_all_is_processors_where_no_message_takes_time() -> None:
 
 
 def test_timeouts_are_told_apart() -> None:
-    crash = {"kind": "crash", "target": "replica/2", "window_s": [0]}
-    found = finality_parts(run_matrix("hotstuff", constant(5, 10), 3.0, fault=[crash], consensus={"delta_ms": 20}))
+    down = {"kind": "crash", "target": "replica/2", "window_s": [0]}
+    found = finality_parts(run_matrix("hotstuff", constant(5, 10), 3.0, fault=[down], consensus={"delta_ms": 20}))
     assert found is not None
     assert found.timeouts > 10 > found.processors
 

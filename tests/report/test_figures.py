@@ -382,7 +382,7 @@ def test_the_same_run_gives_the_same_bytes_and_no_warning_without_a_home(tmp_pat
 @pytest.mark.validate
 def test_notebooks_show_the_answer_a_table_and_a_figure() -> None:
     html = run_of("demo")._repr_html_()
-    assert "Median " in html[html.index("<h1") :][:30]
+    assert "<p>Median finality is" in html
     assert "<td>Finality</td>" in html
     assert html.count("<img ") == 1
     assert run_of("demo").plot.finality()._repr_png_()[0].startswith(b"\x89PNG")

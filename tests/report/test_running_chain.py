@@ -143,7 +143,7 @@ def test_a_rate_is_not_rounded_to_an_end_of_its_interval():
 def test_a_study_shows_what_the_shortest_slot_loses(tmp_path):
     late = ETHEREUM.changed({"consensus.parameters.publish_ms": 1100}).load()
     vary = {"consensus.parameters.slot_ms": [4000, 12000]}
-    findings = run_study(late, vary=vary, repeat=2, workers=1, out=tmp_path)._findings
+    findings = run_study(late, vary=vary, repeat=3, workers=1, out=tmp_path)._findings
     assert findings.metric == "running.finality_ms.p50"
     assert make_tables(findings)[0].header[2:4] == ["Stale rate (%)", "Share of wrong votes (%)"]
     assert "consensus.heads.wrong_vote_share" in {each.metric for each in findings.contrasts}

@@ -302,7 +302,7 @@ def test_forks_of_the_lead_in_and_of_the_window_add_up(consensus):
 def test_a_stored_window_keeps_its_period_and_dates(tmp_path, capsys):
     (file := tmp_path / "window.toml").write_text(make_scenario(IRIDIUM | {"at_s": 601}, set=SHORT).toml())
     assert main(["run", str(file), "--out", str(tmp_path / "run"), "--no-cross-check"]) == 0
-    assert "pbft, 2 s from 601 s of flight" in capsys.readouterr().out
+    assert "replicas, 2 s after 601 s of flight" in capsys.readouterr().out
     result = Result.read(tmp_path / "run")
     begin = (result.scenario.start + timedelta(seconds=598)).isoformat().replace("+00:00", "Z")
     document, satellite, *_ = czml_packets(result)

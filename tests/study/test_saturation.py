@@ -240,6 +240,7 @@ def test_an_offered_load_is_no_capacity(carry):
     findings = plan.analyse(run(plan.jobs(1)))
     assert findings.capacities[0].transactions_per_s is None
     assert "found no knee" in as_markdown(findings)
+    assert "its value is uncertain" in as_markdown(findings)
     assert "saturates" not in findings.verdict
 
 

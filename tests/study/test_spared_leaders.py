@@ -67,6 +67,12 @@ def test_a_spared_leader_beside_leaders_in_turn_is_ranked_with_a_note():
     assert (caveat.variants, caveat.comparable) == (["b"], True)
 
 
+@pytest.mark.parametrize(("hits", "noted"), [("SSSSS", [["b"]]), ("SSHSS", [])])
+def test_a_drawn_target_that_always_spared_the_leader_is_noted(hits, noted):
+    _, notes = compared(("RRRRR", hits), targets=("01234", "01234"))
+    assert [each.variants for each in notes] == noted
+
+
 def test_the_answer_and_the_warnings_tell_of_a_spared_leader_also_for_another_metric(tmp_path):
     scenario = lab(fault("replica/2"), protocol="raft", duration_s=2.0)
     protocols = {"consensus.protocol": ["raft", "jolteon"]}

@@ -106,7 +106,7 @@ def test_a_measured_caveat_replaces_the_guess_and_the_metrics_stay():
     assert result.cross_check.tuned.block.ratio == pytest.approx(1, rel=0.1)
     assert result.cross_check.full.mean_delay_ratio == pytest.approx(7, rel=0.1)
     estimate = result.cross_check.full.block.estimate
-    assert f"to 90 % of the replicas would be about {estimate}, or " in answer(result).details[-1]
+    assert f"to 90 % of the replicas would be about {estimate} instead of " in answer(result).details[-1]
 
 
 def test_forks_are_judged_also_by_the_blocks_of_a_slow_minority():
@@ -252,7 +252,7 @@ def test_an_estimate_is_the_last_line_and_the_same_under_any_headline():
     check = CrossCheck(full=Rerun(name="TCP", settings=["network.model=full"], blocks=6, block=block))
     result = msgspec.structs.replace(run_matrix("pbft", constant(4, 10), 0.1), cross_check=check)
     estimate = (
-        "\n- This run has no queues at links. With TCP, median finality would be about 90 ms."
+        "\n- This run has no queues at links. With TCP, median finality would be about 90 ms instead of 30 ms."
         "\n  To run that: --set network.model=full"
     )
     assert answer(result).text.endswith(estimate)
@@ -502,7 +502,7 @@ def test_a_run_that_slow_start_decides_gives_both_figures_and_the_option(tables,
     default, tuned = Result.read("default"), Result.read("tuned")
     estimate = default.cross_check.tuned.block
     assert estimate.estimate_ms == pytest.approx(tuned.running.finality_ms.p50, rel=0.1)
-    assert f"With tuned TCP, median finality would be about {estimate.estimate}." in " ".join(out.split())
+    assert f"With tuned TCP, median finality would be about {estimate.estimate} instead of" in " ".join(out.split())
     assert (kinds(default), tuned.cross_check) == (["slow_start"], None)
 
 

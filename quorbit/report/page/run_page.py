@@ -30,7 +30,7 @@ from quorbit.report.run_tables import cells, facts_table, head, times_table
 from quorbit.report.stall_sentences import find_stall, has_stalled, is_long_pause
 from quorbit.report.stored_report_parts import failure_excerpt, finality_parts_ms
 from quorbit.report.summary import count_checks, describe_setup, untold_invalidity
-from quorbit.report.time_sentences import client_wait_parts
+from quorbit.report.time_sentences import client_wait_parts, describe_lost_transactions
 from quorbit.result.outcome import SPLIT, UNEVEN
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions import list_assumptions
@@ -171,7 +171,8 @@ def _header_context(result: Result) -> dict[str, Any]:
     """Return the template variables for the top of the page: title, question, verdict and warnings."""
     scenario, safety = result.scenario, result.safety
     no_blocks = [] if len(result.blocks) else ["No block was proposed in this run, so there are no figures of blocks."]
-    is_troubled = has_stalled(result) or has_reversals(result)
+    loses_transactions = any(describe_lost_transactions(result))
+    is_troubled = has_stalled(result) or has_reversals(result) or loses_transactions
     return {
         "title": scenario.title or scenario.consensus.protocol,
         "question": scenario.question or scenario.title,
@@ -180,7 +181,10 @@ def _header_context(result: Result) -> dict[str, Any]:
         "verdict": _verdict(result),
         "passed": count_checks(result),
         "long_stall": is_long_pause(result) or find_stall(result) is not None or result.outcome.is_interrupted,
-        "uneven": result.outcome.kind in (SPLIT, UNEVEN) or has_reversals(result) or shows_overload(result),
+        "uneven": result.outcome.kind in (SPLIT, UNEVEN)
+        or has_reversals(result)
+        or shows_overload(result)
+        or loses_transactions,
         "violated": bool(safety.violations),
         "violations": other_violations(result),
         "cross_check": summarise_cross_check(result),

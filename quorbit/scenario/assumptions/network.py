@@ -497,7 +497,8 @@ def _describe_queues(scenario: Scenario) -> str:
 def _describe_transport(scenario: Scenario) -> str:
     transport = scenario.network.transport
     if transport.kind == "none":
-        return "None: the network is ideal, without handshakes, slow start or retransmissions."
+        network = "lost messages stay lost" if scenario.network.loss else "the network is ideal"
+        return f"None: {network}, without handshakes, slow start or retransmissions."
     kind, control = (label_of(f"network.transport.{key}").value(getattr(transport, key)) for key in ("kind", "control"))
     restarts = transport.kind == "tcp" and transport.control != "bbr" and transport.restart_after_idle
     start = "warm, as after long use" if transport.warm else "cold, with a handshake"

@@ -110,20 +110,19 @@ def _wait_metrics(rows: Sequence[Row], metric: Metric) -> list[str]:
 
 
 def loss_metrics(rows: Sequence[Row], metric: str) -> list[str]:
-    """Return the losses that the time `metric` may hide: forks, and the longest stall under faults.
+    """Return the losses that a time or a stale rate, `metric`, may hide: forks, and the longest stall under faults.
 
     A latency covers only the blocks that were made, so a chain that stands still for half of a run may not move it.
     """
+    stall = [STALL] if any(map(_has_faults, rows)) else []
     if Metric(metric).label.unit != "ms":
-        return []
+        return stall if Metric(metric).key.startswith("consensus.stale_rate.") else []
     losses = []
     if any(WRONG_VOTES in row.numbers for row in rows):
         losses += [COUNTED_STALE, WRONG_VOTES]
     elif any(row.mined for row in rows):
         losses.append(COUNTED_STALE)
-    if any(map(_has_faults, rows)):
-        losses.append(STALL)
-    return losses
+    return [*losses, *stall]
 
 
 def _has_faults(row: Row) -> bool:

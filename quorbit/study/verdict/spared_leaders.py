@@ -1,4 +1,4 @@
-"""Notices that a fault on a numbered replica hit the leader in some variants, and spared it in others.
+"""Notices that a fault on some replicas hit the leader in some variants, and spared it in others.
 
 Losing a leader costs a timeout, and losing a follower almost nothing. Which of them has a given number is an accident,
 and says nothing about the variants.
@@ -22,14 +22,23 @@ _REMEDY: Final = 'To hit the leader in every run, use target = "leader".'
 
 
 def find_spared_leaders(runs: Mapping[str, Sequence[Row]], design: Design) -> Iterator[Caveat]:
-    """Yield at most one caveat for each fault target that all runs of several variants share."""
+    """Yield at most one caveat for each fault target that all runs of several variants share, and for drawn ones."""
     hits: dict[str, dict[str, list[bool | None]]] = {}
+    drawn: dict[str, list[bool | None]] = {}
     for name, rows in runs.items():
-        for target in rows[0].leader_hits if rows else ():
-            if all(target in row.leader_hits for row in rows):  # one that each repetition draws favours no variant
-                hits.setdefault(target, {})[name] = [row.leader_hits[target] for row in rows]
+        shared = [target for target in (rows[0].leader_hits if rows else ()) if _is_shared(target, rows)]
+        for target in shared:
+            hits.setdefault(target, {})[name] = [row.leader_hits[target] for row in rows]
+        for row in () if shared else rows:
+            drawn.setdefault(name, []).extend(row.leader_hits.values())
     for target, by_variant in hits.items():
         yield from _compare_hits(target, by_variant, design)
+    # A drawn target favours no variant with a stable leader over another, but a few draws may all miss the leader.
+    yield from _find_never_hit("the drawn target", {name: some for name, some in drawn.items() if some})
+
+
+def _is_shared(target: str, rows: Sequence[Row]) -> bool:
+    return all(target in row.leader_hits for row in rows)
 
 
 def _compare_hits(target: str, hits: Mapping[str, Sequence[bool | None]], design: Design) -> Iterator[Caveat]:
@@ -50,8 +59,15 @@ def _compare_hits(target: str, hits: Mapping[str, Sequence[bool | None]], design
         text = f"When the first fault began, the target {target} had the lead in {', but in '.join(counts)}. {_REMEDY}"
         clause = f"the fault's target {target} had the lead more often in some variants than in others"
         yield Caveat(SPARED_LEADER, list(hits), clause, text, comparable=is_random)
-    elif len(known) < len(hits) and not shares[most]:
+    elif not shares[most]:
+        yield from _find_never_hit(f"the target {target}", hits)
+
+
+def _find_never_hit(target: str, hits: Mapping[str, Sequence[bool | None]]) -> Iterator[Caveat]:
+    """Yield a caveat on the variants that never lost their stable leader, if others have none."""
+    spared = [name for name, some in hits.items() if False in some and True not in some]
+    if spared and any(set(some) == {None} for some in hits.values()):
         # That is the price of leading in turn, so the ranking holds. But it is no comparison of losing a leader.
-        clause = f"the target {target} was not the leader when the first fault began"
+        clause = f"{target} was not the leader when the first fault began"
         text = f"T{clause[1:]}, whereas other variants have no stable leader. {_REMEDY}"
-        yield Caveat(SPARED_LEADER, list(known), clause, text, comparable=True)
+        yield Caveat(SPARED_LEADER, spared, clause, text, comparable=True)

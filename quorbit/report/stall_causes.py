@@ -1,0 +1,97 @@
+"""Puts into words what a run recorded during a stall: a lost quorum, faults, lost messages and timeouts."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from quorbit.network.arrays import SECOND_NS
+from quorbit.network.delivery.faults import Duplicate, Partition
+from quorbit.report.number_format import counted, format_percent, format_seconds, name_targets, named_replicas
+from quorbit.scenario.fault_kinds import FAULTS
+
+if TYPE_CHECKING:
+    from quorbit.result.model import FaultReport, Result
+
+MOST_FAULTS: Final = 2
+"""Number of faults, other than crashes, that are named."""
+
+
+def list_causes(result: Result, begin_ns: int, end_ns: int, usual_ns: int) -> list[str]:
+    """Return a clause for each possible cause of a stall, in a chain whose blocks usually take `usual_ns`."""
+    # Blocks that were under way when a fault ended may still become final before the chain stalls.
+    since_ns = begin_ns - usual_ns
+    causes = [*_describe_crashes(result, since_ns, end_ns)]
+    if 2 * sum(last - first for first, last in _find_quorum_gaps_ns(result, since_ns, end_ns)) > end_ns - begin_ns:
+        return causes
+    others = [each for each in find_faults(result, since_ns, end_ns) if not FAULTS[each.kind].stops_nodes]
+    causes += map(describe_fault, others[:MOST_FAULTS])
+    if unnamed := others[MOST_FAULTS:]:
+        causes.append(f"{counted(len(unnamed), 'more fault')} struck")
+    if loss := result.scenario.network.loss:
+        sent = "messages" if result.scenario.network.transport.kind == "none" else "packets"
+        causes.append(f"the network lost {format_percent(loss)} of its {sent}")
+    if views := _count_timeouts(result, begin_ns, end_ns):
+        causes.append(f"{counted(views, 'view')} timed out")
+    return causes
+
+
+def find_faults(result: Result, since_ns: int, end_ns: int) -> list[FaultReport]:
+    """Return the faults that were active between two times, had an effect, and can hold a block up."""
+    found = []
+    for fault in result.active_faults:
+        times_s = fault.times_s(math.inf)
+        overlaps = any(first_s * SECOND_NS < end_ns and since_ns < last_s * SECOND_NS for first_s, last_s in times_s)
+        if overlaps and fault.effect.count and fault.kind != Duplicate.name:
+            found.append(fault)
+    return found
+
+
+def describe_fault(fault: FaultReport) -> str:
+    targets = "all replicas" if list(fault.target) == ["all"] else name_targets(fault.target)
+    if fault.kind == Partition.name:
+        return f"a partition cut off {targets}"
+    if FAULTS[fault.kind].stops_nodes:
+        return f"{targets} went down"
+    return f'the fault "{fault.behaviour or fault.kind}" hit {targets}'
+
+
+def _describe_crashes(result: Result, since_ns: int, end_ns: int) -> Iterator[str]:
+    if gaps_ns := _find_quorum_gaps_ns(result, since_ns, end_ns):
+        down = len(_find_down(result, gaps_ns[0][0], gaps_ns[-1][1]))
+        lacked = format_seconds(sum(last - first for first, last in gaps_ns) / SECOND_NS, 0.01)
+        yield f"{down:,} of {result.committee_size:,} replicas {_were(down)} down, which left no quorum for {lacked}"
+    elif replicas := _find_down(result, since_ns, end_ns):
+        yield f"{named_replicas(replicas)} {_were(len(replicas))} down"
+
+
+def _find_quorum_gaps_ns(result: Result, since_ns: int, end_ns: int) -> list[tuple[int, int]]:
+    """Return the parts of a period in which too few replicas were up for a quorum."""
+    downtime, found = result.consensus.downtime, []
+    for first_s, last_s in (downtime and downtime.quorum_gaps_s) or ():
+        first_ns, last_ns = max(since_ns, round(first_s * SECOND_NS)), min(end_ns, round(last_s * SECOND_NS))
+        if first_ns < last_ns:
+            found.append((first_ns, last_ns))
+    return found
+
+
+def _find_down(result: Result, since_ns: int, end_ns: int) -> set[int]:
+    """Return the replicas that were down at some time between the two."""
+    down: set[int] = set()
+    for each in result.events.select(["at_ns", "event", "replica"]).to_pylist():
+        if each["event"] == "crash" and each["at_ns"] < end_ns:
+            down.add(each["replica"])
+        elif each["event"] == "restart" and each["at_ns"] <= since_ns:
+            down.discard(each["replica"])
+    return down
+
+
+def _count_timeouts(result: Result, begin_ns: int, end_ns: int) -> int:
+    events = result.events.select(["at_ns", "event", "view"]).to_pylist()
+    changes = [each for each in events if each["event"] == "view change"]
+    return len({each["view"] for each in changes if begin_ns <= each["at_ns"] < end_ns})
+
+
+def _were(count: int) -> str:
+    return "was" if count == 1 else "were"
