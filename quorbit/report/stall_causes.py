@@ -1,9 +1,9 @@
-"""Puts into words what a run recorded during a stall: a lost quorum, faults, lost messages and timeouts."""
+"""Puts into words what may have held a chain up: a lost quorum, faults, lost messages and timeouts."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 from quorbit.network.arrays import SECOND_NS
@@ -25,16 +25,37 @@ def list_causes(result: Result, begin_ns: int, end_ns: int, usual_ns: int) -> li
     causes = [*_describe_crashes(result, since_ns, end_ns)]
     if 2 * sum(last - first for first, last in _find_quorum_gaps_ns(result, since_ns, end_ns)) > end_ns - begin_ns:
         return causes
-    others = [each for each in find_faults(result, since_ns, end_ns) if not FAULTS[each.kind].stops_nodes]
-    causes += map(describe_fault, others[:MOST_FAULTS])
-    if unnamed := others[MOST_FAULTS:]:
-        causes.append(f"{counted(len(unnamed), 'more fault')} struck")
-    if loss := result.scenario.network.loss:
-        sent = "messages" if result.scenario.network.transport.kind == "none" else "packets"
-        causes.append(f"the network lost {format_percent(loss)} of its {sent}")
+    causes += _describe_disturbances(result, since_ns, end_ns)
     if views := _count_timeouts(result, begin_ns, end_ns):
         causes.append(f"{counted(views, 'view')} timed out")
     return causes
+
+
+def list_lasting_causes(result: Result) -> list[str]:
+    """Return a clause for each possible cause of timeouts throughout a run."""
+    end_ns = round(result.engine.virtual_s * SECOND_NS)
+    causes = [*_describe_crashes(result, 0, end_ns), *_describe_disturbances(result, 0, end_ns)]
+    if result.outcome.needed_timeout_ms is not None:
+        causes.append("blocks took longer than the timeout allows")
+    return causes
+
+
+def join_causes(causes: Sequence[str]) -> str:
+    """Return the end of a sentence, such as ": replica 2 was down, and 1 view timed out"."""
+    if len(causes) < 2:
+        return "".join(f": {each}" for each in causes)
+    return f": {', '.join(causes[:-1])}, and {causes[-1]}"
+
+
+def _describe_disturbances(result: Result, since_ns: int, end_ns: int) -> Iterator[str]:
+    """Name the faults between two times, other than crashes, and the network's own loss."""
+    faults = [each for each in find_faults(result, since_ns, end_ns) if not FAULTS[each.kind].stops_nodes]
+    yield from map(describe_fault, faults[:MOST_FAULTS])
+    if unnamed := faults[MOST_FAULTS:]:
+        yield f"{counted(len(unnamed), 'more fault')} struck"
+    if loss := result.scenario.network.loss:
+        sent = "messages" if result.scenario.network.transport.kind == "none" else "packets"
+        yield f"the network lost {format_percent(loss)} of its {sent}"
 
 
 def find_faults(result: Result, since_ns: int, end_ns: int) -> list[FaultReport]:

@@ -7,14 +7,25 @@ from collections.abc import Iterator
 from statistics import fmean, median
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from quorbit.diagnosis.timeout_advice import FEW_PER_BLOCK, FEW_VIEW_CHANGES
 from quorbit.measure import pauses
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS
 from quorbit.report.line import Line
 from quorbit.report.number_format import counted, format_seconds, time_text
-from quorbit.report.stall_causes import MOST_FAULTS, describe_fault, find_faults, list_causes
+from quorbit.report.stall_causes import (
+    MOST_FAULTS,
+    describe_fault,
+    find_faults,
+    join_causes,
+    list_causes,
+    list_lasting_causes,
+)
+from quorbit.report.time_sentences import describe_length
+from quorbit.result.outcome import SPLIT
 from quorbit.scenario.shared_parameters import waits_for_transactions
+from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
@@ -48,9 +59,11 @@ class Stall(NamedTuple):
 
 
 def find_stall(result: Result) -> Stall | None:
-    """Return the stalls of a chain that went on, or None."""
+    """Return the stalls that a chain came out of, or None. The outcome tells of a last pause that did not end."""
     finality_ms, found = result.running.finality_ms, _list_pauses(result)
-    if finality_ms is None or result.outcome.is_interrupted or len(found) < 2:
+    if result.outcome.ends_in_pause and found:
+        found.remove(max(found, key=lambda each: each.begin_ns))
+    if finality_ms is None or result.outcome.kind == SPLIT or len(found) < 2:
         return None
     others_ns = [each.length_ns for each in found[1:]]
     if result.consensus.reversals is None:
@@ -83,15 +96,28 @@ def _is_idle(result: Result, pause: Pause) -> bool:
 
 
 def describe_stall(result: Result, stall: Stall) -> Iterator[Line]:
-    longest, cause = stall.pauses[0], ""
-    if stall.causes:
-        *others, last = stall.causes
-        cause = f": {', '.join(others)}, and {last}" if others else f": {last}"
-    since = _since(result, longest.begin_ns)
-    yield Line("The chain ", f"stalled for {_seconds(longest.length_ns)}", f", {since}{cause}.")
-    if len(stall.pauses) > 1:
-        together = _seconds(sum(each.length_ns for each in stall.pauses))
-        yield Line(f"In all, the chain stalled {len(stall.pauses):,} times, for {together} together.")
+    longest = stall.pauses[0]
+    length, when = _seconds(longest.length_ns), f", {_since(result, longest.begin_ns)}{join_causes(stall.causes)}."
+    subject = "Before its last commit, the chain " if result.outcome.ends_in_pause else "The chain "
+    if len(stall.pauses) == 1:
+        yield Line(subject, f"stalled for {length}", when)
+        return
+    together = _seconds(sum(each.length_ns for each in stall.pauses))
+    pauses_of = f" of the run's {describe_length(result)}, in {len(stall.pauses):,} long pauses between commits."
+    yield Line(subject, f"stalled for {together}", pauses_of)
+    yield Line(f"The longest stall lasted {length}{when}")
+
+
+def describe_timeouts(result: Result) -> Line:
+    """Count the views that timed out in a run without a stall, with their possible causes if they are many."""
+    timeouts = counted(result.consensus.view_changes, "view")
+    blocks = counted(result.consensus.committed_blocks, "block")
+    causes = list_lasting_causes(result) if has_many_timeouts(result) else []
+    return Line("", f"{timeouts} timed out", f", and {blocks} became final{join_causes(causes)}.")
+
+
+def has_many_timeouts(result: Result) -> bool:
+    return result.consensus.view_changes >= max(FEW_VIEW_CHANGES, FEW_PER_BLOCK * result.consensus.committed_blocks)
 
 
 def describe_pauses(result: Result) -> Iterator[Line]:
@@ -108,7 +134,7 @@ def describe_pauses(result: Result) -> Iterator[Line]:
         longest = _list_pauses(result)[0]
         since = _since(result, longest.begin_ns)
         yield Line(f"The longest pause between commits was {_seconds(longest.length_ns)}, {since}.")
-    else:
+    elif not result.consensus.view_changes:
         yield Line("The faults did not interrupt the commits of new blocks.")
 
 
@@ -117,7 +143,7 @@ def _describe_faults_of_miners(result: Result) -> Iterator[Line]:
     faults = find_faults(result, 0, round(result.engine.virtual_s * SECOND_NS))
     costs = [(each.recovery.lost_blocks, each) for each in faults if each.recovery and len(each.times_s(0)) == 1]
     for lost, fault in sorted(costs, key=lambda each: -each[0])[:MOST_FAULTS]:
-        begin, end = (format_seconds(time_s, 0.01) for time_s in fault.times_s(0)[0])
+        begin, end = (format_duration(time_s) for time_s in fault.times_s(0)[0])
         stale = f"{counted(lost, 'block') if lost else 'no block'} of that time went stale"
         yield Line(f"From {begin} to {end}, {describe_fault(fault)}, and {stale}.")
 
@@ -134,6 +160,8 @@ def has_stalled(result: Result) -> bool:
     """Return True if a run finalised no block or no transaction, was overloaded, stopped, or was stalled by a fault."""
     workload = result.workload
     if result.running.finality_ms is None or (workload.submitted and result.running.transaction_latency_ms is None):
+        return True
+    if has_many_timeouts(result):
         return True
     if workload.stable is False or result.outcome.is_interrupted or is_long_pause(result) or find_stall(result):
         return True
@@ -164,11 +192,12 @@ def _has_notable_pause(result: Result) -> bool:
 
 
 def _since(result: Result, begin_ns: int) -> str:
-    """Give a time on the clock of the faults and the trace, which starts before the period that the heading gives."""
-    since = f"from {_seconds(begin_ns)} on"
-    if lead_in_s := result.engine.lead_in_s:
-        since += f" (counting the lead-in of {format_seconds(lead_in_s, 0.01)})"
-    return since
+    """Give a time on the clock of the faults' windows, which includes the lead-in. A run with `at_s` has none."""
+    lead_in_s = result.engine.lead_in_s or 0.0
+    if result.scenario.at_s:
+        return f"from {_seconds(max(0, begin_ns - round(lead_in_s * SECOND_NS)))} into the window"
+    remark = f" (counting the lead-in of {format_seconds(lead_in_s, 0.01)})" if lead_in_s else ""
+    return f"from {_seconds(begin_ns)} on{remark}"
 
 
 def _seconds(time_ns: int) -> str:

@@ -123,8 +123,8 @@ def test_stalls_that_recur_are_counted() -> None:
     """Each turn of the crashed replica costs two timeouts, and no quorum is lost."""
     down = {"kind": "crash", "target": "replica/2", "window_s": [0]}
     found = answer(run_matrix("jolteon", constant(10, 10), 2.0, fault=[down], consensus={"delta_ms": 20}))
-    assert found.headline.endswith(" on: replica 2 was down, and 2 views timed out.")
-    assert found.details[0].startswith("In all, the chain stalled 4 times, for ")
+    assert re.fullmatch(r"The chain stalled for 1\.\d+ s of the run's 2 s, in 4 long pauses .*", found.headline)
+    assert re.fullmatch(r"The longest stall .* on: replica 2 was down, and 2 views timed out\.", found.details[0])
 
 
 def crash(targets, *window_s, **more):
@@ -160,7 +160,7 @@ def test_a_quiet_chain_has_stalled_only_if_transactions_waited(faults, stalls):
 )
 def test_a_stall_has_the_causes_of_its_own_time(faults, cause):
     result = run_matrix("jolteon", constant(4, 10), 2.9, fault=faults, consensus={"delta_ms": 20})
-    assert answer(result).headline.endswith(f" on: {cause}")
+    assert f" on: {cause}\n" in answer(result).text
 
 
 @pytest.mark.parametrize(
@@ -178,6 +178,18 @@ def test_the_answer_of_miners_tells_of_their_faults(fault, told):
     consensus = {"parameters": {"block_interval_s": 0.1, "confirmations": 30 if fault["kind"] == "partition" else 2}}
     result = run_matrix("longest_chain", constant(4, 1), 12.0, fault=[fault], consensus=consensus)
     assert re.match(told, answer(result).text, re.DOTALL)
+
+
+def test_a_stall_before_a_stop_is_told_too():
+    faults = [crash([2, 3], 0.2, 0.7), crash([2, 3], 1.5)]
+    found = answer(run_matrix("pbft", constant(4, 10), 3, fault=faults, consensus={"delta_ms": 20}))
+    assert found.headline.startswith("The chain stopped after 1.")
+    assert found.details[1].startswith("Before its last commit, the chain stalled for 0.")
+
+
+def test_timeouts_that_slow_every_block_come_first():
+    found = answer(run_matrix("hotstuff", constant(5, 10), 3.0, fault=[crash([2], 0)], consensus={"delta_ms": 20}))
+    assert re.fullmatch(r"\d+ views timed out, and \d+ blocks became final: replica 2 was down\.", found.headline)
 
 
 def test_a_client_that_never_gets_through_comes_before_the_latency():
