@@ -387,6 +387,9 @@ class ChainedReplica(ChainReplica):
         if proof is not None:
             self._enter(View(proof.view + 1), proof)
         if timeout.view < self.view:
+            if self._seat.keeps_leader and timeout.view and high.view < self.high.view:
+                # No other leader will bring the sender up to date. A timeout of view 0 only carries the certificates.
+                self.emit(Send(sender, self._timeout(View(0))))
             return
         certificate = self._timeouts.add(sender, timeout)
         if certificate is not None:

@@ -231,6 +231,17 @@ def test_the_first_leader_after_a_timeout_stays_too(protocol: str) -> None:
     assert result.replicas["final_blocks"][2].as_py() > 15
 
 
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("protocol", ["jolteon", "hotstuff", "hotstuff2"])
+def test_a_replica_that_the_leader_shuns_catches_up_through_the_others(protocol: str) -> None:
+    shun = {"kind": "byzantine", "behaviour": "withhold_block", "target": "replica/1", "victims": ["replica/2"]}
+    result = simulate(staying(protocol, duration_s=1, fault=[shun]))
+    committed = result.arrivals.filter(result.arrivals["committed_ns"].is_valid())["replica"].to_pylist()
+    assert result.ok
+    assert leaders_of(result) == [1]
+    assert committed.count(2) > committed.count(0) / 2 > 15
+
+
 def test_a_replica_that_missed_a_proposal_still_knows_the_leader_that_stays() -> None:
     first, second = (replace(block, proposer=ReplicaId(1)) for block in chain(2))
     second = replace(second, parent=first.id)
