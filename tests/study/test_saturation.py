@@ -272,6 +272,16 @@ def test_batches_are_never_overloaded_in_a_run_that_counts_blocks():
     assert capacity.transactions_per_s == pytest.approx(500, rel=0.15)
 
 
+def test_a_fault_that_ends_does_not_set_the_knee():
+    def carry(job, rate):
+        """Nothing is committed from 5 to 15 s, which the last two thirds of a short run include."""
+        share = 1 - max(0, 15 - max(5, job.scenario.duration_s / 3)) / (job.scenario.duration_s * 2 / 3)
+        return min(rate, 100 * share)
+
+    crash = 'fault=[{kind="crash", target="replica/0", window_s=[5, 15]}]'
+    assert _capacity_with(carry, crash).transactions_per_s == pytest.approx(100, rel=0.05)
+
+
 def test_no_warning_names_comparisons_that_are_not_shown():
     plan, run = _plan_with(lambda job, rate: (min(rate, 100), {LATENCY: 50 + rate * job.repetition % 97}), repeat=3)
     rows = run([job for number in (1, 2, 3) for job in plan.jobs(number)])

@@ -30,6 +30,8 @@ _SHORT_STEP: Final = 1.4
 """The factor between a load and the next, if the knee is probably near."""
 _FIRST_S: Final = 1.0
 """The first length of runs in seconds for a scenario that counts blocks."""
+_PAST_FAULTS: Final = 4
+"""Runs last this many times as long as their faults need to begin and end. The first third of a run does not count."""
 _MARGIN: Final = 1.2
 """Runs are lengthened by this factor more than they lack, so that the next one does not lack a little again."""
 
@@ -96,6 +98,7 @@ class Knee:
 
 def search_knee(scenario: Scenario) -> Search[Knee]:
     """Search for the highest load that a scenario carries."""
+    scenario = _outlast_faults(scenario)
     longest_s = scenario.duration_s * (1 if scenario.duration_blocks else MOST_STRETCH)
     if can_fill_blocks(scenario):
         steady, full = yield from _fill_blocks_until_steady(scenario)
@@ -107,6 +110,15 @@ def search_knee(scenario: Scenario) -> Search[Knee]:
     in_seconds = scenario.model_copy(update={"duration_blocks": None})
     rate = max(offered_rate(scenario), LEAST_TRANSACTIONS / shortest_s)
     return (yield from close_in(in_seconds, Lengths(shortest_s, longest_s), rate, WIDE_STEP))
+
+
+def _outlast_faults(scenario: Scenario) -> Scenario:
+    """Lengthen a scenario in seconds, so that a fault which begins or ends only once does not decide the knee."""
+    last_s = max((max(each.window_s) for each in scenario.active_faults if not each.recurs), default=0.0)
+    needed_s = _PAST_FAULTS * min(last_s, scenario.duration_s)
+    if scenario.duration_blocks or needed_s <= scenario.duration_s:
+        return scenario
+    return scenario.model_copy(update={"duration_s": needed_s})
 
 
 def close_in(scenario: Scenario, lengths: Lengths, first_rate: float, growth: float = _SHORT_STEP) -> Search[Knee]:
