@@ -110,15 +110,14 @@ class Panel:
         drawn = self._places_of_family(unit)
         all_series = self._list_series(line=design.axis.numeric)
         hides_bars = self.findings.x is None and len(all_series) <= 4 and self.findings.repetitions > 1
+        dodge_pt = 0.0
+        if hides_bars:
+            dodge_pt = DODGE_WITH_DOTS_PT if self.runs else DODGE_PT
         if self.runs:
-            _widen_margins(axes, DODGE_WITH_DOTS_PT * hides_bars * (len(all_series) - 1) / 2 + 2 * BESIDE_PT)
+            _widen_margins(axes, dodge_pt * (len(all_series) - 1) / 2 + 2 * BESIDE_PT)
         for index, series in enumerate(all_series):
             ys, points = _read_places(series.measure, unit.size), series.measure.points
-            shift_pt = (
-                (DODGE_WITH_DOTS_PT if self.runs else DODGE_PT) * (index - (len(all_series) - 1) / 2)
-                if hides_bars
-                else 0.0
-            )
+            shift_pt = dodge_pt * (index - (len(all_series) - 1) / 2)
             places = {name: (xs[name], ys[name]) for name in series.variants if name in xs and name in ys}
             self._draw_series(series, places, shift_pt, _join(series, {name: y[0] for name, y in ys.items()}, xs))
             self._draw_dots_on_curve(series, xs, unit, shift_pt)
@@ -178,7 +177,11 @@ class Panel:
         return [place for each in self._family() for place in _read_places(each, unit.size).values()]
 
     def _dots_of_family(self, unit: DisplayUnit) -> list[float]:
-        return [dot for each in self._family() for name in self.runs for dot in values_of(self.runs, name, each, unit)]
+        dots = []
+        for measure in self._family():
+            for name in self.runs:
+                dots += values_of(self.runs, name, measure, unit)
+        return dots
 
     def _family(self) -> list[Measure]:
         family = family_of(Metric(next(iter(self.measures.values())).metric))

@@ -99,12 +99,7 @@ class Curves:
 
     def sweep_with_loads(self) -> Sweep:
         """Return the sweep in which each variant runs at each of the `LOADS`, relative to the repetition's knee."""
-        own = {
-            number: {
-                _name_load(name, share): knee.scenario_at(share) for name, knee in knees.items() for share in LOADS
-            }
-            for number, knees in self.knees.items()
-        }
+        own = {number: _at_each_load(knees) for number, knees in self.knees.items()}
         finish = {_name_load(name, share): each for name, each in (self.sweep.finish or {}).items() for share in LOADS}
         return Sweep(own[1], self.sweep.over, finish or None, own)
 
@@ -121,6 +116,10 @@ class Curves:
                 values[_name_load(name, share)] = {**old.values.get(name, {}), RATE: repr(float(f"{rate:.6g}"))}
         factors = [*(old.factors[index] for index in kept), Factor("load", label, levels, numeric=True)]
         return Design(factors, indices, values, main=len(kept))
+
+
+def _at_each_load(knees: Mapping[str, Knee]) -> dict[str, Scenario]:
+    return {_name_load(name, share): knee.scenario_at(share) for name, knee in knees.items() for share in LOADS}
 
 
 def _name_load(variant: str, share: float) -> str:
