@@ -282,6 +282,15 @@ def test_a_fault_that_ends_does_not_set_the_knee():
     assert _capacity_with(carry, crash).transactions_per_s == pytest.approx(100, rel=0.05)
 
 
+def test_a_fault_that_covers_the_written_run_sets_the_knee():
+    def carry(job, rate):
+        end_s = job.scenario.fault[0].end_s
+        return min(rate, 100 if end_s and end_s < job.scenario.duration_s else 10)
+
+    crash = 'fault=[{kind="crash", target="replica/0", window_s=[0, 20]}]'
+    assert _capacity_with(carry, crash).transactions_per_s == pytest.approx(10, rel=0.05)
+
+
 def test_no_warning_names_comparisons_that_are_not_shown():
     plan, run = _plan_with(lambda job, rate: (min(rate, 100), {LATENCY: 50 + rate * job.repetition % 97}), repeat=3)
     rows = run([job for number in (1, 2, 3) for job in plan.jobs(number)])

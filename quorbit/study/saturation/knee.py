@@ -12,7 +12,7 @@ from collections.abc import Generator
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias, TypeVar
 
-from quorbit.scenario import Scenario
+from quorbit.scenario import Fault, Scenario
 from quorbit.study.runs.row import Row
 from quorbit.study.saturation.bracket import ABOVE, WIDE_STEP, Bracket, Trial, throughput_of
 from quorbit.study.saturation.loads import can_fill_blocks, offered_rate, round_rate, with_full_blocks, with_load
@@ -113,12 +113,24 @@ def search_knee(scenario: Scenario) -> Search[Knee]:
 
 
 def _outlast_faults(scenario: Scenario) -> Scenario:
-    """Lengthen a scenario in seconds, so that a fault which begins or ends only once does not decide the knee."""
+    """Lengthen a scenario in seconds, so that a fault which begins or ends only once does not decide the knee.
+
+    A fault that lasts to the end of the written run lasts to the end of the longer ones too.
+    """
+    faults = tuple(_without_late_end(each, scenario.duration_s) for each in scenario.fault)
+    if faults != scenario.fault:
+        scenario = scenario.model_copy(update={"fault": faults})
     last_s = max((max(each.window_s) for each in scenario.active_faults if not each.recurs), default=0.0)
     needed_s = _PAST_FAULTS * min(last_s, scenario.duration_s)
     if scenario.duration_blocks or needed_s <= scenario.duration_s:
         return scenario
     return scenario.model_copy(update={"duration_s": needed_s})
+
+
+def _without_late_end(fault: Fault, duration_s: float) -> Fault:
+    if fault.every_s is not None or fault.end_s is None or fault.end_s < duration_s:
+        return fault
+    return fault.model_copy(update={"window_s": (fault.begin_s,)})
 
 
 def close_in(scenario: Scenario, lengths: Lengths, first_rate: float, growth: float = _SHORT_STEP) -> Search[Knee]:
