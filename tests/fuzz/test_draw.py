@@ -72,7 +72,7 @@ def test_together_they_try_everything(drawn: tuple[str, list[dict[str, Any]]]) -
     seen = Counter(fault.get("behaviour") for tables in scenarios for fault in tables["fault"])
     assert set(seen) - {None} == (set() if facts.crashes_only else menu)
     orders = {tables["consensus"].get("leaders", "in_turn") for tables in scenarios}
-    assert orders == {"in_turn", "recent_voters", "until_timeout"} if facts.recent_voters else {"in_turn"}
+    assert orders == ({"in_turn", "recent_voters", "until_timeout"} if facts.recent_voters else {"in_turn"})
     assert {"shell" in tables for tables in scenarios} == {True, False}
     models = {tables["network"].get("model", "latency") for tables in scenarios}
     assert models == {"latency", "links", "fixed", "uniform", "pairs"}
