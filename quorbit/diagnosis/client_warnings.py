@@ -47,6 +47,8 @@ def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], 
     n, found = setup.hosts, []
     for number, record in sorted(lanes.clients.items()):
         submitted = len(record.submitted_ns)
+        if not submitted:
+            continue
         missing = submitted - record.arrived
         due = bisect_right(record.submitted_ns, until_ns - setup.config.delta_ns)
         late = max(0, due - record.arrived - record.lost.total())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from bisect import bisect_left
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -32,6 +33,8 @@ class ClientMetrics(ReportPart, frozen=True, kw_only=True):
     were dropped or are still pending."""
     final_share: Annotated[float | None, MORE, AtMost(1.0)]
     """Share of these transactions that became final."""
+    unserved: bool = False
+    """True if none became final, although one had more time than any final transaction of the run took."""
     latency_ms: Annotated[Summary | None, Unit("ms"), LESS, _OF_ITS_OWN]
     """`running.transaction_latency_ms` of this client's transactions."""
     confirmation_ms: Annotated[Summary | None, Unit("ms"), LESS, _OF_ITS_OWN] = None
@@ -54,16 +57,21 @@ def measure_clients(
     latencies_ns = _split_by_client(final, metrics, lanes)
     confirmations_ns = _split_by_client(confirmed, metrics, lanes)
     unfinished = _count_unfinished(metrics.whole, lanes, endpoints, since_ns)
+    longest_ns = max((int(each.max()) for each in latencies_ns.values()), default=0)
+    due_ns = metrics.whole.duration_ns - longest_ns
     none = np.zeros(0, dtype=np.int64)
     found = {}
     for number, (client, endpoint) in enumerate(endpoints.items()):
         taken_ns = latencies_ns.get(client, none)
         submitted = len(taken_ns) + unfinished[client]
+        sent_ns = lanes.clients[client].submitted_ns
+        is_due = bisect_left(sent_ns, since_ns) < bisect_left(sent_ns, due_ns)
         found[str(number)] = ClientMetrics(
             client=number,
             at=endpoint,
             submitted=submitted,
             final_share=len(taken_ns) / submitted if submitted else None,
+            unserved=is_due and not len(taken_ns),
             latency_ms=summary(taken_ns / MS, digits=3),
             confirmation_ms=summary(confirmations_ns.get(client, none) / MS, digits=3),
         )
@@ -71,8 +79,8 @@ def measure_clients(
 
 
 def slowest_first(clients: Iterable[ClientMetrics]) -> list[ClientMetrics]:
-    """Order the clients that submitted anything by their median latency. One with nothing final is the slowest."""
-    active = [each for each in clients if each.submitted]
+    """Order the clients by their median latency, the unserved first. Those that sent too late to tell are left out."""
+    active = [each for each in clients if each.unserved or each.latency_ms is not None]
     return sorted(active, key=lambda each: -math.inf if each.latency_ms is None else -each.latency_ms.p50)
 
 

@@ -45,7 +45,7 @@ class RunningChain(ReportPart, frozen=True, kw_only=True):
     """The latency of each client, by the number of its `[[client]]` table. A study keeps the clients 0 to 99. Only with
     clients."""
     slowest_client: ClientMetrics | None = None
-    """The client with the highest median latency, or one of whose transactions none became final. Only with clients."""
+    """The client with the highest median latency, or one that is `unserved`. Only with clients."""
     depth: Annotated[int | None, Unit("blocks"), NEITHER] = None
     """Depth at which a block counts as final, itself included. It is a setting; only for longest chains."""
 

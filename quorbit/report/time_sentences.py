@@ -126,7 +126,7 @@ def describe_lost_transactions(result: Result) -> Iterator[Line]:
     if _dropped_share(result) >= TROUBLING_DROPS:
         yield _describe_drops(result)
     clients = (result.running.by_client or {}).values()
-    if unserved := [each for each in clients if each.submitted and each.latency_ms is None]:
+    if unserved := [each for each in clients if each.unserved]:
         names = in_short(unserved, MOST_UNSERVED, lambda each: f"{each.client} at {each.at}")
         yield Line("", "No transaction became final", f" for {'clients' if unserved[1:] else 'client'} {names}.")
 

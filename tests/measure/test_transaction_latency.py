@@ -8,6 +8,7 @@ import pytest
 from matplotlib.colors import to_hex
 
 from quorbit import Result, make_scenario, simulate
+from quorbit.report.answer import answer
 from quorbit.report.client_rows import client_rows
 from quorbit.report.figures.canvas import DIM, LOST
 from quorbit.report.run_tables import cells, facts_table
@@ -97,6 +98,15 @@ def test_each_client_has_its_own_latency():
     assert near.submitted + far.submitted + cut_off.submitted == result.workload.submitted
     assert (cut_off.latency_ms, cut_off.final_share) == (None, 0)
     assert result.running.slowest_client == cut_off
+
+
+def test_clients_that_sent_nothing_or_only_at_the_end_are_no_trouble():
+    result = run(duration_s=0.5, workload={}, client=[{"at": "lab/0", "transactions_per_s": 2}] * 40)
+    clients = result.running.by_client.values()
+    assert {bool(each.submitted) for each in clients if each.latency_ms is None} == {False, True}
+    assert result.running.slowest_client.latency_ms is not None
+    assert answer(result).headline.startswith("Median transaction latency is ")
+    assert not result.warnings
 
 
 def test_a_lead_in_does_not_count_for_a_client():
