@@ -35,7 +35,7 @@ IDLE_FACTOR: Final = 1.5
 _DROPS: Final = {
     "mempool_full": "a mempool was full",
     "no_route": "their client had no route to a replica",
-    "receiver_down": "their replica was down",
+    "receiver_down": "they were sent to a replica that was down",
     "loss": "the network lost them",
     "partition": "a partition cut them off",
     "fault_loss": "a fault lost them",

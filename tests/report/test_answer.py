@@ -197,7 +197,8 @@ def test_a_client_that_never_gets_through_comes_before_the_latency():
     tables = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 10}}
     tables["consensus"] = {"protocol": "pbft"}
     found = answer(simulate(make_scenario({**tables, "duration_s": 1, "client": clients, "fault": [crash([3], 0)]})))
-    assert re.fullmatch(r"Of all transactions, \S+ % were dropped, because their replica was down\.", found.headline)
+    cause = "they were sent to a replica that was down"
+    assert re.fullmatch(rf"Of all transactions, \S+ % were dropped, because {cause}\.", found.headline)
     assert found.details[0] == "No transaction became final for client 1 at lab/3."
 
 

@@ -247,6 +247,15 @@ def test_a_network_that_loses_messages_is_not_called_ideal():
     assert answer(msgspec.structs.replace(lossy, cross_check=check)).details[-1].startswith("This run loses messages")
 
 
+@pytest.mark.parametrize(("ratio", "end"), [(1.02, ", unless TCP is tuned."), (1.2, " (about 36 ms with tuned TCP).")])
+def test_tuned_tcp_gets_a_figure_only_if_that_differs_from_the_runs(ratio, end):
+    times = (ScaledTime(metric="running.finality_ms.p50", ratio=each, estimate_ms=30 * each) for each in (3, ratio))
+    full, tuned = (Rerun(name="TCP", settings=[], blocks=6, block=each) for each in times)
+    check = CrossCheck(adds_transport=True, full=full, tuned=tuned)
+    result = msgspec.structs.replace(run_matrix("pbft", constant(4, 10), 0.1), cross_check=check)
+    assert answer(result).details[-1].endswith(f"about 90 ms instead of 30 ms{end}")
+
+
 def test_an_estimate_is_the_last_line_and_the_same_under_any_headline():
     block = ScaledTime(metric="running.finality_ms.p50", ratio=3, estimate_ms=90)
     check = CrossCheck(full=Rerun(name="TCP", settings=["network.model=full"], blocks=6, block=block))
