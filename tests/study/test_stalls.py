@@ -2,6 +2,7 @@
 
 import csv
 import io
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -10,6 +11,7 @@ from quorbit import run_study
 from quorbit.study.analysis import analyse, reanalyse
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.metrics.defaults import FINALITY, STALL
+from quorbit.study.output.notable_runs import list_notable_runs
 from quorbit.study.output.tables import as_csv, as_latex, as_markdown, make_tables
 from quorbit.study.runs.row import Row
 from tests.study.verdicts import words_of
@@ -41,6 +43,15 @@ def test_the_stall_has_a_column_and_a_panel_and_a_line_if_it_differs(stall_ms, w
     assert "Longest stall (ms)" in make_tables(study)[0].header
     assert [each.metric for each in study.drawn.values()] == [FINALITY, STALL]
     assert [row["metric"] for row in csv.DictReader(io.StringIO(as_csv(study)))] == [FINALITY] * 2
+
+
+def test_the_page_leads_to_the_run_that_stalled_although_its_finality_is_the_best():
+    rows = rows_of(260.0)
+    rows[3].numbers[STALL] = 900.0
+    study = analyse(rows, FINALITY, ("chance",), DESIGN)
+    _, (_, notable) = list_notable_runs(study, {rows[3].variant: rows[3:]}, Path("study"))
+    assert {each.role: each.command[-1] for each in notable} == {"typical": "1", "worst": "2", "longest stall": "0"}
+    assert notable[-1].value == "900 ms"
 
 
 def test_without_faults_there_is_no_stall():

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from quorbit.escaping import command_line
 from quorbit.study.design.run_labels import label_variant
 from quorbit.study.findings import Findings
+from quorbit.study.metrics.defaults import STALL
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.metrics.units import DisplayUnit
 from quorbit.study.runs.row import Row
@@ -33,8 +34,20 @@ def list_notable_runs(findings: Findings, runs: RunsByVariant, folder: Path) -> 
         for name in group:
             chosen = choose_runs(runs.get(name, ()), metric).items()
             notable = [NotableRun(role, _value(row, metric, unit), _command(folder, row)) for role, row in chosen]
+            notable += _find_longest_stall(findings, runs.get(name, ()), folder)
             listed.append((label_variant(findings.design, name), notable))
     return listed
+
+
+def _find_longest_stall(findings: Findings, rows: Sequence[Row], folder: Path) -> Iterator[NotableRun]:
+    """Yield the run that stalled for longest, if the table has stalls. Its main metric may look ordinary."""
+    stall = Metric(STALL)
+    valued = [row for row in rows if row.value_of(stall) is not None]
+    for heading, measure in findings.losses.items():
+        if measure.metric == STALL and len(valued) > 1:
+            row = max(valued, key=lambda row: row.numbers[STALL])
+            _, unit = measure.display(heading)
+            yield NotableRun("longest stall", _value(row, stall, unit), _command(folder, row))
 
 
 def choose_runs(rows: Sequence[Row], metric: Metric) -> dict[str, Row]:
