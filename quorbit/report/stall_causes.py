@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import accumulate
 from typing import TYPE_CHECKING, Final
 
 from quorbit.network.arrays import SECOND_NS
@@ -23,7 +25,7 @@ def list_causes(result: Result, begin_ns: int, end_ns: int, usual_ns: int) -> li
     # Blocks that were under way when a fault ended may still become final before the chain stalls.
     since_ns = begin_ns - usual_ns
     causes = [*_describe_crashes(result, since_ns, end_ns)]
-    if 2 * sum(last - first for first, last in _find_quorum_gaps_ns(result, since_ns, end_ns)) > end_ns - begin_ns:
+    if 2 * time_without_quorum_ns(result, since_ns, end_ns) > end_ns - begin_ns:
         return causes
     causes += _describe_disturbances(result, since_ns, end_ns)
     if views := _count_timeouts(result, begin_ns, end_ns):
@@ -36,7 +38,7 @@ def list_lasting_causes(result: Result) -> list[str]:
     end_ns = round(result.engine.virtual_s * SECOND_NS)
     causes = [*_describe_crashes(result, 0, end_ns), *_describe_disturbances(result, 0, end_ns)]
     if result.outcome.needed_timeout_ms is not None:
-        causes.append("blocks took longer than the timeout allows")
+        causes.append("the timeout is too short")
     return causes
 
 
@@ -48,14 +50,22 @@ def join_causes(causes: Sequence[str]) -> str:
 
 
 def _describe_disturbances(result: Result, since_ns: int, end_ns: int) -> Iterator[str]:
-    """Name the faults between two times, other than crashes, and the network's own loss."""
+    """Name the faults between two times, other than crashes, and the network's own loss.
+
+    The fault that began nearest to the first time is the likeliest cause, and comes first.
+    """
     faults = [each for each in find_faults(result, since_ns, end_ns) if not FAULTS[each.kind].stops_nodes]
+    faults.sort(key=lambda fault: _distance_s(fault, since_ns / SECOND_NS))
     yield from map(describe_fault, faults[:MOST_FAULTS])
     if unnamed := faults[MOST_FAULTS:]:
         yield f"{counted(len(unnamed), 'more fault')} struck"
     if loss := result.scenario.network.loss:
         sent = "messages" if result.scenario.network.transport.kind == "none" else "packets"
         yield f"the network lost {format_percent(loss)} of its {sent}"
+
+
+def _distance_s(fault: FaultReport, at_s: float) -> float:
+    return min(abs(begin_s - at_s) for begin_s, _ in fault.times_s(math.inf))
 
 
 def find_faults(result: Result, since_ns: int, end_ns: int) -> list[FaultReport]:
@@ -80,11 +90,15 @@ def describe_fault(fault: FaultReport) -> str:
 
 def _describe_crashes(result: Result, since_ns: int, end_ns: int) -> Iterator[str]:
     if gaps_ns := _find_quorum_gaps_ns(result, since_ns, end_ns):
-        down = len(_find_down(result, gaps_ns[0][0], gaps_ns[-1][1]))
-        lacked = format_seconds(sum(last - first for first, last in gaps_ns) / SECOND_NS, 0.01)
+        down = _count_most_down(result, gaps_ns[0][0], gaps_ns[-1][1])
+        lacked = format_seconds(time_without_quorum_ns(result, since_ns, end_ns) / SECOND_NS, 0.01)
         yield f"{down:,} of {result.committee_size:,} replicas {_were(down)} down, which left no quorum for {lacked}"
     elif replicas := _find_down(result, since_ns, end_ns):
         yield f"{named_replicas(replicas)} {_were(len(replicas))} down"
+
+
+def time_without_quorum_ns(result: Result, since_ns: int, end_ns: int) -> int:
+    return sum(last - first for first, last in _find_quorum_gaps_ns(result, since_ns, end_ns))
 
 
 def _find_quorum_gaps_ns(result: Result, since_ns: int, end_ns: int) -> list[tuple[int, int]]:
@@ -106,6 +120,15 @@ def _find_down(result: Result, since_ns: int, end_ns: int) -> set[int]:
         elif each["event"] == "restart" and each["at_ns"] <= since_ns:
             down.discard(each["replica"])
     return down
+
+
+def _count_most_down(result: Result, since_ns: int, end_ns: int) -> int:
+    """Return the most replicas that were down at once between the two times."""
+    changes = Counter[int]()
+    for each in result.events.select(["at_ns", "event"]).to_pylist():
+        if each["event"] in ("crash", "restart") and each["at_ns"] < end_ns:
+            changes[max(since_ns, each["at_ns"])] += 1 if each["event"] == "crash" else -1
+    return max(accumulate(changes[at_ns] for at_ns in sorted(changes)), default=0)
 
 
 def _count_timeouts(result: Result, begin_ns: int, end_ns: int) -> int:

@@ -21,6 +21,7 @@ from quorbit.report.stall_causes import (
     join_causes,
     list_causes,
     list_lasting_causes,
+    time_without_quorum_ns,
 )
 from quorbit.report.time_sentences import describe_length
 from quorbit.result.outcome import SPLIT
@@ -72,7 +73,8 @@ def find_stall(result: Result) -> Stall | None:
     else:  # mined blocks have exponential gaps
         usual_ns = max(fmean(others_ns), (result.consensus.mining_interval_ms or 0) * MS)
         limit_ns = math.log(len(found) / MINING_RISK) * usual_ns
-    stalls = [each for each in found if each.length_ns > limit_ns and not _is_idle(result, each)]
+    unusual = [each for each in found if each.length_ns > limit_ns or _lacked_quorum(result, each, usual_ns)]
+    stalls = [each for each in unusual if not _is_idle(result, each)]
     if not stalls:
         return None
     longest = stalls[0]
@@ -81,6 +83,11 @@ def find_stall(result: Result) -> Stall | None:
     if not causes and longest.length_ns <= pauses.STALL_FACTOR * pauses.usual_pause_ns(others_ns, finality_ms):
         return None
     return Stall(stalls, causes, bool(find_faults(result, longest.begin_ns - round(usual_ns), longest.end_ns)))
+
+
+def _lacked_quorum(result: Result, pause: Pause, usual_ns: float) -> bool:
+    """Return True if a pause had no quorum for longer than a block usually takes."""
+    return pause.length_ns > usual_ns and time_without_quorum_ns(result, pause.begin_ns, pause.end_ns) > usual_ns
 
 
 def _is_idle(result: Result, pause: Pause) -> bool:
@@ -106,6 +113,13 @@ def describe_stall(result: Result, stall: Stall) -> Iterator[Line]:
     pauses_of = f" of the run's {describe_length(result)}, in {len(stall.pauses):,} long pauses between commits."
     yield Line(subject, f"stalled for {together}", pauses_of)
     yield Line(f"The longest stall lasted {length}{when}")
+
+
+def describe_last_pause(result: Result, begin_s: float) -> Iterator[Line]:
+    """Give the possible causes of a pause that the run ended in, and that its outcome does not explain."""
+    begin_ns, end_ns = round(begin_s * SECOND_NS), round(result.engine.virtual_s * SECOND_NS)
+    if causes := list_causes(result, begin_ns, end_ns, 0):
+        yield Line(f"The run ended in a pause of {_seconds(end_ns - begin_ns)}{join_causes(causes)}.")
 
 
 def describe_timeouts(result: Result) -> Line:
@@ -192,10 +206,8 @@ def _has_notable_pause(result: Result) -> bool:
 
 
 def _since(result: Result, begin_ns: int) -> str:
-    """Give a time on the clock of the faults' windows, which includes the lead-in. A run with `at_s` has none."""
+    """Give a time on the clock of the run's events and figures, which includes the lead-in."""
     lead_in_s = result.engine.lead_in_s or 0.0
-    if result.scenario.at_s:
-        return f"from {_seconds(max(0, begin_ns - round(lead_in_s * SECOND_NS)))} into the window"
     remark = f" (counting the lead-in of {format_seconds(lead_in_s, 0.01)})" if lead_in_s else ""
     return f"from {_seconds(begin_ns)} on{remark}"
 

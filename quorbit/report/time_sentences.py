@@ -179,7 +179,8 @@ def _compare_with_bound(result: Result, finality_ms: Summary) -> str:
     if ratio < NOTABLY_LONGER:
         return f", which is its lower bound{network}"
     distance = f"{100 * (ratio - 1):.0f} % above" if ratio < 1.995 else f"{three_digits(ratio)} times"
-    return f", {distance} its lower bound of {time_text(bound_ms)}{network}"
+    value = "" if time_text(bound_ms) == time_text(finality_ms.p50) else f" of {time_text(bound_ms)}"
+    return f", {distance} its lower bound{value}{network}"
 
 
 def _median_bound_ms(result: Result) -> float | None:

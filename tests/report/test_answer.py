@@ -155,8 +155,12 @@ def test_a_quiet_chain_has_stalled_only_if_transactions_waited(faults, stalls):
             [crash([1], 0.2, 1), {"kind": "duplicate", "target": "all", "rate": 0.5}],
             "replica 1 was down, and 2 views timed out.",
         ),
+        (
+            [crash([0, 1], 0.2, 0.6), crash([2, 3], 0.6, 1)],
+            "2 of 4 replicas were down, which left no quorum for 0.8 s.",
+        ),
     ],
-    ids=["repeated", "then a partition", "beside duplicates"],
+    ids=["repeated", "then a partition", "beside duplicates", "in turn"],
 )
 def test_a_stall_has_the_causes_of_its_own_time(faults, cause):
     result = run_matrix("jolteon", constant(4, 10), 2.9, fault=faults, consensus={"delta_ms": 20})
@@ -178,6 +182,26 @@ def test_the_answer_of_miners_tells_of_their_faults(fault, told):
     consensus = {"parameters": {"block_interval_s": 0.1, "confirmations": 30 if fault["kind"] == "partition" else 2}}
     result = run_matrix("longest_chain", constant(4, 1), 12.0, fault=[fault], consensus=consensus)
     assert re.match(told, answer(result).text, re.DOTALL)
+
+
+def test_the_fault_that_began_with_a_stall_is_named_first():
+    slow = [{"kind": "slow", "target": f"replica/{each}", "delay_ms": 1} for each in (1, 2)]
+    cut = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [0.3, 0.8]}
+    result = run_matrix("pbft", constant(4, 10), 1.5, fault=[*slow, cut], consensus={"delta_ms": 20})
+    assert " on: a partition cut off replicas 0 and 1, " in answer(result).headline
+
+
+def test_a_lost_quorum_is_a_stall_even_if_it_cost_few_blocks():
+    consensus = {"delta_ms": 300, "parameters": {"block_interval_ms": 1000}}
+    result = run_matrix("pbft", constant(4, 10), 10, fault=[crash([2, 3], 2.5, 4)], consensus=consensus)
+    assert result.consensus.longest_pause_ms < 4000
+    assert re.match("The chain stalled for .* no quorum for 1.5 s", answer(result).headline)
+
+
+def test_a_pause_at_the_end_has_its_causes():
+    found = answer(run_matrix("pbft", constant(4, 10), 1, fault=[crash([2, 3], 0.3, 0.99)]))
+    assert found.first.figure == "too short to tell"
+    assert found.details[0].endswith("2 of 4 replicas were down, which left no quorum for 0.69 s.")
 
 
 def test_a_stall_before_a_stop_is_told_too():
