@@ -127,6 +127,17 @@ def test_tcp_keeps_the_uplink_and_the_summary_names_its_congestion_control(tmp_p
     assert sender["mbps"] < 1448 / 1500
 
 
+@pytest.mark.validate
+@pytest.mark.tolerant
+@pytest.mark.parametrize(("model", "times_from"), [("latency", "ready"), ("full", "start")])
+def test_a_client_is_named_as_unused_and_the_links_are_counted(model, times_from, tmp_path):
+    stream = {"name": "stream", "command": [PYTHON, str(PROGRAMS / "stream.py"), "{number}", "{address:1}"]}
+    tables = in_orbit(2, 60, stream, network={"model": model}, times_from=times_from, workload={})
+    result, _ = emulated(tables | {"client": [{"at": "sat/s1/03/00", "transactions_per_s": 1}]}, tmp_path, tries=1)
+    assert any("client" in each and "not used" in each for each in result.warnings)
+    assert max(result.links["bytes"].to_pylist()) > 200_000
+
+
 SLOTS = {
     "name": "node",
     "command": [PYTHON, str(PROGRAMS / "slots.py"), "{number}", "{start+2}", "{peers}"],
