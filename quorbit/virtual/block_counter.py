@@ -191,7 +191,7 @@ class BlockCounter(Observer):
 
     def _end_count_if_due(self) -> None:
         if self._build_up is not None and self._has_reached(self._trial):
-            if self._may_begin_again() and not self._build_up.is_settled(self._first_blocks, self._counted):
+            if self._may_begin_again() and not self._is_steady(self._build_up):
                 # Near its limit, a run keeps the blocks that it has, and ends with the note on that limit.
                 if self.last_final_ns + 2 * self._counted_ns <= self._setup.config.duration_ns:
                     self._begin_count()
@@ -200,6 +200,10 @@ class BlockCounter(Observer):
         if self._has_reached(self._end):
             self._is_over = True
             self._clock.end_at(self.last_final_ns)
+
+    def _is_steady(self, build_up: BuildUp) -> bool:
+        is_settled = build_up.is_settled(self._first_blocks, self._counted)
+        return is_settled and not self._turns.has_replaced_slow_leader(self._since_ns or 0)
 
     def _may_begin_again(self) -> bool:
         if self._turns.is_timeout_too_short():

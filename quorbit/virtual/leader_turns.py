@@ -119,6 +119,13 @@ class LeaderTurns:
         usual_ns = float(np.median(np.diff(self._began_ns)))
         return 2 * usual_ns > view_ns_of(self._setup.scenario, self._setup.facts)
 
+    def has_replaced_slow_leader(self, since_ns: int) -> bool:
+        """Return True if a leader that would stay has timed out since then, for no other cause than its own host."""
+        is_disturbed = self._faults_since_ns <= self._clock.now_ns or self._setup.scenario.network.loss
+        if is_disturbed or not (self._setup.config.keeps_leader and self._hosts_differ):
+            return False
+        return any(at_ns >= since_ns for at_ns in self._block_log.view_changes_ns.values())
+
     def _matter(self) -> bool:
         """Return True if leaders rotate, and a part of a rotation could miss what some of them cost."""
         if self._setup.config.keeps_leader or self._block_log.has_stable_leader or self.is_timeout_too_short():

@@ -270,3 +270,17 @@ def test_a_count_does_not_wait_for_the_turns_of_other_leaders() -> None:
     committee = [{"on": "laboratory", "count": 6}, {"on": "laboratory", "count": 7, "uplink_mbps": 100}]
     result = simulate(staying("jolteon", duration_blocks=5, committee=committee))
     assert 5 <= result.consensus.committed_blocks < 13
+
+
+@pytest.mark.validate
+def test_a_count_leaves_out_a_first_leader_that_the_load_overwhelms():
+    tables = {
+        "consensus": {"protocol": "hotstuff", "leaders": "until_timeout", "delta_ms": 200},
+        "committee": [{"on": "laboratory", "count": 4, "uplink_mbps": [100, 2, 100, 100]}],
+        "network": {"model": "fixed", "delay_ms": 30, "transport": {"kind": "tcp", "warm": True}},
+        "workload": {"transactions_per_s": 10, "transaction_bytes": 10_000, "block_max_bytes": 1_000_000},
+        "compute": {"signatures": "modelled"},
+    }
+    short, long = (simulate(make_scenario(tables | each)) for each in ({"duration_blocks": 20}, {"duration_s": 60}))
+    assert leaders_of(short)[0] == 1 != leaders_of(short)[-1]
+    assert short.running.transaction_latency_ms.p50 == pytest.approx(long.running.transaction_latency_ms.p50, rel=0.15)
