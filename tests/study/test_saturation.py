@@ -291,6 +291,15 @@ def test_a_fault_that_covers_the_written_run_sets_the_knee():
     assert _capacity_with(carry, crash).transactions_per_s == pytest.approx(10, rel=0.05)
 
 
+def test_a_chain_that_a_late_fault_stops_sustains_no_load():
+    plan, run = _plan_with(lambda job, rate: 0, 'fault=[{kind="crash", target="all", window_s=[19]}]')
+    assert all(job.scenario.workload.transactions_per_s for job in plan.jobs(1))
+    findings = plan.analyse(run(plan.jobs(1)))
+    assert findings.capacities[0].transactions_per_s == 0
+    assert "sustains no load" in findings.verdict
+    assert "after its last fault" in as_markdown(findings)
+
+
 def test_no_warning_names_comparisons_that_are_not_shown():
     plan, run = _plan_with(lambda job, rate: (min(rate, 100), {LATENCY: 50 + rate * job.repetition % 97}), repeat=3)
     rows = run([job for number in (1, 2, 3) for job in plan.jobs(number)])
@@ -314,3 +323,12 @@ def test_until_searches_its_further_repetitions_and_a_second_call_resumes(monkey
     stored = (folder / "runs.jsonl").read_bytes()
     assert main(command.split()) == 0
     assert (folder / "runs.jsonl").read_bytes() == stored
+
+
+def test_ctrl_c_during_the_search_says_that_it_resumes(monkeypatch, capsys):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("quorbit.commands.study_runner._run_apart", interrupt)
+    assert main(["sweep", "lab.toml", "--saturate"]) == 130
+    assert "the same command resumes" in capsys.readouterr().err

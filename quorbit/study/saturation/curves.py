@@ -25,7 +25,7 @@ from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.sweep import Sweep
 from quorbit.study.saturation.bottleneck import Bottleneck, search_bottleneck
 from quorbit.study.saturation.bracket import ABOVE, BELOW, THROUGHPUT
-from quorbit.study.saturation.knee import Knee, Search, search_knee
+from quorbit.study.saturation.knee import Knee, Search, last_fault_change_s, search_knee
 from quorbit.study.saturation.loads import RATE
 from quorbit.study.verdict.answer import compare_other_keys
 from quorbit.study.verdict.comparison import Comparison
@@ -40,6 +40,7 @@ _OF_THE_MODEL: Final = (
     " links were the limit, but a knee that a program's own work sets cannot be predicted."
 )
 _NO_KNEE: Final = "the search found no knee, so the loads are shares of the highest throughput that it saw"
+_AFTER_FAULTS: Final = "A knee is that of the chain after its last fault has begun or ended, and not before."
 _BEYOND: Final = "At or beyond the knee: a backlog builds up, so latency depends on the run length."
 _DRAINING: Final = "No steady state: the backlog from the start is still draining, so both values are too high."
 _EXCESS: Final = 0.02
@@ -196,6 +197,8 @@ def _find_caveats(curves: Curves, capacities: Collection[Capacity], rows: Sequen
     beyond = [_name_load(name, share) for name in names for share in LOADS if share >= 1]
     yield Caveat("knee", beyond, "a backlog builds up", _BEYOND)
     yield Caveat("model", [], "a real program's own work may set another knee", _OF_THE_MODEL, marked=False)
+    if any(last_fault_change_s(knee.scenario) for knee in curves.knees[1].values()):
+        yield Caveat("model", [], "", _AFTER_FAULTS, marked=False)
     if draining := list(dict.fromkeys(row.variant for row in rows if row.variant not in beyond and is_draining(row))):
         yield Caveat("draining", draining, "the runs are too short for a steady state", _DRAINING)
     searched = [curves.knees[number] for number in {row.repetition for row in rows}]
@@ -225,7 +228,7 @@ def _describe(design: Design, capacities: Mapping[str, Capacity]) -> Iterator[st
         which = f" (the {'highest' if name == ordered[0] else 'lowest'} of {len(ordered)})" if ordered[2:] else ""
         limit = f"the bottleneck is {resource}" if resource else "no single resource is the bottleneck"
         clause = f"the chain saturates at {three_digits(rates[name])} tx/s{which}; {limit}"
-        clause = clause if rates[name] else "nothing becomes final at any load"
+        clause = clause if rates[name] else "the chain sustains no load"
         yield as_line(design, clause, [name], without=design.main)
     if unknown := [name for name in capacities if name not in rates]:
         yield as_line(design, _NO_KNEE, unknown, without=design.main)

@@ -89,7 +89,8 @@ class Knee:
         return self.highest_per_s if is_enclosed or not self.highest_per_s else None
 
     def rate_at(self, share: float) -> float:
-        return round_rate(share * self.highest_per_s)
+        """Return `share` times the knee. A chain that sustains nothing still gets a load, to show what stops it."""
+        return round_rate(share * (self.highest_per_s or LEAST_TRANSACTIONS / self.lengths.shortest_s))
 
     def scenario_at(self, share: float) -> Scenario:
         """Return the scenario at `share` times the knee. All shares get the same length."""
@@ -120,11 +121,15 @@ def _outlast_faults(scenario: Scenario) -> Scenario:
     faults = tuple(_without_late_end(each, scenario.duration_s) for each in scenario.fault)
     if faults != scenario.fault:
         scenario = scenario.model_copy(update={"fault": faults})
-    last_s = max((max(each.window_s) for each in scenario.active_faults if not each.recurs), default=0.0)
-    needed_s = _PAST_FAULTS * min(last_s, scenario.duration_s)
+    needed_s = _PAST_FAULTS * min(last_fault_change_s(scenario), scenario.duration_s)
     if scenario.duration_blocks or needed_s <= scenario.duration_s:
         return scenario
     return scenario.model_copy(update={"duration_s": needed_s})
+
+
+def last_fault_change_s(scenario: Scenario) -> float:
+    """Return the last time at which a fault that does not recur begins or ends, or 0."""
+    return max((max(each.window_s) for each in scenario.active_faults if not each.recurs), default=0.0)
 
 
 def _without_late_end(fault: Fault, duration_s: float) -> Fault:
