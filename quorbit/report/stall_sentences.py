@@ -25,6 +25,7 @@ from quorbit.report.stall_causes import (
 )
 from quorbit.report.time_sentences import describe_length
 from quorbit.result.outcome import SPLIT
+from quorbit.result.stable_leader import replicas_with
 from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.time_units import format_duration
 
@@ -130,8 +131,16 @@ def describe_timeouts(result: Result) -> Line:
     return Line("", f"{timeouts} timed out", f", and {blocks} became final{join_causes(causes)}.")
 
 
+def has_timeouts(result: Result) -> bool:
+    """Return True if views timed out, other than at replicas that were cut off for the whole run."""
+    consensus = result.consensus
+    cut_off = set(consensus.never_committed) if consensus.committed_blocks else set()
+    return bool(consensus.view_changes and replicas_with(result, "view change") - cut_off)
+
+
 def has_many_timeouts(result: Result) -> bool:
-    return result.consensus.view_changes >= max(FEW_VIEW_CHANGES, FEW_PER_BLOCK * result.consensus.committed_blocks)
+    fewest = max(FEW_VIEW_CHANGES, FEW_PER_BLOCK * result.consensus.committed_blocks)
+    return result.consensus.view_changes >= fewest and has_timeouts(result)
 
 
 def describe_pauses(result: Result) -> Iterator[Line]:
@@ -148,7 +157,7 @@ def describe_pauses(result: Result) -> Iterator[Line]:
         longest = _list_pauses(result)[0]
         since = _since(result, longest.begin_ns)
         yield Line(f"The longest pause between commits was {_seconds(longest.length_ns)}, {since}.")
-    elif not result.consensus.view_changes:
+    elif not has_timeouts(result):
         yield Line("The faults did not interrupt the commits of new blocks.")
 
 

@@ -211,6 +211,13 @@ def test_a_stall_before_a_stop_is_told_too():
     assert found.details[1].startswith("Before its last commit, the chain stalled for 0.")
 
 
+def test_the_timeouts_of_a_replica_that_is_cut_off_are_not_the_chains():
+    away = {"kind": "partition", "target": "replica/3"}
+    result = run_matrix("pbft", constant(4, 10), 0.5, fault=[away], consensus={"delta_ms": 20})
+    assert result.consensus.view_changes
+    assert "timed out" not in answer(result).text
+
+
 def test_timeouts_that_slow_every_block_come_first():
     found = answer(run_matrix("hotstuff", constant(5, 10), 3.0, fault=[crash([2], 0)], consensus={"delta_ms": 20}))
     assert re.fullmatch(r"\d+ views timed out, and \d+ blocks became final: replica 2 was down\.", found.headline)
