@@ -61,7 +61,8 @@ def describe_stale_blocks(result: Result) -> Iterator[Line]:
         if _compares_groups(consensus):
             yield Line(f"Losses are estimated from the delays of blocks; the run itself lost {seen}.")
         else:
-            yield Line(f"The stale rate is estimated from the delays of blocks; in the run itself, {seen} went stale.")
+            why = f"the run is too short to count it: {seen} went stale"
+            yield Line(f"The stale rate is estimated from the delays of blocks, because {why}.")
         if not _has_sampled_losses(consensus):
             yield from describe_counted_losses(result)
         return
@@ -93,7 +94,7 @@ def describe_estimated_losses(consensus: ConsensusMetrics) -> Iterator[Line]:
     interval = describe_interval(consensus)
     if not _compares_groups(consensus):
         rate = format_estimate(consensus.stale_rate.estimated or 0.0)
-        yield Line("About ", rate, f" of the blocks go stale{interval}.")
+        yield Line("An estimated ", rate, f" of the blocks go stale{interval}.")
         return
     for name in _named_tables(mining, lambda rate: rate.estimated):
         own = format_estimate(mining[name].stale_rate.estimated or 0.0)

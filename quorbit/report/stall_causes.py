@@ -27,10 +27,16 @@ def list_causes(result: Result, begin_ns: int, end_ns: int, usual_ns: int) -> li
     causes = [*_describe_crashes(result, since_ns, end_ns)]
     if 2 * time_without_quorum_ns(result, since_ns, end_ns) > end_ns - begin_ns:
         return causes
-    causes += _describe_disturbances(result, since_ns, end_ns)
-    if views := _count_timeouts(result, begin_ns, end_ns):
-        causes.append(f"{counted(views, 'view')} timed out")
-    return causes
+    others = list(_describe_disturbances(result, since_ns, end_ns))
+    gaps_ns = _find_quorum_gaps_ns(result, since_ns, end_ns)
+    returned_ns = gaps_ns[-1][1] if gaps_ns else end_ns
+    timeouts_ns = _find_timeouts_ns(result, begin_ns, end_ns)
+    waited_ns = max(timeouts_ns, default=0) - returned_ns
+    if waited_ns > 0 and not others:
+        others.append(f"the replicas then waited {format_seconds(waited_ns / SECOND_NS, 0.01)} for a view to time out")
+    elif timeouts_ns:
+        others.append(f"{counted(len(timeouts_ns), 'view')} timed out")
+    return causes + others
 
 
 def list_lasting_causes(result: Result) -> list[str]:
@@ -131,10 +137,11 @@ def _count_most_down(result: Result, since_ns: int, end_ns: int) -> int:
     return max(accumulate(changes[at_ns] for at_ns in sorted(changes)), default=0)
 
 
-def _count_timeouts(result: Result, begin_ns: int, end_ns: int) -> int:
+def _find_timeouts_ns(result: Result, begin_ns: int, end_ns: int) -> list[int]:
+    """Return for each view that timed out between two times when the last replica left it."""
     events = result.events.select(["at_ns", "event", "view"]).to_pylist()
     changes = [each for each in events if each["event"] == "view change"]
-    return len({each["view"] for each in changes if begin_ns <= each["at_ns"] < end_ns})
+    return list({each["view"]: each["at_ns"] for each in changes if begin_ns <= each["at_ns"] < end_ns}.values())
 
 
 def _were(count: int) -> str:

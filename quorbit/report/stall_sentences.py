@@ -38,6 +38,7 @@ LONG_STALL_MS: Final = 3_600_000
 """A pause of this length is always given, even if it is usual for the run."""
 SIMULTANEOUS_NS: Final = MS
 """Commits within this time count as one."""
+FEWEST_FOR_PACE: Final = 5
 MINING_RISK: Final = 1e-3
 """The probability that mining alone makes a pause that counts as a stall."""
 
@@ -58,6 +59,16 @@ class Stall(NamedTuple):
     causes: list[str]
     """What the run recorded during the longest, as clauses."""
     has_fault: bool
+    median_pause_ns: float
+    """The median of all pauses of the run."""
+
+    @property
+    def is_slowdown(self) -> bool:
+        """True if many pauses followed each other without a usual one between them, so that they are a new pace."""
+        span_ns = max(each.end_ns for each in self.pauses) - min(each.begin_ns for each in self.pauses)
+        between_ns = span_ns - sum(each.length_ns for each in self.pauses)
+        is_even = self.pauses[0].length_ns < NOTABLE_FACTOR * median(each.length_ns for each in self.pauses)
+        return len(self.pauses) >= FEWEST_FOR_PACE and is_even and between_ns < self.median_pause_ns
 
 
 def find_stall(result: Result) -> Stall | None:
@@ -83,7 +94,8 @@ def find_stall(result: Result) -> Stall | None:
     # A chain that waits for a satellite has many long pauses with nothing wrong.
     if not causes and longest.length_ns <= pauses.STALL_FACTOR * pauses.usual_pause_ns(others_ns, finality_ms):
         return None
-    return Stall(stalls, causes, bool(find_faults(result, longest.begin_ns - round(usual_ns), longest.end_ns)))
+    faults = find_faults(result, longest.begin_ns - round(usual_ns), longest.end_ns)
+    return Stall(stalls, causes, bool(faults), median(others_ns))
 
 
 def _lacked_quorum(result: Result, pause: Pause, usual_ns: float) -> bool:
@@ -111,6 +123,12 @@ def describe_stall(result: Result, stall: Stall) -> Iterator[Line]:
         yield Line(subject, f"stalled for {length}", when)
         return
     together = _seconds(sum(each.length_ns for each in stall.pauses))
+    if stall.is_slowdown:
+        since = _since(result, min(each.begin_ns for each in stall.pauses))
+        slow = time_text(median(each.length_ns for each in stall.pauses) / MS)
+        pace = f"a commit every {slow} instead of every {time_text(stall.median_pause_ns / MS)}"
+        yield Line(subject, f"slowed down for {together}", f", {since}, to {pace}{join_causes(stall.causes)}.")
+        return
     pauses_of = f" of the run's {describe_length(result)}, in {len(stall.pauses):,} long pauses between commits."
     yield Line(subject, f"stalled for {together}", pauses_of)
     yield Line(f"The longest stall lasted {length}{when}")
@@ -149,10 +167,8 @@ def describe_pauses(result: Result) -> Iterator[Line]:
         interval_ms = result.consensus.block_interval_ms
         usual = "" if interval_ms is None else f"; the median block interval is {time_text(interval_ms.p50)}"
         yield Line(f"The chain stood still for up to {time_text(result.consensus.longest_pause_ms or 0.0)}{usual}.")
-    elif not result.active_faults or result.running.finality_ms is None:
+    elif not result.active_faults or result.running.finality_ms is None or result.consensus.reversals is not None:
         return
-    elif result.consensus.reversals is not None:
-        yield from _describe_faults_of_miners(result)
     elif _has_notable_pause(result):
         longest = _list_pauses(result)[0]
         since = _since(result, longest.begin_ns)
@@ -161,8 +177,10 @@ def describe_pauses(result: Result) -> Iterator[Line]:
         yield Line("The faults did not interrupt the commits of new blocks.")
 
 
-def _describe_faults_of_miners(result: Result) -> Iterator[Line]:
+def describe_faults_of_miners(result: Result) -> Iterator[Line]:
     """Name the faults that ended, with the stale blocks of their time. Miners go on, so no stall shows a fault."""
+    if result.consensus.reversals is None or result.running.finality_ms is None:
+        return
     faults = find_faults(result, 0, round(result.engine.virtual_s * SECOND_NS))
     costs = [(each.recovery.lost_blocks, each) for each in faults if each.recovery and len(each.times_s(0)) == 1]
     for lost, fault in sorted(costs, key=lambda each: -each[0])[:MOST_FAULTS]:

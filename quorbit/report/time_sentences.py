@@ -150,7 +150,8 @@ def describe_finality(result: Result) -> Iterator[Line]:
         yield Line("In ", describe_length(result), f" no block became final{scope}.")
         return
     comparison = _compare_with_bound(result, finality_ms)
-    yield Line("Median finality is ", time_text(finality_ms.p50), f"{describe_depth(result)}{comparison}.")
+    since = " from a block's proposal" if result.scenario.client else ""  # a client's wait ends with finality too
+    yield Line("Median finality is ", time_text(finality_ms.p50), f"{since}{describe_depth(result)}{comparison}.")
     if result.running.warm_up_s:
         blocks = counted(finality_ms.count, "block")
         yield Line(f"Finality counts the {blocks} after the first epoch, which takes longer than later ones.")

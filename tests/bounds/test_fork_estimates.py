@@ -75,7 +75,13 @@ def short_run():
 
 @pytest.mark.parametrize(
     ("stale", "blocks", "beginning"),
-    [(0, 20, "About 4.3 %"), (3, 20, "About 4.3 %"), (40, 1000, "4 %"), (10, 20, "50 %"), (0, 1000, "Below")],
+    [
+        (0, 20, "An estimated 4.3 %"),
+        (3, 20, "An estimated 4.3 %"),
+        (40, 1000, "4 %"),
+        (10, 20, "50 %"),
+        (0, 1000, "Below"),
+    ],
 )
 def test_the_estimate_leads_unless_the_count_suffices_or_contradicts_it(short_run, stale, blocks, beginning):
     rate = replace(proportion(stale, blocks), estimated=0.043)

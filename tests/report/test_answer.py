@@ -102,7 +102,7 @@ def test_clients_ask_for_their_transactions() -> None:
     assert finality is not None
     found = answer(result)
     assert found.headline.startswith(f"Median transaction latency is {latency.p50:.0f} ms, from a client's sending")
-    assert f"\n- Median finality is {finality.p50:.0f} ms, 2 % above its lower bound of " in found.text
+    assert f"\n- Median finality is {finality.p50:.0f} ms from a block's proposal, 2 % above its lower " in found.text
 
 
 def test_a_stall_is_the_headline_and_has_its_cause() -> None:
@@ -198,9 +198,24 @@ def test_a_lost_quorum_is_a_stall_even_if_it_cost_few_blocks():
     assert re.match("The chain stalled for .* no quorum for 1.5 s", answer(result).headline)
 
 
+def test_the_wait_for_a_timeout_after_a_lost_quorum_has_its_length():
+    result = run_matrix("jolteon", constant(4, 10), 2, fault=[crash([2, 3], 0.3, 0.4)], consensus={"timeout_ms": 1000})
+    waited = re.search(r"no quorum for 0.1 s, and the replicas then waited (\S+) s for a view", answer(result).headline)
+    assert float(waited[1]) == pytest.approx(1, abs=0.1)
+
+
+def test_a_slower_pace_is_no_stall():
+    slow = {"kind": "slow", "target": "all", "delay_ms": 100, "window_s": [1]}
+    headline = answer(run_matrix("pbft", constant(4, 10), 3.4, fault=[slow], consensus={"delta_ms": 500})).headline
+    assert re.match(
+        r"The chain slowed down for 2\.\d+ s, .* to a commit every 330 ms instead of every 30 ms: ", headline
+    )
+
+
 def test_a_pause_at_the_end_has_its_causes():
     found = answer(run_matrix("pbft", constant(4, 10), 1, fault=[crash([2, 3], 0.3, 0.99)]))
     assert found.first.figure == "too short to tell"
+    assert found.headline.endswith("a quorum was back only for the last 0.01 s.")
     assert found.details[0].endswith("2 of 4 replicas were down, which left no quorum for 0.69 s.")
 
 
@@ -246,7 +261,7 @@ def test_the_losses_of_a_window_add_up_to_its_stale_blocks() -> None:
     result = simulate(load_scenario("smoke", set=settings))
     stale, kept = result.consensus.stale_blocks, result.consensus.committed_blocks
     assert f") lost {stale} of its {stale} blocks, and the others none of {kept}." in answer(result).text
-    assert "Losses are uneven: replica 1 (sat/" in answer(result).text
+    assert "Blocks went stale unevenly: replica 1 (sat/" in answer(result).text
 
 
 @pytest.mark.validate
@@ -254,7 +269,10 @@ def test_a_longest_chain_answers_with_its_stale_blocks() -> None:
     result = simulate(load_scenario("iridium_forks", ["duration_s=100"]))
     stale = result.consensus.stale_rate
     found = answer(result)
-    assert found.headline == f"About {100 * stale.estimated:.1f} % of the blocks go stale, at a block interval of 1 s."
+    assert (
+        found.headline
+        == f"An estimated {100 * stale.estimated:.1f} % of the blocks go stale, at a block interval of 1 s."
+    )
     assert f"{stale.count} of {stale.of} decided blocks went stale" in found.text
 
 

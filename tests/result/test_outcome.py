@@ -1,6 +1,7 @@
 """What happened in a run is decided once, chooses its headline, and is derived for runs of earlier releases."""
 
 import json
+import re
 from io import StringIO
 from pathlib import Path
 
@@ -195,15 +196,18 @@ def test_uneven_losses_say_who_bears_them_and_each_table_has_metrics():
 
 @pytest.mark.validate
 def test_uneven_losses_are_not_in_the_colour_of_success():
-    assert '<h1 class="uneven">Losses are <strong>uneven</strong>' in report_page(uneven(), Path("runs/one"))
+    page = re.sub("</?a\\b[^>]*>", "", report_page(uneven(), Path("runs/one")))
+    assert '<h1 class="uneven">Blocks went stale <strong>unevenly</strong>' in page
 
 
-@pytest.mark.parametrize(("cut_off", "opening"), [([2, 3], "The chain stalled for 1."), ([3], "Losses are uneven")])
+@pytest.mark.parametrize(
+    ("cut_off", "opening"), [([2, 3], "The chain stalled for 1."), ([3], "Blocks went stale unevenly")]
+)
 def test_a_long_pause_of_finality_comes_before_uneven_losses(cut_off, opening):
     result = run("pbft", 3, fault("partition", 0, *cut_off, window_s=[0.5, 1.5]))
     text = answer(replace(result, outcome=replace(result.outcome, kind="uneven", detail="some lost"))).text
     assert text.startswith(opening)
-    assert "Losses are uneven: some lost.\n- Median finality is" in text
+    assert "Blocks went stale unevenly: some lost.\n- Median finality is" in text
     assert not ("stalled" in text and "longest pause" in text), "the pause is told once"
 
 
