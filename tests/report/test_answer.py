@@ -215,7 +215,7 @@ def test_a_slower_pace_is_no_stall():
 def test_a_pause_at_the_end_has_its_causes():
     found = answer(run_matrix("pbft", constant(4, 10), 1, fault=[crash([2, 3], 0.3, 0.99)]))
     assert found.first.figure == "too short to tell"
-    assert found.headline.endswith("a quorum was back only for the last 0.01 s.")
+    assert found.headline.endswith("regained it only 0.01 s before the end.")
     assert found.details[0].endswith("2 of 4 replicas were down, which left no quorum for 0.69 s.")
 
 
