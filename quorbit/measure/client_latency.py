@@ -34,7 +34,7 @@ class ClientMetrics(ReportPart, frozen=True, kw_only=True):
     final_share: Annotated[float | None, MORE, AtMost(1.0)]
     """Share of these transactions that became final."""
     unserved: bool = False
-    """True if none became final, although one had more time than any final transaction of the run took."""
+    """True if none became final, and one was lost or had more time than any final transaction of the run took."""
     latency_ms: Annotated[Summary | None, Unit("ms"), LESS, _OF_ITS_OWN]
     """`running.transaction_latency_ms` of this client's transactions."""
     confirmation_ms: Annotated[Summary | None, Unit("ms"), LESS, _OF_ITS_OWN] = None
@@ -66,12 +66,13 @@ def measure_clients(
         submitted = len(taken_ns) + unfinished[client]
         sent_ns = lanes.clients[client].submitted_ns
         is_due = bisect_left(sent_ns, since_ns) < bisect_left(sent_ns, due_ns)
+        has_lost = submitted > 0 and lanes.clients[client].lost.total() > 0
         found[str(number)] = ClientMetrics(
             client=number,
             at=endpoint,
             submitted=submitted,
             final_share=len(taken_ns) / submitted if submitted else None,
-            unserved=is_due and not len(taken_ns),
+            unserved=(is_due or has_lost) and not len(taken_ns),
             latency_ms=summary(taken_ns / MS, digits=3),
             confirmation_ms=summary(confirmations_ns.get(client, none) / MS, digits=3),
         )

@@ -31,9 +31,10 @@ def list_causes(result: Result, begin_ns: int, end_ns: int, usual_ns: int) -> li
     gaps_ns = _find_quorum_gaps_ns(result, since_ns, end_ns)
     returned_ns = gaps_ns[-1][1] if gaps_ns else end_ns
     timeouts_ns = _find_timeouts_ns(result, begin_ns, end_ns)
-    waited_ns = max(timeouts_ns, default=0) - returned_ns
-    if waited_ns > 0 and not others:
-        others.append(f"the replicas then waited {format_seconds(waited_ns / SECOND_NS, 0.01)} for a view to time out")
+    later_ns = [at_ns for at_ns in timeouts_ns if at_ns > returned_ns]
+    if later_ns and not others:
+        waited = format_seconds((max(later_ns) - returned_ns) / SECOND_NS, 0.01)
+        others.append(f"the replicas then waited {waited} for {counted(len(later_ns), 'view')} to time out")
     elif timeouts_ns:
         others.append(f"{counted(len(timeouts_ns), 'view')} timed out")
     return causes + others
@@ -96,9 +97,9 @@ def describe_fault(fault: FaultReport) -> str:
 
 def _describe_crashes(result: Result, since_ns: int, end_ns: int) -> Iterator[str]:
     if gaps_ns := _find_quorum_gaps_ns(result, since_ns, end_ns):
-        down = _count_most_down(result, gaps_ns[0][0], gaps_ns[-1][1])
+        down = _describe_down(result, gaps_ns[0][0], gaps_ns[-1][1])
         lacked = format_seconds(time_without_quorum_ns(result, since_ns, end_ns) / SECOND_NS, 0.01)
-        yield f"{down:,} of {result.committee_size:,} replicas {_were(down)} down, which left no quorum for {lacked}"
+        yield f"{down}, which left no quorum for {lacked}"
     elif replicas := _find_down(result, since_ns, end_ns):
         yield f"{named_replicas(replicas)} {_were(len(replicas))} down"
 
@@ -128,13 +129,17 @@ def _find_down(result: Result, since_ns: int, end_ns: int) -> set[int]:
     return down
 
 
-def _count_most_down(result: Result, since_ns: int, end_ns: int) -> int:
-    """Return the most replicas that were down at once between the two times."""
+def _describe_down(result: Result, since_ns: int, end_ns: int) -> str:
+    """Say how many replicas were down at once, in a period that lacked a quorum."""
+    if len(result.replicas) > result.committee_size:  # the events include hosts that did not vote then
+        return "too many replicas were down"
     changes = Counter[int]()
     for each in result.events.select(["at_ns", "event"]).to_pylist():
         if each["event"] in ("crash", "restart") and each["at_ns"] < end_ns:
             changes[max(since_ns, each["at_ns"])] += 1 if each["event"] == "crash" else -1
-    return max(accumulate(changes[at_ns] for at_ns in sorted(changes)), default=0)
+    counts = set(accumulate(changes[at_ns] for at_ns in sorted(changes)))
+    most = max(counts, default=0)
+    return f"{'up to ' if len(counts) > 1 else ''}{most:,} of {result.committee_size:,} replicas {_were(most)} down"
 
 
 def _find_timeouts_ns(result: Result, begin_ns: int, end_ns: int) -> list[int]:

@@ -26,11 +26,12 @@ from quorbit.report.stall_causes import (
 from quorbit.report.time_sentences import describe_length
 from quorbit.result.outcome import SPLIT
 from quorbit.result.stable_leader import replicas_with
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
-    from quorbit.result.model import Result
+    from quorbit.result.model import FaultReport, Result
 
 NOTABLE_FACTOR: Final = 2.0
 """Under faults, the longest pause is given if it exceeds this multiple of the median pause."""
@@ -182,11 +183,21 @@ def describe_faults_of_miners(result: Result) -> Iterator[Line]:
     if result.consensus.reversals is None or result.running.finality_ms is None:
         return
     faults = find_faults(result, 0, round(result.engine.virtual_s * SECOND_NS))
-    costs = [(each.recovery.lost_blocks, each) for each in faults if each.recovery and len(each.times_s(0)) == 1]
-    for lost, fault in sorted(costs, key=lambda each: -each[0])[:MOST_FAULTS]:
-        begin, end = (format_duration(time_s) for time_s in fault.times_s(0)[0])
-        stale = f"{counted(lost, 'block') if lost else 'no block'} of that time went stale"
-        yield Line(f"From {begin} to {end}, {describe_fault(fault)}, and {stale}.")
+    ended = [each for each in faults if each.recovery or len(each.times_s(0)) > 1]
+    # A miner that is down makes no rival blocks, so other faults come first.
+    ended.sort(key=lambda each: (FAULTS[each.kind].stops_nodes, -_count_stale(each)))
+    for fault in ended[:MOST_FAULTS]:
+        times_s, lost = fault.times_s(0), _count_stale(fault)
+        begin, end = map(format_duration, times_s[0])
+        if len(times_s) > 1:
+            yield Line(f"In {len(times_s):,} periods from {begin} on, {describe_fault(fault)}.")
+        else:
+            stale = f"{counted(lost, 'block') if lost else 'no block'} of that time went stale"
+            yield Line(f"From {begin} to {end}, {describe_fault(fault)}, and {stale}.")
+
+
+def _count_stale(fault: FaultReport) -> int:
+    return fault.recovery.lost_blocks if fault.recovery else 0
 
 
 def is_long_pause(result: Result) -> bool:

@@ -109,6 +109,14 @@ def test_clients_that_sent_nothing_or_only_at_the_end_are_no_trouble():
     assert not result.warnings
 
 
+def test_a_client_whose_late_transaction_was_lost_is_unserved(tmp_path):
+    (tmp_path / "late.csv").write_text("at_s\n0.47\n")
+    late = {"at": "lab/3", "to": "replica/3", "trace": str(tmp_path / "late.csv")}
+    down = [{"kind": "crash", "target": "replica/3"}]
+    result = run(duration_s=0.5, workload={}, client=[{"at": "lab/0", "transactions_per_s": 100}, late], fault=down)
+    assert (result.running.slowest_client.client, result.running.slowest_client.unserved) == (1, True)
+
+
 def test_a_lead_in_does_not_count_for_a_client():
     tables = {key: value for key, value in LAB.items() if key != "duration_s"} | {"duration_blocks": 10}
     tables["consensus"] = {"protocol": "pbft", "delta_ms": 100}

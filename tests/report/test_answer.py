@@ -159,8 +159,12 @@ def test_a_quiet_chain_has_stalled_only_if_transactions_waited(faults, stalls):
             [crash([0, 1], 0.2, 0.6), crash([2, 3], 0.6, 1)],
             "2 of 4 replicas were down, which left no quorum for 0.8 s.",
         ),
+        (
+            [crash([0, 1], 0.2, 1), crash([2], 0.5, 0.6)],
+            "up to 3 of 4 replicas were down, which left no quorum for 0.8 s.",
+        ),
     ],
-    ids=["repeated", "then a partition", "beside duplicates", "in turn"],
+    ids=["repeated", "then a partition", "beside duplicates", "in turn", "briefly more"],
 )
 def test_a_stall_has_the_causes_of_its_own_time(faults, cause):
     result = run_matrix("jolteon", constant(4, 10), 2.9, fault=faults, consensus={"delta_ms": 20})
@@ -175,8 +179,12 @@ def test_a_stall_has_the_causes_of_its_own_time(faults, cause):
             {"kind": "partition", "target": "replica/3", "window_s": [2, 8]},
             r".*\n- From 2 s to 8 s, a partition cut off replica 3, and \d+ blocks of that time went stale\.",
         ),
+        (
+            {"kind": "partition", "target": "replica/3", "window_s": [2, 3], "every_s": 4},
+            r".*\n- In 3 periods from 2 s on, a partition cut off replica 3\.",
+        ),
     ],
-    ids=["crash", "partition"],
+    ids=["crash", "partition", "recurring"],
 )
 def test_the_answer_of_miners_tells_of_their_faults(fault, told):
     consensus = {"parameters": {"block_interval_s": 0.1, "confirmations": 30 if fault["kind"] == "partition" else 2}}
@@ -200,8 +208,22 @@ def test_a_lost_quorum_is_a_stall_even_if_it_cost_few_blocks():
 
 def test_the_wait_for_a_timeout_after_a_lost_quorum_has_its_length():
     result = run_matrix("jolteon", constant(4, 10), 2, fault=[crash([2, 3], 0.3, 0.4)], consensus={"timeout_ms": 1000})
-    waited = re.search(r"no quorum for 0.1 s, and the replicas then waited (\S+) s for a view", answer(result).headline)
+    waited = re.search(r"no quorum for 0.1 s, and the replicas then waited (\S+) s for 1 view", answer(result).headline)
     assert float(waited[1]) == pytest.approx(1, abs=0.1)
+
+
+def test_a_quorum_that_returned_early_does_not_explain_the_last_pause():
+    cut = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [0.3, 0.99]}
+    found = answer(run_matrix("pbft", constant(4, 10), 1, fault=[crash([2, 3], 0.3, 0.35), cut]))
+    assert found.headline.endswith("but enough replicas are left.")
+    assert "a partition cut off" in found.details[0]
+
+
+@pytest.mark.validate
+def test_hosts_that_do_not_vote_are_not_counted_among_the_replicas_that_are_down():
+    settings = {"committee.0.count": 10, "consensus.epochs": {"length_s": 5, "count": 4, "lead_s": 1}, "duration_s": 9}
+    result = simulate(load_scenario("smoke", set=settings | {"fault": [crash(range(6), 1, 4)]}))
+    assert "too many replicas were down, which left no quorum for 3 s" in answer(result).text
 
 
 def test_a_slower_pace_is_no_stall():

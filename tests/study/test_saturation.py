@@ -298,6 +298,8 @@ def test_a_chain_that_a_late_fault_stops_sustains_no_load():
     assert findings.capacities[0].transactions_per_s == 0
     assert "sustains no load" in findings.verdict
     assert "after its last fault" in as_markdown(findings)
+    never_started = [msgspec.structs.replace(row, ok=False) for row in run(plan.jobs(1))]
+    assert "sustains no load" in plan.analyse(never_started).verdict
 
 
 def test_no_warning_names_comparisons_that_are_not_shown():

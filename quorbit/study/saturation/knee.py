@@ -88,6 +88,10 @@ class Knee:
         is_enclosed = self.bracket.carried is not None and self.bracket.failed
         return self.highest_per_s if is_enclosed or not self.highest_per_s else None
 
+    @property
+    def sustains_nothing(self) -> bool:
+        return bool(self.bracket.failed) and not self.highest_per_s
+
     def rate_at(self, share: float) -> float:
         """Return `share` times the knee. A chain that sustains nothing still gets a load, to show what stops it."""
         return round_rate(share * (self.highest_per_s or LEAST_TRANSACTIONS / self.lengths.shortest_s))
