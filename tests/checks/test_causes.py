@@ -427,7 +427,7 @@ def test_the_bound_follows_routes_around_an_outage():
 def test_the_page_shows_the_same_caveats(tmp_path):
     result, _ = run([client("lab/1", to="replica/2")], duration_s=0.5, fault=[fault("partition", "lab/1", 0.2)])
     page = report_page(result, tmp_path).replace("\xa0", " ")
-    for caveat in ("were dropped.", "reached no replica: a partition cut it off", "without: partition of lab/1"):
+    for caveat in ("were dropped", "reached no replica: a partition cut it off", "without: partition of lab/1"):
         assert caveat in page
 
 

@@ -69,6 +69,7 @@ ELSEWHERE = {
         "cli.py",
         "commands/options.py",
     ),  # no errors
+    "commands/study_run.py",  # it only names the option that it refuses
 }
 PRINTING = {
     "commands/run.py": ("run lab.toml --set seed=5", "err", "--repeat 1", 0),

@@ -106,7 +106,7 @@ def test_the_commands_come_from_the_readme():
     assert commands[:4] == ["--version", "demo", "run small.toml", "report --open"]
     assert {"run smoke", "run bitcoin", "doctor"} <= {*commands}
     assert "compare bitcoin" not in commands
-    assert "A block is final after" in expected["quorbit run small.toml"]
+    assert "Median finality is" in expected["quorbit run small.toml"]
 
 
 @pytest.mark.parametrize(

@@ -47,7 +47,7 @@ def test_the_page_answers_first_and_says_what_the_result_says(short: Result) -> 
     words = Text(report_page(short, Path("runs/one"))).words
     finality = short.consensus.finality_ms
     assert finality is not None
-    question, answer = words.index(short.scenario.question), words.index(f"final after {finality.p50:.0f} ms")
+    question, answer = words.index(short.scenario.question), words.index(f"finality is {finality.p50:.0f} ms")
     assert question < answer < words.index("No safety") < words.index("What takes the time") < words.index("Numbers")
     assert short.digest[:16] in words
     heading = re.search(r"<h1.*?</h1>", report_page(short, Path("runs/one")), re.DOTALL)
@@ -69,7 +69,7 @@ def test_a_page_of_many_satellites_needs_no_routes(monkeypatch: pytest.MonkeyPat
     )
     words = Text(report_page(result, Path("runs/one"))).words
     assert "everything else" in words
-    assert "every satellite could have it after" in words
+    assert "could have the first block after" in words
 
 
 @pytest.mark.validate

@@ -205,7 +205,7 @@ def test_a_stall_in_the_lead_in_is_not_the_windows():
     fault = {"kind": "crash", "target": ["replica/0", "replica/1"], "window_s": [2, 8], "every_s": 900}
     result = simulate(make_scenario(LABORATORY | {"fault": [fault], "at_s": 14}))
     assert result.consensus.longest_pause_ms < 500
-    assert " 0.27 s, from " in str(answer(result).text)
+    assert answer(result).details == ("The faults did not interrupt the commits of new blocks.",)
 
 
 @pytest.mark.validate

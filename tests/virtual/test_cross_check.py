@@ -422,7 +422,7 @@ def test_a_suspect_variant_that_its_slowest_run_clears_is_checked_in_its_fastest
 
 def test_a_study_checks_a_cleared_variant_again_and_names_a_new_leader(command):
     """PBFT's leader keeps its connections busy, so it is checked twice. Minimmit's leaders take turns."""
-    words = ("--vary", "consensus.protocol=pbft,minimmit", "--repeat", "2", "--workers", "1", "--out", "study")
+    words = ("--vary", "consensus.protocol=pbft,minimmit", "--repeat", "3", "--workers", "1", "--out", "study")
     tables = SIMPLEX | {"committee": [{"on": "s1", "count": 7}], "consensus": {"delta_ms": 1000}}
     tables["workload"] = {"block_bytes": 400_000}
     code, out, warnings = command("sweep", tables, *words)
@@ -431,7 +431,7 @@ def test_a_study_checks_a_cleared_variant_again_and_names_a_new_leader(command):
     assert "PBFT may be faster than Minimmit if the network has" in verdict
     assert "may be several times slower" not in out
     assert Path("study/runs.jsonl").read_text().count('"adds_transport"') == 3
-    assert len(load_study("study").runs) == 4
+    assert len(load_study("study").runs) == 6
     option = re.search(r"add (--set .*?)\.( |$)", " ".join(out.split()))[1]
     assert "slower than PBFT" in command("sweep", tables, *words, *shlex.split(option), "--repeat", "1")[1]
 

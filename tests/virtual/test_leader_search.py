@@ -221,6 +221,6 @@ def test_the_command_finds_it_and_a_cross_check_reruns_it(tmp_path, capsys):
     changes = ["duration_s=6", 'fault=[{kind="crash", target="leader", window_s=[1]}]']
     assert main(["run", "smoke", "--cross-check", "--out", str(tmp_path), "--set", *changes]) == 0
     said = capsys.readouterr()
-    assert "replica/0 (the leader): 1 crash" in said.out
+    assert "replica 0 (the leader): 1 crash" in said.out
     assert "left out here" not in said.out + said.err
     assert Result.read(tmp_path).cross_check.full is not None
