@@ -97,7 +97,7 @@ def test_it_can_stand_in_a_list_and_be_switched_off():
         ["replica/2"],
     ]
     assert rows(listed)["Fault: crash"] == "replicas 0 and 2 (replica 2 is the leader): 2 crashes"
-    assert rows(one)["Fault: crash"] == "replica/2 (the leader): 1 crash"
+    assert rows(one)["Fault: crash"] == "replica 2 (the leader): 1 crash"
     assert not none.warnings
 
 
