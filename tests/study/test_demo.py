@@ -47,6 +47,7 @@ def test_on_starlink_as_flown_the_answer_reverses(repeat, tmp_path):
         assert words_of(study) == {("In orbit", "Worldwide fibre"): "higher"}
 
 
+@pytest.mark.validate
 def test_the_next_study_differs_from_the_demo_only_in_its_satellites():
     assert "quorbit sweep flown_or_fibre " in NEXT
     filed, flown = plan_demo().sweep.variants, plan_study(STUDIES / "flown_or_fibre.toml", {}).sweep.variants

@@ -39,18 +39,21 @@ def test_the_times_to_two_shares_are_curves_in_one_panel():
     assert alone.get_legend() is None
 
 
+@pytest.mark.validate
 def test_the_stale_rates_of_two_groups_share_their_rows():
     (shared,) = panels_of(PROTOCOLS, GROUND, ORBIT)
     assert shared.get_xlabel() == "Estimated stale rate (%)"
     assert [line.get_xdata()[0] for line in shared.lines if "protocol" in line.get_label()] == [1, 1, 20, 20]
 
 
+@pytest.mark.validate
 def test_with_several_series_dashes_tell_the_metrics_apart():
     (shared,) = panels_of([one + other for one in SIZES for other in PROTOCOLS], T50, T90)
     curves = [line for line in shared.lines if len(line.get_ydata()) == 2]
     assert len({(line.get_color(), line.get_linestyle()) for line in curves}) == 4
 
 
+@pytest.mark.validate
 def test_the_dots_of_runs_beside_four_curves_are_inside_the_panel():
     (shared,) = panels_of([one + other for one in SIZES for other in PROTOCOLS], T50, T90, dots=True)
     shared.figure.draw_without_rendering()
@@ -59,6 +62,7 @@ def test_the_dots_of_runs_beside_four_curves_are_inside_the_panel():
     assert all(shared.get_window_extent().contains(*dot) for dot in dots)
 
 
+@pytest.mark.validate
 def test_like_metrics_that_could_not_be_told_apart_have_one_scale():
     transports = [[("network.transport.kind", kind)] for kind in ("tcp", "quic")]
     first, second = panels_of([one + other for one in transports for other in PROTOCOLS], T50, T90)

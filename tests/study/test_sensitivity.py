@@ -171,6 +171,7 @@ def test_with_variants_it_says_whether_the_verdict_holds():
     ]
 
 
+@pytest.mark.validate
 def test_an_effect_is_large_only_if_its_whole_interval_is():
     def outcome(*factors):
         study = made_up(planned("smoke"), lambda name, number: 100.0 * (factors[number] if name == "gossip" else 1))
@@ -181,6 +182,7 @@ def test_an_effect_is_large_only_if_its_whole_interval_is():
     assert outcome(1.2, 1.3, 1.4) == "unsure"
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("factors", "expected"), [((1.2, 1.3, 1.4), "same_verdict"), ((2, 2.01, 2.02), "other_verdict")]
 )
@@ -194,6 +196,7 @@ def test_a_lead_that_only_a_change_shows_allows_for_the_number_of_changes(factor
     assert [each.outcome for each in study.sensitivity[0].effects if each.change == "gossip"] == [expected]
 
 
+@pytest.mark.validate
 def test_each_variant_has_the_settings_of_a_change_that_was_named_for_another():
     variants = planned("smoke", vary=("consensus.protocol=pbft,tendermint",)).sweep.variants
     for change in ("CometBFT's gossip", "gossip"):
@@ -201,6 +204,7 @@ def test_each_variant_has_the_settings_of_a_change_that_was_named_for_another():
         assert variants[f"pbft {change}"].network.dissemination == "gossip"
 
 
+@pytest.mark.validate
 def test_a_variant_that_cannot_have_a_change_gets_no_run_and_an_empty_cell():
     plan, absent = planned("smoke", vary=("consensus.protocol=pbft,longest_chain",)), "pbft half the block interval"
     assert absent in plan.design.variants.keys() - plan.sweep.variants.keys()
@@ -214,6 +218,7 @@ def test_a_variant_that_cannot_have_a_change_gets_no_run_and_an_empty_cell():
     assert "half the block interval, which some variants cannot have." in study.verdict
 
 
+@pytest.mark.validate
 def test_the_row_with_queues_is_not_told_that_it_lacks_them():
     def remedies(model):
         result = quorbit.simulate(load_scenario("smoke", [f"network.model={model}", *LARGE_BLOCKS]))
@@ -222,6 +227,7 @@ def test_the_row_with_queues_is_not_told_that_it_lacks_them():
     assert ["queues" in each for each in (*remedies("latency"), *remedies("links"))] == [True, False]
 
 
+@pytest.mark.validate
 def test_a_winner_keeps_a_name_with_brackets(tmp_path):
     (tmp_path / "lab.toml").write_text(LAB)
     variants = '"Near (a)" = ["network.delay_ms=40"]\n"Far (b)" = ["network.delay_ms=60"]'

@@ -78,6 +78,7 @@ def runs_of(folder):
     return load_study(folder).runs.select(["variant", "repetition", "digest"]).to_pylist()
 
 
+@pytest.mark.validate
 def test_later_runs_are_repeated_with_their_digests(moved, capsys):
     runs = runs_of(moved)
     assert len({run["digest"] for run in runs}) == 6
@@ -136,6 +137,7 @@ def test_a_run_without_a_result_fails_again_in_the_same_way():
     assert "ZeroDivisionError" in subprocess.run(command, capture_output=True, text=True, check=False).stderr
 
 
+@pytest.mark.validate
 def test_another_digest_is_said_plainly(moved, capsys):
     for file in moved.glob("first-runs/*/*.toml"):
         file.write_text(file.read_text().replace("delay_ms = 10.0", "delay_ms = 11.0"))
@@ -145,6 +147,7 @@ def test_another_digest_is_said_plainly(moved, capsys):
     )
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize(
     ("options", "message"),
     [
@@ -159,12 +162,14 @@ def test_mistakes_are_one_sentence(moved, capsys, options, message):
     assert message in capsys.readouterr().err
 
 
+@pytest.mark.validate
 def test_a_damaged_record_is_one_sentence(moved, capsys):
     (moved / DRAWS_FILE).write_text("cut")
     assert main(["run", str(moved), "--variant=-x"]) == 2
     assert "first-runs: is damaged; run the study again" in capsys.readouterr().err
 
 
+@pytest.mark.validate
 def test_a_scenario_beside_a_study_of_its_name_still_runs(moved, capsys):
     Path(f"{moved}.toml").write_text(LAB)
     assert main(["run", str(moved)]) == 0
@@ -173,6 +178,7 @@ def test_a_scenario_beside_a_study_of_its_name_still_runs(moved, capsys):
     assert "goes with the folder of a study" in capsys.readouterr().err
 
 
+@pytest.mark.validate
 def test_an_earlier_release_has_its_first_runs_and_says_why_not_the_others(capsys):
     folder = RELEASES / "1.5.0/stored/study"
     variant = runs_of(folder)[0]["variant"]
@@ -209,6 +215,7 @@ def test_the_commands_of_the_page_repeat_the_typical_and_the_worst_runs(moved, c
     assert found == [*sorted(values[::2])[1:], *sorted(values[1::2])[1:]]
 
 
+@pytest.mark.validate
 def test_only_the_page_has_dots_and_none_is_cut_off(moved):
     study = read_stored_study(moved)
     rows = [row for row in read_rows(moved, study) if row.variant == "-x"]

@@ -73,6 +73,7 @@ def test_a_drawn_target_that_always_spared_the_leader_is_noted(hits, noted):
     assert [each.variants for each in notes] == noted
 
 
+@pytest.mark.validate
 def test_the_answer_and_the_warnings_tell_of_a_spared_leader_also_for_another_metric(tmp_path):
     scenario = lab(fault("replica/2"), protocol="raft", duration_s=2.0)
     protocols = {"consensus.protocol": ["raft", "jolteon"]}
