@@ -66,7 +66,7 @@ def find_missed_events(
     if missed:
         names = " and ".join(dict(missed))
         # A window may well contain one of the events.
-        of_window = f"the window is too short to show what {names} cost on average"
+        of_window = f"the window of the flight is too short to show what {names} cost on average"
         yield RunCaveat(
             kind=MISSED_EVENTS,
             summary=of_window if setup.scenario.at_s else f"the run ends before its {names} can show",
@@ -102,7 +102,7 @@ def find_stalled_lead_in(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCav
         length = format_duration(stall_ns / 1e9, digits=2)
         yield RunCaveat(
             kind=STALLED_LEAD_IN,
-            summary="the window began with a stall, which its metrics leave out",
+            summary="the window of the flight began with a stall, which its metrics leave out",
             detail=f"it lasted {length}, and they begin at {since_s:,.0f} s of flight",
             remedy="give duration_s instead of duration_blocks to measure it",
         )

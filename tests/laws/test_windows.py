@@ -85,7 +85,7 @@ def test_a_window_in_blocks_that_begins_in_a_gap_names_it():
     window = simulate(make_scenario(STATIONS, set=settings | {"at_s": 121, "duration_blocks": 5}))
     assert window.engine.lead_in_s > 2
     assert any(each.startswith("handovers interrupt routes") for each in window.warnings)
-    assert any(each.startswith("the window is too short to show what handovers cost") for each in window.warnings)
+    assert any("window of the flight is too short to show what handovers cost" in each for each in window.warnings)
 
 
 def test_a_long_rotation_has_warmed_all_its_connections():
