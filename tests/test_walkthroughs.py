@@ -37,7 +37,7 @@ PAGES = {
     "commit_wait": ROOT / "docs/recipes.md",
     "study_chart": ROOT / "docs/studies.md",
     "leader_crash": ROOT / "docs/faults.md",
-    "redial": ROOT / "docs/faults.md",
+    "redial": ROOT / "docs/reconnecting.md",
     "etcd_knee": ROOT / "docs/saturation.md",
 }
 """The page of each walkthrough."""
