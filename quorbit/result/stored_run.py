@@ -34,7 +34,7 @@ LARGE_BYTES: Final = 2**20
 class LazyTable:
     """A Parquet table that is read on first use.
 
-    Its file is not kept open or mapped: a process may open only so many files, and Windows cannot replace such a file.
+    It outlives a file that is moved, replaced or deleted. It keeps no descriptor, because a process has only so many.
     """
 
     def __init__(self, file: Path, damaged: Callable[[str], Exception]) -> None:
@@ -42,34 +42,46 @@ class LazyTable:
 
         If the table later proves to be corrupt, `damaged(message)` is called to build the exception to raise.
         """
-        from pyarrow import parquet
+        from pyarrow import OSFile, memory_map, parquet
 
         # The working directory, and the target of a link such as runs/latest, may change before the first use.
         self._file, self._damaged = file.parent.resolve() / file.name, damaged
-        with parquet.ParquetFile(self._file) as stored:
-            self._footer, self.schema = stored.metadata, stored.schema_arrow
+        self._status = file.stat()
+        # A mapping outlives its descriptor. Windows cannot replace a mapped file, so it gets a copy of the bytes.
+        open_file = OSFile if os.name == "nt" else memory_map
+        with open_file(str(self._file)) as opened:
+            self._bytes = opened.read_buffer()
+        stored = parquet.ParquetFile(self._bytes)
+        self._footer, self.schema = stored.metadata, stored.schema_arrow
         self.num_rows: int = self._footer.num_rows
         self.find_damage: Callable[[Table], str | None] = lambda table: None
 
     def read(self) -> Table:
-        """Read the table. Raises `UnreadableRunError` if its file is damaged, replaced, gone or cannot be opened."""
+        """Read the table. Raises `UnreadableRunError` if it is damaged, or was overwritten in place, as `cp` does."""
         from pyarrow import ArrowException, parquet
 
-        since = "since the run was opened, and large tables are read on first use; open the run again"
+        overwritten = f"{self._file}: has been overwritten since the run was opened; open the run again"
+        if self._is_resized():  # reading a mapping past the end of its file would kill the process
+            raise UnreadableRunError(overwritten)
         try:
-            with parquet.ParquetFile(self._file) as stored:
-                # The footer has the run's digest, and the size and range of each column.
-                if not stored.metadata.equals(self._footer):
-                    raise UnreadableRunError(f"{self._file}: has been replaced {since}")
-                table = stored.read()
-        except FileNotFoundError as error:
-            raise UnreadableRunError(f"{self._file}: has been moved or deleted {since}") from error
+            stored = parquet.ParquetFile(self._bytes)
+            # The footer has the run's digest, and the size and range of each column.
+            if not stored.metadata.equals(self._footer):
+                raise UnreadableRunError(overwritten)
+            table = stored.read()
         except (OSError, ArrowException) as error:
             _raise_system_error(self._file, error)
             raise self._damaged(f"{self._file.name} cannot be decoded") from error
         if (damage := self.find_damage(table)) is not None:
             raise self._damaged(damage)
         return table
+
+    def _is_resized(self) -> bool:
+        try:
+            status = self._file.stat()
+        except OSError:  # moved or deleted
+            return False
+        return os.path.samestat(status, self._status) and status.st_size != self._status.st_size
 
     def __reduce__(self) -> tuple[object, tuple[Table]]:
         """Pickle as the loaded table, so that another process does not need the file."""

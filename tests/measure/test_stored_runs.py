@@ -137,24 +137,33 @@ def test_large_tables_are_read_once_and_only_when_they_are_looked_at(short, larg
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="looks into /proc")
-def test_a_result_keeps_no_file_open_or_mapped(short, large):
+def test_a_result_keeps_no_file_open(short, large):
     again = Result.read(large)
     assert again.blocks.equals(short.blocks)
     assert [file for file in Path("/proc/self/fd").iterdir() if large in file.resolve().parents] == []
+    del again
     assert str(large) not in Path("/proc/self/maps").read_text()
 
 
-def test_a_large_table_is_never_taken_from_another_run(short, large):
-    again = Result.read(large)
-    replace(short, digest="0" * 64).write(large)
-    with pytest.raises(UnreadableRunError, match=r"blocks\.parquet: has been replaced since the run was opened"):
-        len(again.blocks)
-    replace(short, messages=short.messages.slice(1)).write(large)  # the digest does not cover which messages are kept
-    with pytest.raises(UnreadableRunError, match=r"messages\.parquet: has been replaced"):
-        len(again.messages)
+def test_large_tables_outlive_their_folder(short, large):
+    moved, replaced, deleted = (Result.read(large) for _ in range(3))
     large.rename(large.with_name("moved"))
-    with pytest.raises(UnreadableRunError, match=r"blocks\.parquet: has been moved or deleted since"):
-        len(again.blocks)
+    assert moved.blocks.equals(short.blocks)
+    large.with_name("moved").rename(large)
+    replace(short, messages=short.messages.slice(1)).write(large)
+    assert replaced.messages.equals(short.messages)
+    shutil.rmtree(large)
+    assert all(getattr(deleted, name).equals(getattr(short, name)) for name in TABLES)
+
+
+def test_a_large_table_is_never_taken_from_another_run(short, large):
+    again, other = Result.read(large), large.with_name("other")
+    replace(short, digest="0" * len(short.digest), messages=short.messages.slice(0, 1)).write(other)
+    assert (other / "blocks.parquet").stat().st_size == (large / "blocks.parquet").stat().st_size
+    shutil.copytree(other, large, dirs_exist_ok=True)  # writes into the mapped files
+    for name in ("blocks", "messages"):
+        with pytest.raises(UnreadableRunError, match=rf"{name}\.parquet: has been overwritten since the run"):
+            getattr(again, name)
 
 
 def test_large_tables_outlast_a_new_link_another_working_directory_and_saving_in_place(short, large, monkeypatch):
