@@ -199,7 +199,7 @@ def spread_options(words: Sequence[str]) -> list[str]:
     spread: list[str] = []
     option, option_at = "", 0
     end = words.index("--") if "--" in words else len(words)
-    for word in words[:end]:
+    for word in _split_set_options(words[:end]):
         if word in _MULTI_VALUE_OPTIONS:
             option, option_at = word, len(spread)
         elif option and spread[-1] != option:  # the first value already follows the option
@@ -212,6 +212,14 @@ def spread_options(words: Sequence[str]) -> list[str]:
             spread, option_at = [*earlier, *spread[option_at:]], len(earlier)
         spread.append(word)
     return [*spread, *words[end:]]
+
+
+def _split_set_options(words: Sequence[str]) -> list[str]:
+    """Write `--set=a=1` as `--set a=1`."""
+    split: list[str] = []
+    for word in words:
+        split += word.split("=", 1) if word.startswith("--set=") else [word]
+    return split
 
 
 def _is_length(word: str) -> bool:
@@ -230,7 +238,8 @@ def _without_lengths(words: Sequence[str]) -> list[str]:
 
 
 def _is_setting(word: str) -> bool:
-    return "=" in word and not word.startswith("-")
+    means_file = ("/" in word or word.endswith(".toml")) and os.path.exists(word)  # such as runs/n=4/scenario.toml
+    return "=" in word and not word.startswith("-") and not means_file
 
 
 def _is_time(word: str) -> bool:

@@ -133,6 +133,10 @@ def test_results_go_to_stdout_also_when_one_command_calls_another(capsys):
         ("sky --between gs/a tokyo smoke", "sky --between gs/a --between tokyo smoke"),
         ("sky --at 0 s.toml", "sky --at 0 s.toml"),
         ("sky --at 0 --set a=1 b=2 --at 5", "sky --at 0 --set a=1 --set b=2 --at 5"),
+        ("run --set=a=1 b=2 s.toml", "run --set a=1 --set b=2 s.toml"),
+        ("run --set=duration_s=1 --set=duration_blocks=20", "run --set duration_blocks=20"),
+        ("run --set=duration_s=1 duration_blocks=20", "run --set duration_s=1 --set duration_blocks=20"),
+        ("run -- --set=a=1", "run -- --set=a=1"),
         ("run --set", "run --set"),
         ("run --set --at 4", "run --set --at 4"),
         ("", ""),
@@ -140,6 +144,13 @@ def test_results_go_to_stdout_also_when_one_command_calls_another(capsys):
 )
 def test_options_that_take_several_values(words, spread):
     assert spread_options(words.split()) == spread.split()
+
+
+def test_a_file_with_an_equals_sign_is_no_setting(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "n=4.toml").touch()
+    (tmp_path / "seed=2").mkdir()
+    assert spread_options(["--set=a=1", "seed=2", "n=4.toml"]) == ["--set", "a=1", "--set", "seed=2", "n=4.toml"]
 
 
 # -- what needs no scenario -------------------------------------------------------------------------------------------
