@@ -28,10 +28,19 @@ import quorbit
 from quorbit import application, cli, protocol
 from quorbit.emulate.emulation_result import EmulationResult
 from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.trace_observers import Execution
 from quorbit.result.schema import all_keys
 from quorbit.study.design.study_file import Study
+from quorbit.virtual.cost_meter import Cost
+from quorbit.virtual.event_loop import Progress
 
 NO_DEFAULT = (inspect.Parameter.empty, msgspec.NODEFAULT, msgspec.UNSET)
+HANDED_TO_CALLBACKS = {
+    "a progress report": Progress,
+    "a progress report's cost": Cost,
+    "an observer's execution": Execution,
+}
+"""Classes that no public module exports, but whose instances reach users' code."""
 PRINTS_JSON = (
     "sky smoke --at 0 60",
     "sky smoke --between sat/star/00/00 sat/star/01/05",
@@ -62,6 +71,8 @@ def surface():
     yield from python("quorbit", quorbit, made_by_users=("Observer",))
     yield from (("result.plot", f"{name}()") for name in dir(result.plot) if not name.startswith("_"))
     yield from (("an observer's envelope", line) for line in members(type(seen.envelope)))
+    for title, kind in HANDED_TO_CALLBACKS.items():
+        yield from ((title, line) for line in members(kind))
     yield from python("quorbit.protocol", protocol, made_by_users=protocol.__all__)
     yield from python("quorbit.application", application, made_by_users=application.__all__)
     yield from replicas()
