@@ -55,6 +55,26 @@ def read(tmp_path):
     return contacts_and_warnings
 
 
+@pytest.mark.parametrize("open_end", ["-1", "-1.000", "-1.0"])
+def test_a_plan_in_the_form_of_ccsds_has_open_ends_and_empty_contacts(read, open_end):
+    header = "source,destination,contact_start(s),contact_end(s),data_rate(bps),delay(s)"
+    rows, warnings = read(f"{header}\na,b,0,{open_end},8000,0.15\nb,a,5,9.5,8000,0.15\nb,a,7,7,8000,0.15\n")
+    assert rows == [("a", "b", 0, 1e9, 0.15, 1000), ("b", "a", 5, 9.5, 0.15, 1000)]
+    assert warnings == ["4: the contact does not end after its start, and is not used"]
+
+
+@pytest.mark.parametrize(("start", "end"), [("0", "9999"), ("2026-03-20T00:00Z", "2026-03-21T00:00Z")])
+def test_an_open_end_gives_the_run_of_a_late_end(tmp_path, start, end):
+    results = []
+    for number, last in enumerate((end, "-1")):
+        file = tmp_path / f"{number}.csv"
+        file.write_text("node_a,node_b,start,end,one_way_ms\n" + "".join(f"a,{to},{start},{last},50\n" for to in "bcd"))
+        tables = {"network": {"model": "contacts", "file": str(file)}, "committee": [{"on": "laboratory", "count": 4}]}
+        results.append(simulate(make_scenario(tables | {"duration_s": 1})))
+    assert len(results[0].blocks) > 1
+    assert results[0].digest == results[1].digest
+
+
 def scenario_of(folder, text, count=4, model="contacts", **settings):
     (folder / "plan").write_text(text)
     tables = {"duration_s": 100, "consensus": {"protocol": "pbft"}, "workload": {"transactions_per_s": 1}}
@@ -135,6 +155,8 @@ def test_empty_and_overlapping_contacts_of_hdtn_get_a_warning_as_hdtn_accepts_th
         ("node_a,node_b,start,end\na,b,0,9\nB,a,5,20", ":3: has a contact from a to b that overlaps the one on line 2"),
         ("source,target,start,end\na,,0,9", ":2: needs the names of two nodes"),
         ("source,target,start,end,rate_mbps\na,b,0,9,fast", ':2: rate "fast" must be a number of Mbit/s'),
+        ("source,target,start,end\na,b,9,8", ':2: ends at "8", which must be later'),
+        ("source,target,start,end\na,b,0,-10", ':2: end "-10" must be'),
         ("source,target,start,end,one_way_ms\na,b,0,9,-1", ':2: delay "-1" must be'),
         ("source,target,start\na,b,0", ":1: needs a column end_s"),
         (hdtn((1, 2, 0, 9, 0, 0), (1, 2, "soon", 9, 0, 0)), ':3: startTime "soon" must be seconds'),

@@ -142,7 +142,7 @@ def _parse_table(table: TableFile) -> tuple[list[ListedContact], bool]:
     """Parse a table of the periods in which links exist. Return (those contacts, whether the times count from 1970)."""
     header, source_at, target_at, two_way = _find_header(table)
     windows = WindowReader(table, header)
-    contacts = list(_parse_rows(table, header, windows, source_at, target_at))
+    contacts = _without_empty(table, list(_parse_rows(table, header, windows, source_at, target_at)))
     if _is_hdtn(table):
         contacts = _without_overlaps(table, contacts)
     if not contacts:
@@ -156,30 +156,29 @@ def _parse_table(table: TableFile) -> tuple[list[ListedContact], bool]:
     return contacts, bool(windows.absolute)
 
 
-def _without_overlaps(table: TableFile, contacts: Sequence[ListedContact]) -> list[ListedContact]:
-    """Clean up a list of contacts (periods in which a link exists), and add warnings about the changes to `table`.
+def _without_empty(table: TableFile, contacts: Sequence[ListedContact]) -> list[ListedContact]:
+    """Drop the contacts that have no length, and add a warning about them to `table`."""
+    if lines := [each.line for each in contacts if each.end_ns <= each.begin_ns]:
+        text = "the contact does not end after its start, and is not used"
+        table.warnings.append(warning_on_lines(table.file, lines, text))
+    return [each for each in contacts if each.begin_ns < each.end_ns]
 
-    Empty contacts are dropped. If two contacts of a link overlap, the later one is cut to start when the earlier one
-    ends.
-    """
+
+def _without_overlaps(table: TableFile, contacts: Sequence[ListedContact]) -> list[ListedContact]:
+    """Start each contact no earlier than the previous one of its link ends, and add a warning about that to `table`."""
     # HDTN accepts such contacts, and its own example plans have thousands of them.
-    kept, empty, overlapping, free_ns = [], [], [], dict[tuple[str, str], int]()
+    kept, overlapping, free_ns = [], [], dict[tuple[str, str], int]()
     for each in sorted(contacts, key=attrgetter("begin_ns")):
         link = each.source, each.target
-        if each.end_ns <= each.begin_ns:
-            empty.append(each.line)
-            continue
         if each.begin_ns < free_ns.get(link, 0):
             overlapping.append(each.line)
             each = each._replace(begin_ns=free_ns[link])
         if each.begin_ns < each.end_ns:
             free_ns[link] = each.end_ns
             kept.append(each)
-    for lines, text in (
-        (empty, "the contact does not end after its start, and is not used"),
-        (overlapping, "the contact overlaps an earlier one of its link, and counts only from the end of that one"),
-    ):
-        table.warnings += [warning_on_lines(table.file, sorted(lines), text)] if lines else []
+    if overlapping:
+        text = "the contact overlaps an earlier one of its link, and counts only from the end of that one"
+        table.warnings.append(warning_on_lines(table.file, sorted(overlapping), text))
     return sorted(kept, key=attrgetter("line"))
 
 
@@ -216,7 +215,7 @@ def _parse_rows(
                 line,
                 node(cells[source_at]),
                 node(cells[target_at]),
-                *windows.read(line, cells, allow_empty=is_hdtn),
+                *windows.read_contact(line, cells, allow_reversed=is_hdtn),
                 0 if delay_at is None else delay_ns(cells[delay_at]),
                 0.0 if rate_at is None else ns_per_byte(cells[rate_at]),
             )

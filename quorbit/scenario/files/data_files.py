@@ -30,13 +30,14 @@ from quorbit.network.tables.text_files import cached_by_file
 from quorbit.scenario.files.delay_matrices import parse_delay_matrix
 from quorbit.scenario.files.delay_rows import MAX_DELAY_MS, TabledDelays, parse_delay_rows
 from quorbit.scenario.files.station_files import RATES, rate_column
+from quorbit.scenario.files.time_windows import parse_seconds
 from quorbit.scenario.place_names import place_key
-from quorbit.scenario.quantities import MAX_TIME_S
 
 _TRACE_COLUMNS: Final = (
     Column("at_s", also=("time",), perhaps=("time",), units=SECONDS, needed=True),
     Column("bytes", also=("size", "byte"), fallbacks=("length",), units=BYTES),
 )
+_TRACE_TIME: Final = "a number of seconds, 0 or more, or a Unix time in seconds or ms"
 _REGION_COLUMNS: Final = (Column("region", needed=True), *(rate_column(each, needed=True) for each in RATES.values()))
 MAX_LABELS: Final = 15_000
 """Maximum number of endpoints in a delay table. At this size its delay and jitter matrices take 3.6 GB."""
@@ -113,26 +114,32 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
     table = TableFile(path)
     header = table.header(_TRACE_COLUMNS)
     at_ns, size_bytes = array("q"), array("q")
+    are_unix = False
     at, size_at = header.places["at_s"], header.places.get("bytes", len(header.names))
     for line, cells in table.below(header):
         written = cells[at] if at < len(cells) else ""
         try:
-            at_s = table.quantity(written, SECONDS)
+            time_ns, is_unix = parse_seconds(table, written, SECONDS)
         except ValueError:
-            at_s = math.nan
-        if not 0 <= at_s < MAX_TIME_S:
-            raise table.refusal(line, "at_s", written, "a number of seconds, 0 or more")
+            raise table.refusal(line, "at_s", written, _TRACE_TIME) from None
+        if at_ns and is_unix != are_unix:
+            kind = "a Unix time" if are_unix else "seconds from the start"
+            raise table.refusal(line, "at_s", written, f"{kind}, like the times before it")
+        are_unix = is_unix
         size = cells[size_at] if size_at < len(cells) else ""
         if not size and "bytes" in header.places:
             table.note_empty(line, header.names[size_at], f"the size is workload.transaction_bytes, {default_bytes:,}")
         count = _parse_size_bytes(table, size) if size else default_bytes
         if not 0 < count < 1 << 40:
             raise table.refusal(line, "bytes", size, "an integer, 1 or more")
-        at_ns.append(round(at_s * 1e9))
+        at_ns.append(time_ns)
         size_bytes.append(count)
     if not at_ns:
         raise TableError(path, header.line, "has no rows under its header")
-    return np.frombuffer(at_ns, np.int64), np.frombuffer(size_bytes, np.int64), table.all_warnings()
+    times_ns = np.frombuffer(at_ns, np.int64)
+    if are_unix:
+        times_ns -= times_ns.min()  # many exports begin with the newest row
+    return times_ns, np.frombuffer(size_bytes, np.int64), table.all_warnings()
 
 
 def _parse_size_bytes(table: TableFile, cell: str) -> int:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from datetime import UTC, datetime, timedelta
@@ -12,7 +11,7 @@ from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
 from quorbit.network.arrays import SECOND_NS
-from quorbit.network.tables.table_columns import SECONDS, Column, Header
+from quorbit.network.tables.table_columns import SECONDS, Column, Header, Units
 from quorbit.network.tables.table_files import TableError, TableFile
 from quorbit.network.tables.text_files import name_among
 from quorbit.scenario.quantities import MAX_TIME_S
@@ -26,8 +25,8 @@ def _time_column(name: str, *words: str) -> Column:
     return Column(name, fallbacks=names, units=_TIME_UNITS, needed=True)
 
 
-START: Final = _time_column("start_s", "start", "begin", "aos", "rise")
-END: Final = _time_column("end_s", "end", "stop", "los", "set", "until")
+START: Final = _time_column("start_s", "start", "begin", "aos", "rise", "contact start")
+END: Final = _time_column("end_s", "end", "stop", "los", "set", "until", "contact end")
 
 _UNIX_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 LAST_UNIX_S: Final = 4.5e9
@@ -63,6 +62,8 @@ _COLUMN_WITH_ZONE: Final = re.compile(
     re.IGNORECASE,
 )
 """Matches the name of a column of start times that are not in UTC, such as STK's "Start Time (LCLG)"."""
+_OPEN_END: Final = re.compile(r"[-\N{MINUS SIGN}]1(?:[.,]0*)? ?[a-z]*")
+"""Matches -1, also with the unit that its column gives it."""
 _HEADER_ROWS: Final = 20
 _SPREADSHEET_DAYS: Final = (30_000, 80_000)
 """Range of the day numbers by which spreadsheets store the dates from 1982 to 2119."""
@@ -118,6 +119,21 @@ def parse_timestamp_ns(text: str) -> int:
     return unix_ns(datetime.fromisoformat(f"{day.date()}T{hour:02d}{parts['rest']}{offset}"))
 
 
+def parse_seconds(table: TableFile, cell: str, units: Units) -> tuple[int, bool]:
+    """Parse a time that is a number. Return it in nanoseconds, and whether it counts from 1970. Raises ValueError.
+
+    A number that is too large for a run is a Unix time, in seconds or ms.
+    """
+    time_s = table.quantity(cell, units)
+    if 0 <= time_s < MAX_TIME_S:
+        return round(time_s * 1e9), False
+    if cell.isdecimal() and time_s >= _FIRST_UNIX_MS:
+        time_s /= 1000
+    if not 0 <= time_s < LAST_UNIX_S:
+        raise ValueError(cell)
+    return round(time_s * 1e6) * 1000, True  # a float of this size resolves only microseconds
+
+
 def _parse_month(text: str) -> int:
     """Parse a month's number, English name or abbreviated name into its number. Raises ValueError."""
     return int(text) if text.isdecimal() else [name[: len(text)] for name in _MONTHS].index(text.lower()) + 1
@@ -137,7 +153,6 @@ class WindowReader:
     """Reads the start and end time from each row of a table, in nanoseconds.
 
     `absolute` says whether the table's times count from 1970 or from the start of the run. A table cannot mix the two.
-    Numbers that are too large for a run are read as Unix times, in seconds or ms.
     """
 
     def __init__(self, table: TableFile, header: Header) -> None:
@@ -147,17 +162,28 @@ class WindowReader:
         self._places = header.places[START.name], header.places[END.name]
         self._parsed: dict[str, int] = {}
 
-    def read(self, line: int, cells: Sequence[str], *, allow_empty: bool = False) -> tuple[int, int]:
-        """Return the start and the end of one row. Raises TableError if they are invalid.
-
-        The end must be later than the start, unless `allow_empty` is set.
-        """
+    def read(self, line: int, cells: Sequence[str]) -> tuple[int, int]:
+        """Return the start and the end of one row. Raises TableError unless both are valid and the end is later."""
         first, last = self._places
         begin_ns, end_ns = self._time_ns(line, first, cells[first]), self._time_ns(line, last, cells[last])
-        if end_ns <= begin_ns and not allow_empty:
-            text = f'ends at "{cells[last]}", which must be later than its start, "{cells[first]}"'
-            raise TableError(self._table.file, line, text)
+        if end_ns <= begin_ns:
+            raise self._early_end(line, cells)
         return begin_ns, end_ns
+
+    def read_contact(self, line: int, cells: Sequence[str], *, allow_reversed: bool) -> tuple[int, int]:
+        """Read a row of a contact plan, which may have no length, or the end -1 to last as long as any run."""
+        first, last = self._places
+        begin_ns = self._time_ns(line, first, cells[first])
+        if _OPEN_END.fullmatch(cells[last]):
+            return begin_ns, round(LAST_UNIX_S if self.absolute else MAX_TIME_S) * SECOND_NS
+        end_ns = self._time_ns(line, last, cells[last])
+        if end_ns < begin_ns and not allow_reversed:
+            raise self._early_end(line, cells)
+        return begin_ns, end_ns
+
+    def _early_end(self, line: int, cells: Sequence[str]) -> TableError:
+        start, end = (cells[place] for place in self._places)
+        return TableError(self._table.file, line, f'ends at "{end}", which must be later than its start, "{start}"')
 
     def check_seconds(self, windows: Sequence[Window]) -> None:
         """Raise TableError if the times look like dates that a spreadsheet exported as numbers of days."""
@@ -189,11 +215,7 @@ class WindowReader:
         if cell.isdecimal() and len(cell) <= 7:  # a shortcut for long plans, whose times are whole seconds
             return int(cell) * SECOND_NS, False
         if cell.isdecimal() or (":" not in cell and not re.match(r"\d{8}T|\d{4}-\d\d-", cell)):
-            time_s = self._table.quantity(cell, _TIME_UNITS)
-            time_s /= 1000 if cell.isdecimal() and time_s >= _FIRST_UNIX_MS else 1
-            if not (math.isfinite(time_s) and 0 <= time_s < LAST_UNIX_S):
-                raise ValueError(cell)
-            return round(time_s * 1e6) * 1000 if time_s >= MAX_TIME_S else round(time_s * 1e9), time_s >= MAX_TIME_S
+            return parse_seconds(self._table, cell, _TIME_UNITS)
         if slashed := _SLASHED.match(cell):
             one, other, year = slashed.groups()
             if self._day_first is None and int(one) != int(other):
