@@ -106,7 +106,8 @@ class Client(Table):
     transactions_per_s: Annotated[Positive | None, Label("Client load"), Varied("Block size")] = None
     """Mean number of transactions per second, as a Poisson process. A client needs this or a `trace`."""
     trace: Annotated[DataFile | None, Label("Transaction file")] = None
-    """CSV of transactions to submit instead, one on each line: a column at_s and, if wanted, a column bytes."""
+    """CSV of transactions to submit instead, one on each line: a column at_s and, if wanted, a column bytes. Unix
+    times count from the earliest."""
 
     @property
     def replica(self) -> int | None:

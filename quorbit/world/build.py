@@ -62,7 +62,7 @@ from quorbit.world.network_objects import (
     shell_of,
     stations_of,
 )
-from quorbit.world.replica_placement import weights_of
+from quorbit.world.replica_placement import plane_warnings, weights_of
 from quorbit.world.resource_estimate import check_needs
 
 MAX_SAMPLED_TIMES: Final = 20
@@ -372,7 +372,8 @@ def build_world(
     begin("linking satellites")
     delays, all_delays = _delay_maps(scenario, members, len(tables), topology, outages)
     begin("finding routes")
-    warnings += [*file_warnings(scenario), *(constellation.warnings if constellation else ())]
+    warnings += file_warnings(scenario)
+    warnings += (*constellation.warnings, *plane_warnings(scenario, constellation)) if constellation else ()
     warnings += [*(topology.warnings if topology else ()), *unused_key_warnings(scenario, to_run=to_run)]
     network = network_model_of(scenario, all_delays)
     warnings += [*unnoticed_warnings(scenario, episodes), *(booking_warnings(scenario, network.orbits) if warn else ())]
@@ -464,7 +465,8 @@ def _route_warnings(
 def world_for(scenario: Scenario, world: World) -> World:
     """Reuse a built world for another scenario with the same network. Raises ValueError if the network differs.
 
-    The seed must be the same, because it may determine the placement of replicas.
+    The seed must be the same, because it may determine the placement of replicas. Raises ScenarioError if the other
+    scenario exceeds a limit.
     """
     load_scenario_protocol(scenario)  # as `build_world` does; the world of a stored run was built without it
     built = world.scenario
@@ -484,6 +486,7 @@ def world_for(scenario: Scenario, world: World) -> World:
             f"this world was built for another scenario, which differs in {', '.join(others)}; "
             "leave it out, or build one with build_world(scenario)"
         )
+    check_needs(scenario, membership=world.membership)
     warnings, on_delta = world.warnings, world.delta_warning
     if told != to_tell:
         warnings = (*to_tell, *(each for each in warnings if each not in told))

@@ -1,10 +1,10 @@
 """Places replicas on endpoints, as the `[[committee]]` tables specify."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 import numpy as np
 
-from quorbit.network.arrays import NO_PLANE
+from quorbit.network.arrays import NO_PLANE, IntArray
 from quorbit.network.delivery.internet import Regions
 from quorbit.network.space.constellation import Constellation
 from quorbit.scenario.host_values import own_values, select_indices
@@ -109,7 +109,7 @@ def _select_endpoints(
         return [], []
     else:
         names = constellation.endpoints
-        there = np.concatenate([constellation.satellites_of(shell) for shell in shells_of(block)])
+        there = _satellites_of(constellation, block)
     if not isinstance(block.select, str):
         place = {name: names.index(name) for name in block.select if name in names}
         missing = [
@@ -119,22 +119,77 @@ def _select_endpoints(
         ]
         return list(place) if block.keep_order else sorted(place, key=place.__getitem__), missing
     if constellation is not None and shells_of(block):
-        plane_of = constellation.plane_of[there]
         if block.select.startswith(PLANE):
-            there = there[plane_of == int(block.select.removeprefix(PLANE))]
+            there = there[constellation.plane_of[there] == int(block.select.removeprefix(PLANE))]
             return [names[place] for place in there.tolist()], []
-        # Satellites outside any orbital plane are being raised or are retired.
-        settled = there[plane_of != NO_PLANE] if (plane_of != NO_PLANE).any() else there
-    else:
-        settled = there
-    count = len(settled) if block.count is None or block.select == "all" else block.count
-    if count > len(settled):
-        those = "have usable element sets" if len(settled) == len(there) else "are in an orbital plane"
+        there = _eligible(constellation, block)
+    count = _asked_count(block) or len(there)
+    if count > len(there):
         shells = format_shell_names(shells_of(block))
-        text = f"must be at most {len(settled)}, the satellites of {shells} that {those} at the start"
+        text = f"must be at most {len(there)}, the satellites of {shells} that have usable element sets at the start"
         return [], [Mistake((*path, "count"), text, block.count)]
     if block.select == "compact" and compact is not None:
-        indices = compact(block, [names[place] for place in settled.tolist()], count)
+        indices = compact(block, [names[place] for place in there.tolist()], count)
     else:
-        indices = select_indices(scenario.seed, "/".join(map(str, path)), block, count, len(settled))
-    return [names[settled[index]] for index in indices], []
+        indices = select_indices(scenario.seed, "/".join(map(str, path)), block, count, len(there))
+    return [names[there[index]] for index in indices], []
+
+
+def _asked_count(block: CommitteeTable) -> int | None:
+    """Return a table's number of hosts, or None if it takes all endpoints."""
+    return None if block.select == "all" else block.count
+
+
+def _satellites_of(constellation: Constellation, block: CommitteeTable) -> IntArray:
+    return np.concatenate([constellation.satellites_of(shell) for shell in shells_of(block)])
+
+
+def _eligible(constellation: Constellation, block: CommitteeTable) -> IntArray:
+    """Return the satellites from which a table chooses: those in orbital planes, or all if those are too few.
+
+    In an operator's constellation, the others are being raised or are retired.
+    """
+    satellites = _satellites_of(constellation, block)
+    in_planes = satellites[constellation.plane_of[satellites] != NO_PLANE]
+    return in_planes if len(in_planes) >= (_asked_count(block) or 1) else satellites
+
+
+def plane_warnings(scenario: Scenario, constellation: Constellation) -> Iterator[str]:
+    """Warn of each table that takes all satellites but gets only those in planes, or whose hosts lack lasers."""
+    groups = {"committee": scenario.committee, "follower": tuple(map(as_committee_table, scenario.follower))}
+    for key, blocks in groups.items():
+        for number, block in enumerate(blocks):
+            if shells_of(block) and isinstance(block.select, str) and not block.select.startswith(PLANE):
+                yield from _plane_warning(scenario, constellation, block, f"{key}[{number}]")
+
+
+def _plane_warning(scenario: Scenario, constellation: Constellation, block: CommitteeTable, name: str) -> Iterator[str]:
+    satellites = _satellites_of(constellation, block)
+    outside = np.count_nonzero(constellation.plane_of[satellites] == NO_PLANE)
+    those = f"{outside:,} of {len(satellites):,} satellites"
+    shells = _shells_with_single_lasers(scenario, constellation, block)
+    for_lasers = f'{format_shell_names(shells)} isl = "nearest"'
+    if len(_eligible(constellation, block)) == len(satellites):
+        if shells:
+            yield (
+                f"{name} also draws from outside the orbital planes, where {those} have one laser each;"
+                f" for all their lasers, give {for_lasers}"
+            )
+    elif _asked_count(block) is None:
+        remedy = f"to include them, give it count = {len(satellites)}"
+        if block.select == "all":
+            remedy += ' and select = "spread"'
+        if shells:
+            remedy += f", and for all their lasers, give {for_lasers}"
+        yield f"{name} leaves out {those}, those in no orbital plane; {remedy}"
+
+
+def _shells_with_single_lasers(scenario: Scenario, constellation: Constellation, block: CommitteeTable) -> list[str]:
+    """Return those of a table's shells whose satellites outside the planes have only one link."""
+    found = []
+    for shell in scenario.shell:
+        if shell.name in shells_of(block) and shell.isl == "planes":
+            is_outside = constellation.plane_of[constellation.satellites_of(shell.name)] == NO_PLANE
+            if is_outside.any() and not is_outside.all():  # without any plane, each links to its nearest
+                found.append(shell.name)
+    return found

@@ -13,7 +13,7 @@ import pytest
 from quorbit.analysis.handover_counts import turns_until
 from quorbit.analysis.link_graph import link_graph
 from quorbit.analysis.network_statistics import survey
-from quorbit.network.arrays import SECOND_NS, UNREACHABLE
+from quorbit.network.arrays import NO_PLANE, SECOND_NS, UNREACHABLE
 from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.routes.handover import Handover
 from quorbit.network.routes.orbit_delays import OrbitDelays
@@ -294,9 +294,33 @@ def test_what_only_the_geometry_finds_is_told_at_once(tmp_path, decaying_file):
     )
     assert told == (
         f"scenario: shell[0].isl: {pairs}:2: '99999' must be a satellite's endpoint or its index",
-        "scenario: committee[0].count = 26: must be at most 24, "
-        'the satellites of shell "x" that are in an orbital plane at the start',
+        "scenario: committee[0].count = 26: must be at most 25, "
+        'the satellites of shell "x" that have usable element sets at the start',
     )
+
+
+def on_planes(world):
+    return [each for each in world.warnings if "orbital plane" in each]
+
+
+@pytest.mark.parametrize(("keys", "also"), [({}, ""), ({"select": "all"}, ' and select = "spread"')])
+def test_taking_all_satellites_names_those_that_are_left_out(decaying_file, keys, also):
+    world = build_world(scenario({"on": "x"} | keys, shell=elements(decaying_file)))
+    assert len(world.delays.endpoints) == 24
+    assert on_planes(world) == [
+        f"committee[0] leaves out 1 of 25 satellites, those in no orbital plane; to include them, give it count = 25"
+        f'{also}, and for all their lasers, give shell "x" isl = "nearest"'
+    ]
+
+
+@pytest.mark.parametrize(
+    ("count", "isl", "outside", "notes"), [(24, "planes", 0, 0), (25, "planes", 1, 1), (25, "nearest", 1, 0)]
+)
+def test_only_a_count_beyond_the_planes_draws_from_all_satellites(decaying_file, count, isl, outside, notes):
+    world = build_world(scenario({"on": "x", "count": count}, shell=elements(decaying_file, isl=isl)))
+    planes = [world.constellation.plane_of[world.constellation.endpoints.index(at)] for at in world.delays.endpoints]
+    assert (len(planes), planes.count(NO_PLANE)) == (count, outside)
+    assert ["one laser each" in each for each in on_planes(world)] == [True] * notes
 
 
 def test_a_member_that_cannot_be_flown(decaying_file):
@@ -308,7 +332,7 @@ def test_a_member_that_cannot_be_flown(decaying_file):
     )
 
 
-def test_satellites_in_no_plane_are_members_only_by_name(tmp_path):
+def test_satellites_in_no_plane_are_left_out_unless_named(tmp_path):
     """A launch that is still bunched up, beside two planes; alone, anybody is chosen."""
     start = datetime(2026, 11, 22, tzinfo=UTC)
     bunched, planes = orbits(start, 1, 120, altitude_km=350)[:5], orbits(start, 2, 12)
@@ -321,7 +345,8 @@ def test_satellites_in_no_plane_are_members_only_by_name(tmp_path):
     every = {"on": "x", "select": "all"}
     both = flying(every, {"on": "x", "select": ["sat/x/3"]}, models=[*bunched, *planes])
     assert both.delays.endpoints == (*(f"sat/x/{number}" for number in range(6, 30)), "sat/x/3")
-    assert both.warnings == ()
+    (warning,) = both.warnings
+    assert "leaves out 5 of 29 satellites" in warning
     alone = flying(every, models=bunched)
     assert alone.delays.endpoints == tuple(f"sat/x/{number}" for number in range(1, 6))
     assert "needs orbital planes" in alone.warnings[0]
