@@ -13,7 +13,8 @@ from quorbit.measure.statistics import MS
 from quorbit.network.space.constants import DAY_S
 from quorbit.scenario.assumptions.network import duration_for_handovers_s
 from quorbit.scenario.checks.timeline import needs_timeline
-from quorbit.scenario.merge.run_length import given_blocks, given_limit_s
+from quorbit.scenario.merge.run_length import find_longer_length, given_blocks
+from quorbit.scenario.unused.keys import unused_keys
 from quorbit.time_units import format_duration
 from quorbit.world.run_settings import protocol_parameters
 
@@ -116,13 +117,16 @@ def find_few_blocks(setup: Setup, metrics: BlockMetrics, counted: int | None) ->
     scenario, wanted = setup.scenario, given_blocks(setup.scenario)
     if wanted is None:
         return
+    is_cut = find_longer_length(scenario) == "duration_blocks"
+    if is_cut and ("duration_blocks",) in unused_keys(scenario):  # that warning came before the run
+        return
     final = _count_final(setup, metrics) if counted is None else counted
     unit = "rounds" if isinstance(setup.facts.shape, Dag) else "blocks"
     detail = f"{final:,} of {wanted:,} {unit} became final{'' if counted is None else ' after the lead-in'}"
     if final < wanted and has_nothing_to_propose(setup):
         summary = "the chain has no load, and proposes no empty blocks"
         remedy = "give it a load, or set consensus.parameters.propose_empty = true"
-    elif metrics.duration_ns >= setup.config.duration_ns and (scenario.duration_blocks or _is_cut(setup, wanted)):
+    elif metrics.duration_ns >= setup.config.duration_ns and (scenario.duration_blocks or is_cut):
         summary = f"the run reached its limit of {format_duration(scenario.duration_s)}"
         detail = detail if final < wanted else f"its {final:,} {unit} do not yet show the steady chain"
         remedy = "give a longer duration_s in the same file or --set as duration_blocks"
@@ -138,11 +142,6 @@ def has_nothing_to_propose(setup: Setup) -> bool:
     scenario, workload = setup.scenario, setup.scenario.workload
     has_load = workload.transactions_per_s or workload.block_bytes or scenario.client
     return not (has_load or getattr(protocol_parameters(scenario, setup.protocol), "propose_empty", True))
-
-
-def _is_cut(setup: Setup, intervals: int) -> bool:
-    duration_s = setup.scenario.duration_s
-    return duration_s == given_limit_s(setup.scenario) and duration_s < intervals * setup.pace.interval_s
 
 
 def _count_final(setup: Setup, metrics: BlockMetrics) -> int:

@@ -5,13 +5,14 @@ from typing import Final, TypeGuard
 
 from quorbit.consensus.replica import Replica
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS
+from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, load_scenario_protocol, try_read_pace
 from quorbit.scenario.merge.layers import table_at
 from quorbit.scenario.merge.paced_times import rounded
 from quorbit.scenario.merge.protocol_swap import read_shared_pace
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import Consensus, Scenario
 from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT
+from quorbit.scenario.shared_parameters import shared_parameters
 
 _BLOCKS: Final = "duration_blocks"
 _LEAST_LIMIT_S: Final = 3600
@@ -37,7 +38,7 @@ def convert_duration(tables: dict[str, object], protocol: type[Replica] | None) 
     if not pace.interval_s:
         tables.setdefault("duration_s", _default_limit_s(blocks, table_at(tables, "consensus")))
         return
-    duration_s = float(f"{blocks * pace.interval_s:.12g}")
+    duration_s = _length_s(blocks, pace.interval_s)
     limit_s = tables.get("duration_s", duration_s)
     if _is_positive(limit_s) and min(duration_s, limit_s) > MAX_TIME_S:
         yield Mistake((_BLOCKS,), f"makes a run of {duration_s:g} s, and the longest is {MAX_TIME_TEXT}", blocks)
@@ -63,6 +64,22 @@ def given_blocks(scenario: Scenario) -> int | None:
 def given_limit_s(scenario: Scenario) -> float | None:
     """Return the `duration_s` that was given beside `duration_blocks`."""
     return None if scenario._origin is None else scenario._origin.duration_limit_s
+
+
+def find_longer_length(scenario: Scenario) -> str | None:
+    """Return the key that has no effect if both lengths are given with a block interval, where the shorter holds."""
+    blocks, limit_s = given_blocks(scenario), given_limit_s(scenario)
+    if blocks is None or limit_s is None or scenario.duration_blocks is not None:
+        return None
+    consensus = {"parameters": shared_parameters(scenario), "delta_ms": scenario.consensus.delta_ms}
+    pace = try_read_pace(consensus, load_scenario_protocol(scenario))
+    if pace is not None and _length_s(blocks, pace.interval_s) > limit_s:
+        return _BLOCKS
+    return "duration_s" if limit_s > scenario.duration_s else None
+
+
+def _length_s(blocks: float, interval_s: float) -> float:
+    return float(f"{blocks * interval_s:.12g}")
 
 
 def _default_limit_s(blocks: float, consensus: dict[str, object]) -> float:

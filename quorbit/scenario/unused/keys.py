@@ -11,6 +11,7 @@ from quorbit.example_menu import example_titled
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario.base import Table
 from quorbit.scenario.merge.layers import value_at, walk
+from quorbit.scenario.merge.run_length import find_longer_length
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.quantities import in_short
@@ -116,8 +117,20 @@ def _written_keys(used: UsedParts) -> Iterator[_Key]:
         return is_written and (used.to_run or path[0] in _OF_THE_NETWORK)
 
     yield from _keys_in(scenario, _Key((), is_default=False, conditions=()), is_examined)
+    if used.to_run and written >= {("duration_s",), ("duration_blocks",)}:
+        yield _length_key(scenario, "duration_s", other="duration_blocks")
+        yield _length_key(scenario, "duration_blocks", other="duration_s")
     if used.to_run and used.facts is not None:
         yield from (key for key in _parameters_in(scenario) if key.path in written)
+
+
+def _length_key(scenario: Scenario, name: str, other: str) -> _Key:
+    """Return one of the two keys of a run's length. Loading may merge them, so their fields can have no condition."""
+    need = Needs(
+        lambda table, _: find_longer_length(table) != name,
+        f"beside {other}, which ends the run first, after {scenario.duration_s:,.12g} s; to run longer, remove {other}",
+    )
+    return _Key((name,), is_default=False, conditions=((need, [scenario]),))
 
 
 def _keys_in(table: Table, outer: _Key, is_examined: Callable[[KeyPath], bool]) -> Iterator[_Key]:
