@@ -5,8 +5,8 @@ from unittest import mock
 
 import pytest
 
-from quorbit import Result, ScenarioError, load_scenario, make_scenario, simulate
-from quorbit.cli import spread_options
+from quorbit import Result, ScenarioError, load_scenario, make_scenario, run_study, simulate
+from quorbit.cli import main, spread_options
 from quorbit.commands.progress import progress_text
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.launch.supported_on_nodes import check_for_nodes, needs_stepping
@@ -14,7 +14,11 @@ from quorbit.network.routes.crossings import count_crossings
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.node.trace_observers import Observer
 from quorbit.scenario.load import changed_scenario
+from quorbit.scenario.unused.keys import excuse_among, unused_keys
+from quorbit.study.plan import plan_study
 from quorbit.virtual.block_counter import LEAD_IN_BLOCKS
+from quorbit.world import resource_estimate
+from quorbit.world.build import build_world, world_for
 from tests.cases import quickly
 
 LABORATORY = {
@@ -273,6 +277,50 @@ def test_a_time_beside_the_blocks_is_a_limit_and_any_other_replaces_them(file, s
     assert [(each.duration_blocks, each.duration_s) for each in (loaded, stored, typed)] == [expected] * 3
 
 
+@pytest.mark.parametrize(
+    ("interval_ms", "limit_s", "unused"),
+    [(100, 60, ["duration_s"]), (100, 0.2, ["duration_blocks"]), (100, 0.3, []), (0, 60, [])],
+)
+def test_with_a_block_interval_the_longer_length_is_unused(interval_ms, limit_s, unused):
+    settings = [f"{INTERVAL}={interval_ms}", "duration_blocks=3", f"duration_s={limit_s}"]
+    in_file = counting(3, duration_s=limit_s, **{INTERVAL: interval_ms})
+    for scenario in (make_scenario(LABORATORY, settings), make_scenario(LABORATORY, settings[::-1]), in_file):
+        assert [key for (key,) in unused_keys(scenario)] == unused
+    assert not unused_keys(make_scenario(tomllib.loads(in_file.toml())))
+
+
+def test_a_length_that_is_cut_gets_one_note_with_the_remedy():
+    paced, counted = (counting(20, duration_s=2, **{INTERVAL: interval_ms}) for interval_ms in (200, 0))
+    assert [each for each in simulate(paced).warnings if "duration_blocks" in each] == [
+        "duration_blocks has no effect beside duration_s, which ends the run first, after 2 s;"
+        " to run longer, remove duration_s"
+    ]
+    in_study = simulate(excuse_among({"paced": paced, "counted": counted})["paced"])
+    assert "reached its limit of 2 s" in notes(in_study, "few_blocks")[0]
+
+
+def test_a_reused_world_does_not_lift_the_limits():
+    with pytest.raises(ScenarioError, match="blocks would need"):
+        world_for(counting(10**11), build_world(counting()))
+
+
+def test_a_study_with_a_variant_beyond_the_limits_starts_no_run(tmp_path, capsys):
+    assert main(["sweep", "smoke", "--vary", f"duration_blocks=2,{10**11}", "--out", str(tmp_path / "out")]) == 2
+    assert f"duration_blocks={10**11}: " in capsys.readouterr().err
+    with pytest.raises(ScenarioError, match="blocks would need"):
+        run_study("smoke", vary={"duration_blocks": [2, 10**11]}, out=tmp_path / "out")
+    assert not (tmp_path / "out").exists()
+
+
+def test_the_memory_of_this_machine_limits_neither_a_cluster_nor_stored_runs(monkeypatch):
+    plan = plan_study(counting(), {})
+    monkeypatch.setattr(resource_estimate, "free_bytes", lambda: 1)
+    plan.check_limits(set(), on_cluster=True)
+    plan.check_limits({job.key for job in plan.jobs(1)})
+    with pytest.raises(resource_estimate.NoMemoryError):
+        plan.check_limits(set())
+
+
 def test_limits_on_resources_count_the_blocks_and_not_the_limit():
     assert simulate(counting(1, workload__transactions_per_s=2e6, duration_s=1e6)).engine.counted_blocks == 1
     with pytest.raises(ScenarioError, match=r"duration_blocks = 100000000000: .* blocks would need"):
@@ -285,6 +333,7 @@ def test_progress_counts_blocks_and_estimates_the_end():
     middle = seen[len(seen) // 2]
     assert progress_text(middle).startswith(f"{middle.counted[0]} / 100 blocks")
     assert 0 < middle.counted[0] < 100
+    assert (middle.costliest, middle.costliest_part) == ("", None)
     assert middle.duration_s == pytest.approx(result.engine.virtual_s, rel=0.05)
 
 
