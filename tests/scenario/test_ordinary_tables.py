@@ -172,6 +172,8 @@ def test_traces_in_every_form_are_the_same_transactions(write, text):
         ("at_s\n1683030011\n1683029999.1\n", [0, 11_900]),
         ("time_ms\n1683029999100\n1683030011000\n", [0, 11_900]),
         ("at_s\n1683029999100\n1683030011000\n", [0, 11_900]),
+        ("at_s\n1683029999100.0\n1683030011000.0\n", [0, 11_900]),
+        ("at_s\n1.6830299991E+09\n1.683030011E+09\n", [0, 11_900]),
         ("at_s\n1000000000\n", [0]),
         ("at_s\n999999999\n", [999_999_999_000]),
     ],
@@ -185,6 +187,7 @@ def test_unix_times_count_from_the_earliest_transaction(write, text, times_ms):
     [
         ("at_s\n1683029999\n0\n", ':3: at_s "0" must be a Unix time, like the times before it'),
         ("at_s\n0\n1683029999\n", ':3: at_s "1683029999" must be seconds from the start, like the times'),
+        ("at_s\n1.68303E+09\n1.68303E+09\n", ':3: at_s "1.68303E+09" must be written with all its digits'),
         ("at_s,bytes\n#DIV/0!,250\n0.25,1250\n", ':2: at_s "#DIV/0!" must be a number'),
         ("at_s,bytes\n0.25,1250\n#N/A,250\n", ':3: at_s "#N/A" must be a number'),
         ("at_s\tbytes\n1\t1,250\n", ':2: bytes "1,250" must be an integer, 1 or more; it may be 1.250 or 1250'),

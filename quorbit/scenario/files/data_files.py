@@ -38,6 +38,8 @@ _TRACE_COLUMNS: Final = (
     Column("bytes", also=("size", "byte"), fallbacks=("length",), units=BYTES),
 )
 _TRACE_TIME: Final = "a number of seconds, 0 or more, or a Unix time in seconds or ms"
+_SPREADSHEET_STEP_NS: Final = 1000 * 10**9
+"""A Unix time that was saved as 1.683029E+09, or shorter, is a multiple of this."""
 _REGION_COLUMNS: Final = (Column("region", needed=True), *(rate_column(each, needed=True) for each in RATES.values()))
 MAX_LABELS: Final = 15_000
 """Maximum number of endpoints in a delay table. At this size its delay and jitter matrices take 3.6 GB."""
@@ -138,6 +140,8 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
         raise TableError(path, header.line, "has no rows under its header")
     times_ns = np.frombuffer(at_ns, np.int64)
     if are_unix:
+        if "E+" in written and not (times_ns % _SPREADSHEET_STEP_NS).any():
+            raise table.refusal(line, "at_s", written, "written with all its digits; a spreadsheet has rounded it")
         times_ns -= times_ns.min()  # many exports begin with the newest row
     return times_ns, np.frombuffer(size_bytes, np.int64), table.all_warnings()
 

@@ -127,7 +127,7 @@ def parse_seconds(table: TableFile, cell: str, units: Units) -> tuple[int, bool]
     time_s = table.quantity(cell, units)
     if 0 <= time_s < MAX_TIME_S:
         return round(time_s * 1e9), False
-    if cell.isdecimal() and time_s >= _FIRST_UNIX_MS:
+    if cell.replace(".", "", 1).isdecimal() and time_s >= _FIRST_UNIX_MS:
         time_s /= 1000
     if not 0 <= time_s < LAST_UNIX_S:
         raise ValueError(cell)
