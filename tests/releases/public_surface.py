@@ -26,6 +26,9 @@ import typer
 
 import quorbit
 from quorbit import application, cli, protocol
+from quorbit.consensus.messages import LanePayload
+from quorbit.consensus.storage import Storage
+from quorbit.consensus.tally import Ballot
 from quorbit.emulate.emulation_result import EmulationResult
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.trace_observers import Execution
@@ -39,6 +42,9 @@ HANDED_TO_CALLBACKS = {
     "a progress report": Progress,
     "a progress report's cost": Cost,
     "an observer's execution": Execution,
+    "a block's payload from several queues": LanePayload,
+    "a seat's ballot": Ballot,
+    "a seat's storage": Storage,
 }
 """Classes that no public module exports, but whose instances reach users' code."""
 PRINTS_JSON = (
