@@ -118,8 +118,6 @@ def find_few_blocks(setup: Setup, metrics: BlockMetrics, counted: int | None) ->
     if wanted is None:
         return
     is_cut = find_longer_length(scenario) == "duration_blocks"
-    if is_cut and ("duration_blocks",) in unused_keys(scenario):  # that warning came before the run
-        return
     final = _count_final(setup, metrics) if counted is None else counted
     unit = "rounds" if isinstance(setup.facts.shape, Dag) else "blocks"
     detail = f"{final:,} of {wanted:,} {unit} became final{'' if counted is None else ' after the lead-in'}"
@@ -136,6 +134,13 @@ def find_few_blocks(setup: Setup, metrics: BlockMetrics, counted: int | None) ->
     else:
         return
     yield RunCaveat(kind=FEW_BLOCKS, summary=summary, detail=detail, remedy=remedy)
+
+
+def repeats_unused_key(setup: Setup, caveat: RunCaveat) -> bool:
+    """Return True for the caveat on a time limit that the warning of an unused `duration_blocks` has announced."""
+    if caveat.kind != FEW_BLOCKS or has_nothing_to_propose(setup):
+        return False
+    return ("duration_blocks",) in unused_keys(setup.scenario)
 
 
 def has_nothing_to_propose(setup: Setup) -> bool:

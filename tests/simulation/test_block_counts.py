@@ -291,12 +291,14 @@ def test_with_a_block_interval_the_longer_length_is_unused(interval_ms, limit_s,
 
 def test_a_length_that_is_cut_gets_one_note_with_the_remedy():
     paced, counted = (counting(20, duration_s=2, **{INTERVAL: interval_ms}) for interval_ms in (200, 0))
-    assert [each for each in simulate(paced).warnings if "duration_blocks" in each] == [
+    result = simulate(paced)
+    assert "few_blocks" in [each.kind for each in result.caveats]
+    assert [each for each in result.warnings if "duration_blocks" in each] == [
         "duration_blocks has no effect beside duration_s, which ends the run first, after 2 s;"
         " to run longer, remove duration_s"
     ]
     in_study = simulate(excuse_among({"paced": paced, "counted": counted})["paced"])
-    assert "reached its limit of 2 s" in notes(in_study, "few_blocks")[0]
+    assert "reached its limit of 2 s" in " ".join(in_study.warnings)
 
 
 def test_a_reused_world_does_not_lift_the_limits():
@@ -307,7 +309,7 @@ def test_a_reused_world_does_not_lift_the_limits():
 def test_a_study_with_a_variant_beyond_the_limits_starts_no_run(tmp_path, capsys):
     assert main(["sweep", "smoke", "--vary", f"duration_blocks=2,{10**11}", "--out", str(tmp_path / "out")]) == 2
     assert f"duration_blocks={10**11}: " in capsys.readouterr().err
-    with pytest.raises(ScenarioError, match="blocks would need"):
+    with pytest.raises(ScenarioError, match=r"blocks would need.*\nno run has started; change the variant"):
         run_study("smoke", vary={"duration_blocks": [2, 10**11]}, out=tmp_path / "out")
     assert not (tmp_path / "out").exists()
 
