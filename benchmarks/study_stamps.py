@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from quorbit.example_menu import Example, chain_names, shipped_study
 from quorbit.study.findings import Findings, Measure
-from quorbit.study.plan import plan_study
+from quorbit.study.plan import Plan, plan_study
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.run_key import digest_of
 from quorbit.study.runs.sweep import Rows, run_missing_jobs
@@ -23,7 +23,7 @@ _WORDING: Final = ("question", "labels", "aliases", "x")
 
 
 def stamp_of(study: str, options: Mapping[str, Any]) -> str:
-    """Hash a study's settings, and the results of each variant's first repetition. No wording is part of it.
+    """Hash a study's settings and draws, and the results of each variant's first repetition, but no wording.
 
     The runs are stored where the whole study finds them. Raises RuntimeError if the machine made one fail.
     """
@@ -44,8 +44,18 @@ def stamp_of(study: str, options: Mapping[str, Any]) -> str:
     findings = plan.with_cross_checks(rows, run, forced=False).analyse(rows)  # a table has their footnotes
     runs = [(row.digest, row.ok, row.outcome, sorted(each.kind for each in row.caveats)) for row in rows]
     # The first repetition need not feel a setting, such as the number of hijacked satellites.
-    settings = (_settings_of(study), plan.study.repeat)
+    settings = (_settings_of(study), _draws_of(plan))
     return digest_of([settings, runs, _figures_of(findings), _kinds_of_caveats(findings)])
+
+
+def _draws_of(plan: Plan) -> list[object]:
+    """Return what each repetition draws. Under another rule for that, the first may stay the same by chance."""
+    draws: list[object] = []
+    for number in range(1, plan.study.repeat + 1):
+        for drawn in plan.sweep.scenarios(number).values():
+            offsets = [table.offset for table in drawn.committee]
+            draws.append([drawn.seed, str(drawn.start), drawn.consensus.first_leader, offsets])
+    return draws
 
 
 def _settings_of(study: str) -> dict[str, Any]:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from benchmarks import studies, study_stamps
 from quorbit.diagnosis.caveats import RunCaveat
+from quorbit.study.design import repetition
 from quorbit.study.runs.row import append_rows, run_jobs
 
 pytestmark = pytest.mark.validate
@@ -86,6 +87,14 @@ def test_other_words_in_the_file_repeat_nothing(repeats):
         named = f'columns.{word} = "network.messages"\nvariants.{word}.{word} = ["consensus.delta_ms=900"]'
         Path("small.toml").write_text(f'{STUDY}question = "{word}?"\nlabels.pbft = "{word}"\n{named}')
         assert repeats() == is_new
+
+
+def test_another_draw_in_a_later_repetition_is_repeated(repeats, monkeypatch):
+    draw = repetition._draw_first_leader
+    monkeypatch.setattr(
+        repetition, "_draw_first_leader", lambda places, number, seed: draw(places, number, seed) + (number == 3)
+    )
+    assert repeats()
 
 
 def test_a_setting_that_the_first_repetition_does_not_feel_is_repeated(repeats):
