@@ -45,6 +45,17 @@ def test_the_stall_has_a_column_and_a_panel_and_a_line_if_it_differs(stall_ms, w
     assert [row["metric"] for row in csv.DictReader(io.StringIO(as_csv(study)))] == [FINALITY] * 2
 
 
+def test_a_stall_that_lacks_a_failed_run_has_its_footnote():
+    rows = rows_of(250.0)
+    rows[5] = replace(rows[5], ok=False, error="progress: nothing was committed", numbers={STALL: 20_000.0})
+    lines = as_markdown(analyse(rows, FINALITY, ("chance",), DESIGN)).splitlines()
+    header, _, complete, lacking = (line.split("|") for line in lines if line.startswith("|"))
+    column = header.index(" Longest stall (ms) ")
+    assert "†" in lacking[column]
+    assert "†" not in complete[column]
+    assert any(line.startswith("† No value in 1 of 3") for line in lines)
+
+
 def test_the_page_leads_to_the_run_that_stalled_although_its_finality_is_the_best():
     rows = rows_of(260.0)
     rows[3].numbers[STALL] = 900.0

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from quorbit.escaping import command_line, latex_table, markdown_list, markdown_table, write_csv
-from quorbit.study.findings import Findings, Measure, Point, Sensitivity
+from quorbit.study.findings import FAILED, Findings, Measure, Point, Sensitivity
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.metrics.ranking import UNSURE_FACTOR
 from quorbit.study.metrics.units import DisplayUnit, format_estimates
@@ -176,7 +176,12 @@ def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str
     known = {each.name: (each.mean, each.start, each.end) for each in measure.variants if each.mean is not None}
     texts, cells, symbols = format_estimates(known, unit), {}, findings.marks
     for point in measure.variants:
-        marks = " ".join(symbols[caveat.text] for caveat in measure.marked_caveats(point.name))
+        caveats = measure.marked_caveats(point.name)
+        if name in findings.losses and point.failures and point.name in known:
+            # A loss has no footnotes of its own, but the runs that its mean lacks may have been the worst.
+            first = next(iter(findings.shown.values()))
+            caveats = [each for each in first.marked_caveats(point.name) if each.kind == FAILED]
+        marks = " ".join(symbols[caveat.text] for caveat in caveats)
         cells[point.name] = Cell(*texts.get(point.name, ("–", "")), marks)
     return heading, cells
 
