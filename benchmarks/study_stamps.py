@@ -49,7 +49,7 @@ def stamp_of(study: str, options: Mapping[str, Any]) -> str:
 
 
 def _draws_of(plan: Plan) -> list[object]:
-    """Return what each repetition draws. Under another rule for that, the first may stay the same by chance."""
+    """Return each repetition's random inputs. A new way of drawing them may leave the first repetition unchanged."""
     draws: list[object] = []
     for number in range(1, plan.study.repeat + 1):
         for drawn in plan.sweep.scenarios(number).values():
