@@ -63,7 +63,7 @@ from quorbit.world.network_objects import (
     stations_of,
 )
 from quorbit.world.replica_placement import plane_warnings, weights_of
-from quorbit.world.resource_estimate import check_needs
+from quorbit.world.resource_estimate import check_needs, check_run_needs
 
 MAX_SAMPLED_TIMES: Final = 20
 """Approximate limit on the number of times that are sampled to measure an outage's effect."""
@@ -486,7 +486,7 @@ def world_for(scenario: Scenario, world: World) -> World:
             f"this world was built for another scenario, which differs in {', '.join(others)}; "
             "leave it out, or build one with build_world(scenario)"
         )
-    check_needs(scenario, membership=world.membership)
+    check_run_needs(scenario, world.membership)
     warnings, on_delta = world.warnings, world.delta_warning
     if told != to_tell:
         warnings = (*to_tell, *(each for each in warnings if each not in told))

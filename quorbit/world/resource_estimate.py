@@ -141,6 +141,12 @@ def check_needs(
     require_resources(scenario, needs, environment)
 
 
+def check_run_needs(scenario: Scenario, membership: Membership | None) -> None:
+    """Check as `check_needs` does, but for a network that is built already, and whose memory is no longer free."""
+    places = Places(scenario)
+    require_resources(scenario, _run_needs(scenario, places, _count_hosts(places, membership)))
+
+
 def check_processes(scenario: Scenario, count: int) -> None:
     """Raise `ScenarioError` if this machine lacks the memory for `count` node processes, unless QUORBIT_LIMITS=off."""
     require_resources(scenario, [Need(("committee",), ABSENT, f"{count:,} processes", float(count * _NODE_BYTES))])
@@ -194,6 +200,10 @@ def needs_of(scenario: Scenario, on_nodes: bool = False, membership: Membership 
     places = Places(scenario)
     hosts = _count_hosts(places, membership)
     yield from _network_needs(scenario, places, hosts)
+    yield from _run_needs(scenario, places, hosts, on_nodes)
+
+
+def _run_needs(scenario: Scenario, places: Places, hosts: _HostCounts, on_nodes: bool = False) -> Iterator[Need]:
     yield from _handover_needs(scenario, places.replicas)
     yield from change_needs(scenario, scenario.run_s)
     yield from _load_needs(scenario, places.replicas + hosts.following)

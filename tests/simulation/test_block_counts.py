@@ -306,6 +306,15 @@ def test_a_reused_world_does_not_lift_the_limits():
         world_for(counting(10**11), build_world(counting()))
 
 
+def test_a_reused_world_needs_no_memory_for_its_network_again(monkeypatch):
+    world, scenario = build_world(counting(2)), counting(3)
+    total_bytes = sum(need.memory_bytes for need in resource_estimate.needs_of(scenario))
+    monkeypatch.setattr(resource_estimate, "free_bytes", lambda: total_bytes - 1)
+    assert world_for(scenario, world).delays is world.delays
+    with pytest.raises(resource_estimate.NoMemoryError):
+        build_world(scenario)
+
+
 def test_a_study_with_a_variant_beyond_the_limits_starts_no_run(tmp_path, capsys):
     assert main(["sweep", "smoke", "--vary", f"duration_blocks=2,{10**11}", "--out", str(tmp_path / "out")]) == 2
     assert f"duration_blocks={10**11}: " in capsys.readouterr().err
