@@ -50,7 +50,7 @@ from quorbit.world.fault_windows import (
     outages_of,
     unnoticed_warnings,
 )
-from quorbit.world.file_warnings import file_warnings
+from quorbit.world.file_warnings import file_warnings, trace_warnings
 from quorbit.world.gossip_peers import peer_mistakes
 from quorbit.world.link_limits import detour_warning, isl_limit_warning
 from quorbit.world.missing_routes import missing_routes
@@ -462,6 +462,11 @@ def _route_warnings(
     return _RouteWarnings([*warnings, *filter(None, [on_delta])], on_isls, on_delta)
 
 
+def _run_warnings(scenario: Scenario) -> tuple[str, ...]:
+    """Return the warnings that can differ between scenarios with the same network."""
+    return *load_warnings(scenario), *trace_warnings(scenario), *unused_key_warnings(scenario)
+
+
 def world_for(scenario: Scenario, world: World) -> World:
     """Reuse a built world for another scenario with the same network. Raises ValueError if the network differs.
 
@@ -473,7 +478,7 @@ def world_for(scenario: Scenario, world: World) -> World:
     start = built.start if scenario.start is None else scenario.start
     dated = scenario.model_copy(update={"start": start})
     wanted = with_drawn_targets(dated, world.directory, lambda: _isls_at_start(world.topology))
-    told, to_tell = ((*load_warnings(each), *unused_key_warnings(each)) for each in (built, wanted))
+    told, to_tell = _run_warnings(built), _run_warnings(wanted)
     if wanted == built and wanted._origin == built._origin and told == to_tell:
         return world
     differ = [key for key in Scenario.model_fields if getattr(wanted, key) != getattr(built, key)]

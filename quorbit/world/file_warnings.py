@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.space.constants import SPEED_OF_LIGHT_KM_S
 from quorbit.network.space.terrestrial import MILLISECOND_NS, great_circle_km
 from quorbit.network.spreading.gossip import GossipRules
@@ -51,13 +51,24 @@ def file_warnings(scenario: Scenario) -> Iterator[str]:
         if read_rtts(network.terrestrial).changes:
             yield f"{network.terrestrial}: fibre does not change over time, so only the rows of the first at_s are used"
         yield from _round_trip_warnings(scenario, network.terrestrial)
-    for trace in {client.trace: None for client in scenario.client if client.trace is not None}:
-        yield from read_transactions(trace, scenario.workload.transaction_bytes).warnings
+    yield from trace_warnings(scenario)
     if network.regions_file is not None:
         yield from read_region_table(network.regions_file)[1]
     pairs = [network.rules(GossipRules).peers_file, *(shell.isl for shell in scenario.shell)]
     for file in dict.fromkeys(file for file in pairs if isinstance(file, Path)):
         yield from read_pair_rows(file).warnings
+
+
+def trace_warnings(scenario: Scenario) -> Iterator[str]:
+    """Yield the warnings about the clients' traces. They depend on the run's length, and not on its network."""
+    for file in dict.fromkeys(client.trace for client in scenario.client if client.trace is not None):
+        trace = read_transactions(file, scenario.workload.transaction_bytes)
+        yield from trace.warnings
+        if unused := np.count_nonzero(trace.at_ns > round(scenario.duration_s * SECOND_NS)):
+            yield (
+                f"{file}: the run ends before {unused:,} of its {len(trace.at_ns):,} transactions;"
+                f" to submit all, set duration_s to at least {trace.at_ns[-1] // SECOND_NS + 1}"
+            )
 
 
 def _placement_warning(scenario: Scenario, file: Path) -> Iterator[str]:

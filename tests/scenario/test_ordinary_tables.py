@@ -16,7 +16,7 @@ from quorbit.scenario.files.data_files import (
     read_transactions,
 )
 from quorbit.scenario.files.station_files import read_stations
-from quorbit.world.build import build_world
+from quorbit.world.build import build_world, world_for
 
 
 @pytest.fixture
@@ -174,6 +174,8 @@ def test_traces_in_every_form_are_the_same_transactions(write, text):
         ("at_s\n1683029999100\n1683030011000\n", [0, 11_900]),
         ("at_s\n1683029999100.0\n1683030011000.0\n", [0, 11_900]),
         ("at_s\n1.6830299991E+09\n1.683030011E+09\n", [0, 11_900]),
+        ("at_s\n1.683029999100000000e+12\n1.683030011000000000e+12\n", [0, 11_900]),
+        ("at_s;bytes\n1683029999100,0;9\n1683030011000,0;9\n", [0, 11_900]),
         ("at_s\n1000000000\n", [0]),
         ("at_s\n999999999\n", [999_999_999_000]),
     ],
@@ -182,12 +184,27 @@ def test_unix_times_count_from_the_earliest_transaction(write, text, times_ms):
     assert read_transactions(write(text), 9).at_ns.tolist() == [each * 10**6 for each in times_ms]
 
 
+def test_transactions_after_the_run_are_reported_as_unused(write):
+    trace = write("at_s\n1683029000\n1683029005\n1683029010.5\n")
+    tables = {
+        "network": {"model": "fixed", "delay_ms": 5},
+        "committee": [{"on": "laboratory", "count": 4}],
+        "client": [{"at": "lab/0", "trace": str(trace)}],
+    }
+    short, long = (make_scenario(tables | {"duration_s": duration_s}) for duration_s in (4, 11))
+    expected = (f"{trace}: the run ends before 2 of its 3 transactions; to submit all, set duration_s to at least 11",)
+    assert build_world(short).warnings == world_for(short, build_world(long)).warnings == expected
+    assert build_world(long).warnings == world_for(long, build_world(short)).warnings == ()
+
+
 @pytest.mark.parametrize(
     ("text", "why"),
     [
         ("at_s\n1683029999\n0\n", ':3: at_s "0" must be a Unix time, like the times before it'),
         ("at_s\n0\n1683029999\n", ':3: at_s "1683029999" must be seconds from the start, like the times'),
         ("at_s\n1.68303E+09\n1.68303E+09\n", ':3: at_s "1.68303E+09" must be written with all its digits'),
+        ("at_s\n1.68303e+09\n1.68303e+09\n", ':3: at_s "1.68303e+09" must be written with all its digits'),
+        ("at_s\n1.68303E+12\n", ':2: at_s "1.68303E+12" must be'),
         ("at_s,bytes\n#DIV/0!,250\n0.25,1250\n", ':2: at_s "#DIV/0!" must be a number'),
         ("at_s,bytes\n0.25,1250\n#N/A,250\n", ':3: at_s "#N/A" must be a number'),
         ("at_s\tbytes\n1\t1,250\n", ':2: bytes "1,250" must be an integer, 1 or more; it may be 1.250 or 1250'),

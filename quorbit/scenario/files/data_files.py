@@ -140,8 +140,10 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
         raise TableError(path, header.line, "has no rows under its header")
     times_ns = np.frombuffer(at_ns, np.int64)
     if are_unix:
-        if "E+" in written and not (times_ns % _SPREADSHEET_STEP_NS).any():
-            raise table.refusal(line, "at_s", written, "written with all its digits; a spreadsheet has rounded it")
+        if "E+" in written.upper() and not (times_ns % _SPREADSHEET_STEP_NS).any():
+            raise table.refusal(
+                line, "at_s", written, "written with all its digits; it was rounded when the file was saved"
+            )
         times_ns -= times_ns.min()  # many exports begin with the newest row
     return times_ns, np.frombuffer(size_bytes, np.int64), table.all_warnings()
 

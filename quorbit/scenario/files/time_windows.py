@@ -33,6 +33,8 @@ LAST_UNIX_S: Final = 4.5e9
 """The year 2112. Sums of later times would not fit into 64-bit nanoseconds."""
 _FIRST_UNIX_MS: Final = 1e12
 """The year 2001 in milliseconds since 1970. Such a number is too large to be a Unix time in seconds."""
+_ALL_DIGITS_OF_MS: Final = re.compile(r"[\d.,]{13,}(e\+?12)?", re.IGNORECASE)
+"""Such a time, unless a spreadsheet has rounded it to 1.68303E+12."""
 _MONTHS: Final = (
     *("january", "february", "march", "april", "may", "june", "july", "august", "september", "october", "november"),
     "december",
@@ -127,7 +129,7 @@ def parse_seconds(table: TableFile, cell: str, units: Units) -> tuple[int, bool]
     time_s = table.quantity(cell, units)
     if 0 <= time_s < MAX_TIME_S:
         return round(time_s * 1e9), False
-    if cell.replace(".", "", 1).isdecimal() and time_s >= _FIRST_UNIX_MS:
+    if time_s >= _FIRST_UNIX_MS and _ALL_DIGITS_OF_MS.fullmatch(cell):
         time_s /= 1000
     if not 0 <= time_s < LAST_UNIX_S:
         raise ValueError(cell)
