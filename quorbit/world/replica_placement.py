@@ -155,7 +155,7 @@ def _eligible(constellation: Constellation, block: CommitteeTable) -> IntArray:
 
 
 def plane_warnings(scenario: Scenario, constellation: Constellation) -> Iterator[str]:
-    """Warn of each table that takes all satellites but gets only those in planes, or whose hosts lack lasers."""
+    """Warn of each table that unexpectedly gets only the satellites in planes, or whose hosts lack lasers."""
     groups = {"committee": scenario.committee, "follower": tuple(map(as_committee_table, scenario.follower))}
     for key, blocks in groups.items():
         for number, block in enumerate(blocks):
@@ -166,6 +166,8 @@ def plane_warnings(scenario: Scenario, constellation: Constellation) -> Iterator
 def _plane_warning(scenario: Scenario, constellation: Constellation, block: CommitteeTable, name: str) -> Iterator[str]:
     satellites = _satellites_of(constellation, block)
     outside = np.count_nonzero(constellation.plane_of[satellites] == NO_PLANE)
+    in_planes = len(satellites) - outside
+    takes_all = _asked_count(block) is None
     those = f"{outside:,} of {len(satellites):,} satellites"
     shells = _shells_with_single_lasers(scenario, constellation, block)
     for_lasers = f'{format_shell_names(shells)} isl = "nearest"'
@@ -175,8 +177,9 @@ def _plane_warning(scenario: Scenario, constellation: Constellation, block: Comm
                 f"{name} also draws from outside the orbital planes, where {those} have one laser each;"
                 f" for all their lasers, give {for_lasers}"
             )
-    elif _asked_count(block) is None:
-        remedy = f"to include them, give it count = {len(satellites)}"
+    elif takes_all or outside > in_planes:  # in a mixed fleet, the few in planes are not typical
+        count = f"count = {len(satellites)}" if takes_all else f"a count above {in_planes}"
+        remedy = f"to include them, give it {count}"
         if block.select == "all":
             remedy += ' and select = "spread"'
         if shells:

@@ -323,6 +323,19 @@ def test_only_a_count_beyond_the_planes_draws_from_all_satellites(decaying_file,
     assert ["one laser each" in each for each in on_planes(world)] == [True] * notes
 
 
+def test_a_count_within_the_few_planes_of_a_mixed_fleet_names_the_rest(tmp_path):
+    start = datetime(2026, 11, 22, tzinfo=UTC)
+    bunched = [each for km in (300, 340, 380) for each in orbits(start, 1, 120, altitude_km=km)[:5]]
+    file = element_file(tmp_path, start, [*bunched, *orbits(start, 1, 12)])
+    shell = {"name": "x", "pattern": "elements", "file": str(file), "isl": "nearest"}
+    within, beyond = (build_world(scenario({"on": "x", "count": count}, shell=[shell])) for count in (12, 13))
+    assert on_planes(within) == [
+        "committee[0] leaves out 15 of 27 satellites, those in no orbital plane;"
+        " to include them, give it a count above 12"
+    ]
+    assert on_planes(beyond) == []
+
+
 def test_a_member_that_cannot_be_flown(decaying_file):
     constellation = in_orbit(build_world(scenario({"on": "x", "count": 4}, shell=elements(decaying_file))))
     lost = next(name for name in sorted(constellation.left_out[0]) if name.startswith("sat/"))
