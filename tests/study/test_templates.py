@@ -190,15 +190,14 @@ def stop(cause, **more):
 def test_each_trouble_and_each_cause_has_a_line_and_the_variant_is_in_no_pair(changes, lines):
     study = troubled(*changes)
     unknown = "The effect of the protocol is unknown, because too few results can be compared."
-    left_out = [NOT_COMPARED] * (study.points["raft"].mean is not None)
+    left_out = [f"With Raft, {NOT_COMPARED}."] * (study.points["raft"].mean is not None)
     assert study.answer == "\n- ".join(["Median finality by protocol:", *lines, *left_out, unknown])
     assert words_of(study) == {}
 
 
 def test_a_chain_that_never_started_and_one_that_stopped_have_a_line_each():
-    assert (
-        len([each for each in troubled(stop(""), stop("", ok=False, numbers={}), {}).sentences if "Raft" in each]) == 2
-    )
+    sentences = troubled(stop(""), stop("", ok=False, numbers={}), {}).sentences
+    assert sum(each.startswith("With Raft, the chain") for each in sentences) == 2
 
 
 @pytest.mark.parametrize(("pauses", "is_compared"), [(1, True), (2, False)])

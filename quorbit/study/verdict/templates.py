@@ -67,7 +67,7 @@ NEVER_STARTED: Final = "the chain never started in {runs}"
 AS_EXPECTED: Final = "no block became final in {runs}, as the scenario expects"
 TOO_SHORT: Final = "the runs are too short for finality, which {noun} does not need"
 UNKNOWN_CAUSE: Final = "the cause is not known, and it may be a long pause"
-NOT_COMPARED: Final = "Such trouble can make a result look too good, so those results are left out of the comparisons."
+NOT_COMPARED: Final = "the result is left out of the comparisons, because such trouble can make it look too good"
 
 # What qualifies the findings
 

@@ -32,8 +32,8 @@ def describe_troubles(comparison: Comparison) -> list[str]:
         for group in design.groups(key):
             if len(group) > 1:
                 left_out |= set(group) - set(find_comparable(comparison, group))
-    if any(comparison.estimates[name].count for name in left_out):
-        lines.append(templates.NOT_COMPARED)
+    if valued := [name for name in design.variants if name in left_out and comparison.estimates[name].count]:
+        lines.append(as_line(design, templates.NOT_COMPARED, valued))
     return list(dict.fromkeys(lines))
 
 
