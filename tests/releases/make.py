@@ -21,11 +21,10 @@ from public_surface import listing, promises, surface
 
 RELEASES = Path(__file__).parent
 STORED = {
-    "run_in_blocks": "run scenarios/blocks_pbft.toml",
-    "run_with_redial": "run scenarios/redial_raft.toml",
-    "run_with_slow_start": "run scenarios/slow_start_hotstuff.toml --cross-check",
+    "run_with_clients": "run scenarios/staying_jolteon.toml",
+    "run_with_forks": "run scenarios/forks_longest_chain.toml",
     "study": "sweep study.toml --workers 1",
-    "emulation": "emulate scenarios/slow_start_hotstuff.toml --set duration_s=2 network.model=links -- true",
+    "emulation": "emulate smoke --set duration_s=2 network.model=full -- true",
 }
 """Commands whose folders are kept, by name: the kinds of stored data that the newest release added or changed."""
 
