@@ -34,6 +34,14 @@ def expected_output(checkout):
     return expected | {"quorbit run small.toml": answer}
 
 
+def saved_files(checkout):
+    """Return the scenarios that the README tells its reader to save, by name. Each is the first of its page."""
+    readme = (checkout / "README.md").read_text(encoding="utf-8")
+    pages = {"small.toml": "README.md"} | dict(re.findall(r"save `(\S+)` from \[.*?\]\((\S+)\)", readme))
+    scenario = re.compile(r"^```toml.*?\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+    return {name: scenario.search((checkout / page).read_text(encoding="utf-8"))[1] for name, page in pages.items()}
+
+
 def user_environment(programs):
     """Return variables with which nothing comes from the checkout or its environment, and no browser opens."""
     others = [each for each in os.get_exec_path() if not (Path(each).parent / "pyvenv.cfg").exists()]
@@ -70,8 +78,8 @@ def try_commands(source, checkout, folder):
     environment = install(source, folder / "environment")
     work = folder / "work"
     work.mkdir()
-    scenario = re.search(r"^```toml\n(.*?)^```$", (checkout / "README.md").read_text("utf-8"), re.DOTALL | re.MULTILINE)
-    (work / "small.toml").write_text(scenario[1], encoding="utf-8")
+    for name, text in saved_files(checkout).items():
+        (work / name).write_text(text, encoding="utf-8")
     passed = {}
     for command, expected in expected_output(checkout).items():
         print(f"  {command}: ", end="", flush=True)

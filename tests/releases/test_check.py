@@ -109,6 +109,13 @@ def test_the_commands_come_from_the_readme():
     assert "Median finality is" in expected["quorbit run small.toml"]
 
 
+def test_each_scenario_that_the_commands_need_is_saved():
+    words = " ".join(installed.expected_output(ROOT)).split()
+    saved = installed.saved_files(ROOT)
+    assert {word for word in words if word.endswith(".toml")} == set(saved)
+    assert "longest_chain" in saved["forks.toml"]
+
+
 @pytest.mark.parametrize(
     ("command", "problem"),
     [
