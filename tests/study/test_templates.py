@@ -197,7 +197,10 @@ def test_each_trouble_and_each_cause_has_a_line_and_the_variant_is_in_no_pair(ch
 
 def test_a_chain_that_never_started_and_one_that_stopped_have_a_line_each():
     sentences = troubled(stop(""), stop("", ok=False, numbers={}), {}).sentences
-    assert sum(each.startswith("With Raft, the chain") for each in sentences) == 2
+    stopped, never_started, left_out = (each for each in sentences if "Raft" in each)
+    assert "the chain stopped" in stopped
+    assert "the chain never started" in never_started
+    assert NOT_COMPARED in left_out
 
 
 @pytest.mark.parametrize(("pauses", "is_compared"), [(1, True), (2, False)])
