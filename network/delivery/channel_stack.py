@@ -28,7 +28,7 @@ from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreAnd
 from quorbit.network.transport.channel import TransportChannel
 from quorbit.network.transport.connections import Connections, TransportConfig
 from quorbit.network.transport.paths import Paths
-from quorbit.network.transport.uplinks import HostLimits, HostRates, Rates, RegionRates, RouteRates
+from quorbit.network.transport.uplinks import HostLimits, HostRates, Rates, RegionRates, RouteRates, Uplinks
 
 
 @dataclass(frozen=True)
@@ -105,7 +105,7 @@ def _with_transport(
     """Build the channels for a run with a transport, whose connections apply link rates, losses and faults."""
     rng, internet = make_rng("transport"), conditions.internet
     paths = Paths(delays, tuple(faults.values()), conditions.loss, config.end_ns)
-    connections = Connections(config, paths, random.Random(rng.bytes(16)))
+    connections = Connections(config, paths, random.Random(rng.bytes(16)), Uplinks(len(delays.endpoints)))
     if conditions.by_links:
         return ChannelStack(Entrance(), faults, connections)
     rates = RouteRates(delays) if conditions.transmission else Rates(len(delays.endpoints))

@@ -17,7 +17,7 @@ from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.connections import Connections
-from quorbit.network.transport.uplinks import Rates, Uplinks
+from quorbit.network.transport.uplinks import Rates
 from quorbit.network.transport.vectorised_votes import SparseRow
 from quorbit.network.transport.warm_broadcasts import WarmBroadcast, WarmBroadcasts
 
@@ -28,18 +28,10 @@ ARRAYS_FROM: Final = 16
 class TransportChannel(Channel):
     """Computes the time at which each message is delivered over its TCP or QUIC connection."""
 
-    def __init__(
-        self,
-        latency: Channel,
-        rates: Rates,
-        connections: Connections,
-        rng: np.random.Generator,
-        uplinks: Uplinks | None = None,
-    ) -> None:
+    def __init__(self, latency: Channel, rates: Rates, connections: Connections, rng: np.random.Generator) -> None:
         """Create a channel that sends messages over TCP or QUIC `connections`.
 
         `latency` computes each message's one-way delay, ignoring its size. `rates` gives the speeds of the links.
-        Pass `uplinks` if other messages queue there too.
         """
         self._latency = latency
         self._paths = paths = connections.paths
@@ -48,7 +40,7 @@ class TransportChannel(Channel):
         self._segment_bytes = connections.rules.segment_bytes
         self._rng = rng
         self._members = len(paths.delays.endpoints)
-        self._uplinks = uplinks or Uplinks(self._members)
+        self._uplinks = connections.uplinks
         self._rows: dict[tuple[int, int], SparseRow] = {}
         self._never_crashes = ~np.isin(np.arange(self._members), list(connections.crashes_ns))
         self._warm = WarmBroadcasts(connections)

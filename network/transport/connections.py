@@ -20,6 +20,7 @@ from quorbit.network.transport.connection import Connection, Stall
 from quorbit.network.transport.paths import Paths
 from quorbit.network.transport.rules import TransportRules
 from quorbit.network.transport.silences import Silence, SilenceLog
+from quorbit.network.transport.uplinks import Uplinks
 
 Windows = tuple[tuple[int, int | None], ...]
 """A replica's periods of downtime as ascending (begin, end) times in ns. An end of None means for ever."""
@@ -87,8 +88,9 @@ class TransportCounters:
 class Connections:
     """The TCP or QUIC connections of a run. Each is created on first use, and replaced after either end crashes."""
 
-    def __init__(self, config: TransportConfig, paths: Paths, rng: random.Random) -> None:
+    def __init__(self, config: TransportConfig, paths: Paths, rng: random.Random, uplinks: Uplinks) -> None:
         self.paths = paths
+        self.uplinks = uplinks
         self.rules = config.rules
         self.counters = TransportCounters()
         self.lane = 0

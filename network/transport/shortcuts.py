@@ -7,15 +7,13 @@ Those skip the links that cannot queue (`delivery.link_skipping`), and are large
 
 from __future__ import annotations
 
-import math
 import random
-from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Final
 
 import numpy as np
 
-from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
+from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Actions, Cargo, VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Count, Direct
@@ -25,7 +23,9 @@ from quorbit.network.delivery.traffic import Traffic
 from quorbit.network.transport.channel import ARRAYS_FROM, TransportChannel
 from quorbit.network.transport.connections import Connections
 from quorbit.network.transport.light_messages import LightMessages
-from quorbit.network.transport.over_links import BURST_BYTES, LinkTransport, Lost, Stream
+from quorbit.network.transport.over_links import BURST_BYTES, LinkTransport
+from quorbit.network.transport.stream_transport import Lost
+from quorbit.network.transport.streams import BorrowedConnections, Copy, Stream
 from quorbit.network.transport.uplinks import HostLimits, RouteRates
 
 # A burst may exceed `BURST_BYTES` while it stays within all three of these shares.
@@ -65,12 +65,11 @@ class ShortcutTransport(LinkTransport):
         self._light = LightMessages(clock, fabric.wiring, fabric.skipping.hazards, connections, fabric.mtu_bytes, rng)
         rates = self._rates or RouteRates(delays, links_queue=True)
         losses = np.random.default_rng(rng.getrandbits(64))
-        self._channel = TransportChannel(self._light, rates, connections, losses, self._uplinks)
+        channel = TransportChannel(self._light, rates, connections, losses)
         light_drops = Traffic(delays)
         self.drops = light_drops.drops
-        self._direct = direct(self._channel, light_drops.count_drops)
-        self._bursting: dict[tuple[int, int], dict[int, Stream]] = defaultdict(dict)
-        """By sender and lane, and then by receiver, the connections that have messages under way in bursts."""
+        self._direct = direct(channel, light_drops.count_drops)
+        self._borrowed = BorrowedConnections(channel)
 
     def copies(self) -> tuple[int, int, int]:
         sent, delivered, under_way = super().copies()
@@ -127,7 +126,7 @@ class ShortcutTransport(LinkTransport):
         if len(in_bursts) < len(targets):
             due_ns[~heavy] = self._direct.carry(source, targets[~heavy], size_bytes, parcel, actions, now_ns)
         self._direct.note_unforeseen(parcel, len(in_bursts))
-        super().carry(source, in_bursts, size_bytes, parcel, actions, now_ns)
+        self._queue(source, in_bursts.tolist(), size_bytes, parcel, actions, now_ns)
         return due_ns
 
     def _send_few(
@@ -143,8 +142,7 @@ class ShortcutTransport(LinkTransport):
             return self._direct.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
         light = [target for target in targets if target not in heavy]
         due_ns = iter(self._direct.carry_few(source, light, size_bytes, parcel, actions, now_ns) if light else ())
-        in_bursts = np.array([target for target in targets if target in heavy], np.int64)
-        super().carry(source, in_bursts, size_bytes, parcel, actions, now_ns)
+        self._queue(source, [target for target in targets if target in heavy], size_bytes, parcel, actions, now_ns)
         return [UNDER_WAY if target in heavy else next(due_ns) for target in targets]
 
     def _leaves_ns(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int, now_ns: int) -> float | None:
@@ -163,7 +161,7 @@ class ShortcutTransport(LinkTransport):
         A connection that is cut off later sends all that has piled up, which is no light load.
         """
         connections = self._connections
-        bursting, crashing = self._bursting.get((source, connections.lane), ()), connections.crashes_ns
+        bursting, crashing = self._borrowed.of(source, connections.lane), connections.crashes_ns
         cuts = [each.touched for each in self._paths.phase(now_ns).impairments if each.loss >= 1]
         if not (bursting or crashing or cuts):
             return []
@@ -182,23 +180,12 @@ class ShortcutTransport(LinkTransport):
         )
         return max(BURST_BYTES, allowed_bytes)
 
-    def _stream(self, source: int, target: int, now_ns: int) -> Stream:
-        """Also take the connection over from the channel, until its messages have arrived."""
-        bursting = self._bursting[source, self._connections.lane]
-        stream = bursting.get(target)
-        if stream is not None and stream.connection is self._connections.between(source, target, now_ns):
-            return stream
-        if stream is None:
-            self._channel.lend(source, target, now_ns)
-            self._skipping.claim(source, target)  # before any burst leaves, so that simultaneous senders meet
-        stream = bursting[target] = super()._stream(source, target, now_ns)
-        stream.delivered_ns = max(stream.delivered_ns, stream.connection.delivered_ns)
-        return stream
+    def _on_queued(self, stream: Stream, message: Copy) -> None:
+        if stream.target not in self._borrowed.of(stream.source, stream.lane):
+            # Before any burst leaves, so that simultaneous senders meet.
+            self._skipping.claim(stream.source, stream.target)
+        self._borrowed.borrow(stream, message.handed_ns)
 
     def _on_idle(self, stream: Stream) -> None:
-        bursting = self._bursting[stream.source, stream.lane]
-        if bursting.get(stream.target) is stream:  # or else a new connection has replaced it
-            del bursting[stream.target]
-            stream.connection.delivered_ns = math.ceil(min(stream.delivered_ns, AFTER_ANY_RUN_NS))
-            self._channel.take_back(stream.source, stream.target, stream.lane, stream.connection)
+        if self._borrowed.give_back(stream):
             self._skipping.release(stream.source, stream.target)

@@ -172,7 +172,7 @@ def test_every_network_model_counts_the_copies_of_blocks_that_follow_a_pause(mod
 
 
 def test_a_connection_after_a_crash_is_new():
-    connections = Connections(TransportConfig(WARM, 100, ((), ((10, 20),), ())), None, random.Random(0))
+    connections = Connections(TransportConfig(WARM, 100, ((), ((10, 20),), ())), None, random.Random(0), None)
     warm = [
         connections.between(*ends, at_ns).rules.warm for *ends, at_ns in [(0, 1, 5), (0, 1, 30), (2, 1, 30), (0, 2, 30)]
     ]
