@@ -65,11 +65,11 @@ class Outcome(NamedTuple):
         return stale
 
 
-def replay(scenario: Scenario, mined: Sequence[EventRow]) -> Outcome:
+def replay(scenario: Scenario, mined: Sequence[EventRow], settling_ns: int = SETTLING_NS) -> Outcome:
     """Simulate `scenario` with the miners and times of `mined`."""
     tables = tomllib.loads(scenario.toml())
     tables["consensus"]["protocol"] = "benchmarks.mining_replay:ReplayedMiner"
-    tables["duration_s"] = (mined[-1].at_ns + SETTLING_NS) / 1e9
+    tables["duration_s"] = (mined[-1].at_ns + settling_ns) / 1e9
     with TemporaryDirectory() as folder:
         file = Path(folder, "times.json")
         file.write_text(json.dumps([(row.member, row.at_ns) for row in mined]), encoding="utf-8")

@@ -1,6 +1,7 @@
 """Shared links: eight hosts take turns to send a block to all others, over the kernel's TCP and in virtual time.
 
-The kernel's packets cross Quorbit's own queues, so only TCP is independent of the model.
+Unless the uplink queues in the host, the kernel's packets cross Quorbit's own queues,
+so only TCP is independent of the model.
 """
 
 import json
@@ -27,13 +28,15 @@ class Suite(NamedTuple):
     laser_mbps: float = 100_000
     buffer_mb: float = 1000
     uplink_mbps: float | None = None
-    """With an uplink, the hosts are stations. The kernel meets it as a ground link, and the model as `uplink_mbps`."""
+    """With an uplink, the hosts are stations. The model meets it as `uplink_mbps`."""
+    queues_in_host: bool = False
+    """True if the kernel's own queue limits the uplink. Otherwise a ground link does, beyond the host like a modem."""
 
     @property
     def group(self):
         """The group in the summary. Each rate has its own, so that a good one cannot hide a miss."""
         if self.uplink_mbps is not None:
-            return "Uplinks"
+            return "Uplinks in hosts" if self.queues_in_host else "Uplinks"
         return "Small buffers" if self.buffer_mb < 1 else f"Lasers, {self.laser_mbps:g} Mbit/s"
 
 
@@ -45,6 +48,8 @@ SUITES = {
     "lasers-10-buffers": Suite("cubic no restart", 400_000, 10, buffer_mb=0.125),
     "uplink-10": Suite("cubic", 200_000, uplink_mbps=10),
     "uplink-10-tuned": Suite("cubic no restart", 200_000, uplink_mbps=10),
+    "host-uplink-10": Suite("cubic", 200_000, uplink_mbps=10, queues_in_host=True),
+    "host-uplink-10-tuned": Suite("cubic no restart", 200_000, uplink_mbps=10, queues_in_host=True),
 }
 
 
@@ -67,6 +72,10 @@ def probe_scenario(suite):
     probe = [sys.executable, str(Path(__file__).with_name("broadcast_probe.py")), "{number}", "{all}"]
     program = {"name": "probe", "command": [*probe, suite.transport, str(suite.size_bytes), str(PERIOD_S)]}
     tables = tables_of(suite) | {"duration_s": PERIOD_S * (ROUNDS * HOSTS + 3), "program": [program]}
+    if suite.queues_in_host:
+        shape = f"tc qdisc replace dev orbit0 root tbf rate {suite.uplink_mbps}mbit burst 3100 limit 1500000"
+        program["command"] = ["sh", "-c", f'{shape} && exec "$@"', "sh", *program["command"]]
+        return make_scenario(tables)
     return make_scenario(tables, set={"network.gsl_rate_mbps.up": suite.uplink_mbps} if suite.uplink_mbps else {})
 
 

@@ -65,8 +65,13 @@ class ChannelStack(NamedTuple):
     """The connections of the transport, if there is one."""
 
 
-def channels(conditions: ChannelConfig, delays: DelayMap, make_rng: RngFactory) -> ChannelStack:
-    """Build the channels that decide when each message arrives, or whether it is dropped."""
+def channels(
+    conditions: ChannelConfig, delays: DelayMap, make_rng: RngFactory, uplinks: Uplinks | None = None
+) -> ChannelStack:
+    """Build the channels that decide when each message arrives, or whether it is dropped.
+
+    `uplinks` replaces the FIFO queues that a transport's senders have by default.
+    """
     faults = {spec.number: spec.fault(len(delays.endpoints), make_rng) for spec in conditions.faults}
     if conditions.storage is not None:
         struck = [(spec, faults[spec.number]) for spec in conditions.faults]
@@ -74,7 +79,8 @@ def channels(conditions: ChannelConfig, delays: DelayMap, make_rng: RngFactory) 
         jitter_rng = make_rng("jitter") if conditions.storage.jitter_ns else None
         return ChannelStack(StoreAndForward(conditions.storage, struck, conditions.loss, rng, jitter_rng), faults)
     if conditions.transport is not None:
-        return _with_transport(conditions, conditions.transport, delays, faults, make_rng)
+        uplinks = uplinks or Uplinks(len(delays.endpoints))
+        return _with_transport(conditions, conditions.transport, delays, faults, make_rng, uplinks)
     channel = _build_delay_channel(conditions, delays, make_rng)
     if conditions.loss:
         channel = Loss(channel, conditions.loss, make_rng("loss"))
@@ -101,11 +107,12 @@ def _with_transport(
     delays: DelayMap,
     faults: dict[int, NetworkFault],
     make_rng: RngFactory,
+    uplinks: Uplinks,
 ) -> ChannelStack:
     """Build the channels for a run with a transport, whose connections apply link rates, losses and faults."""
     rng, internet = make_rng("transport"), conditions.internet
     paths = Paths(delays, tuple(faults.values()), conditions.loss, config.end_ns)
-    connections = Connections(config, paths, random.Random(rng.bytes(16)), Uplinks(len(delays.endpoints)))
+    connections = Connections(config, paths, random.Random(rng.bytes(16)), uplinks)
     if conditions.by_links:
         return ChannelStack(Entrance(), faults, connections)
     rates = RouteRates(delays) if conditions.transmission else Rates(len(delays.endpoints))

@@ -42,6 +42,21 @@ class Meter:
         second = now_ns // SECOND_NS
         (self._seconds.get(second) or self._open(second))[member] += size_bytes
 
+    def send_steadily(self, member: int, size_bytes: int, ns_per_byte: float, until_ns: float) -> None:
+        """Count `size_bytes` as sent at a constant rate, so that the last one leaves at `until_ns`."""
+        begin_ns, end_ns = max(0, int(until_ns - size_bytes * ns_per_byte)), int(until_ns)
+        seconds = end_ns // SECOND_NS - begin_ns // SECOND_NS
+        if seconds > 0:
+            last_bytes = int(end_ns % SECOND_NS / ns_per_byte)
+            self.send(member, last_bytes, end_ns)
+            size_bytes -= last_bytes
+        if seconds > 1:  # the seconds in between are full, and may be very many
+            middle_bytes = int((seconds - 1) * SECOND_NS / ns_per_byte)
+            self._sent[member] += middle_bytes
+            self._peaks[member] = max(self._peaks[member], middle_bytes // (seconds - 1))
+            size_bytes -= middle_bytes
+        self.send(member, size_bytes, begin_ns)
+
     def send_many(self, members: IntArray, size_bytes: IntArray, now_ns: IntArray) -> None:
         """Count a batch of sent messages. The arguments have one entry per message: the sender, the size and the time.
 

@@ -33,9 +33,9 @@ class TransportChannel(Channel):
 
         `latency` computes each message's one-way delay, ignoring its size. `rates` gives the speeds of the links.
         """
-        self._latency = latency
+        self.latency = latency
         self._paths = paths = connections.paths
-        self._rates = rates
+        self.rates = rates
         self._connections = connections
         self._segment_bytes = connections.rules.segment_bytes
         self._rng = rng
@@ -46,7 +46,7 @@ class TransportChannel(Channel):
         self._warm = WarmBroadcasts(connections)
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        due_ns = self._latency.carry(source, targets, size_bytes, now_ns)
+        due_ns = self.latency.carry(source, targets, size_bytes, now_ns)
         if len(targets) >= ARRAYS_FROM and self._never_crashes[source]:
             if size_bytes <= self._segment_bytes:
                 return self._send_small(source, targets, due_ns, size_bytes, now_ns)
@@ -55,11 +55,11 @@ class TransportChannel(Channel):
         return np.array(self._send_each(source, targets.tolist(), due_ns.tolist(), size_bytes, now_ns), np.int64)
 
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
-        due_ns = self._latency.carry_few(source, targets, size_bytes, now_ns)
+        due_ns = self.latency.carry_few(source, targets, size_bytes, now_ns)
         return self._send_each(source, targets, due_ns, size_bytes, now_ns)
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        due_ns = self._latency.carry_one(source, target, size_bytes, now_ns)
+        due_ns = self.latency.carry_one(source, target, size_bytes, now_ns)
         return self._send_each(source, (target,), (due_ns,), size_bytes, now_ns)[0]
 
     def lend(self, source: int, target: int, now_ns: int) -> None:
@@ -84,10 +84,10 @@ class TransportChannel(Channel):
         paths, connections, large = self._paths, self._connections, size_bytes > self._segment_bytes
         if paths.phase(now_ns).impairments:
             paths.count_affected(source, np.array(targets, np.int64), now_ns)
-        own_ns_per_byte, rates = self._rates.of(source, now_ns)
+        own_ns_per_byte, rates = self.rates.of(source, now_ns)
         wait_ns, copy_ns = 0.0, own_ns_per_byte * size_bytes
         if copy_ns:
-            wait_ns = self._uplinks.reserve(source, copy_ns * len(targets), now_ns, small=not large)
+            wait_ns = self._reserve(source, len(targets), size_bytes, copy_ns, now_ns)
         # Copies that fit in one packet leave one after another; larger ones share the sender's link equally.
         shared_ns_per_byte = own_ns_per_byte * len(targets)
         turn_ns, until_ns = 0.0 if large else copy_ns, self._shortcuts_until_ns(source, large, now_ns)
@@ -117,6 +117,14 @@ class TransportChannel(Channel):
             found.append(self._due_ns(large, now_ns, connection.delivered_ns, one_way_ns + takes_ns, held))
         return found
 
+    def _reserve(self, source: int, copies: int, size_bytes: int, copy_ns: float, now_ns: int) -> float:
+        """Reserve the sender's link for the copies of a message, and return how long they wait before they start."""
+        small, takes_ns = size_bytes <= self._segment_bytes, copy_ns * copies
+        wait_ns = self._uplinks.reserve(source, size_bytes * copies, takes_ns, now_ns, small=small)
+        if not small and now_ns + wait_ns + takes_ns <= self._paths.end_ns:
+            self._uplinks.count_waits(source, copies, wait_ns + takes_ns)
+        return wait_ns
+
     def _shortcuts_until_ns(self, source: int, large: bool, now_ns: int) -> float:
         """Return until when the messages of `source` need no `Path`, because nothing disturbs its connections.
 
@@ -140,8 +148,8 @@ class TransportChannel(Channel):
         _, round_trip_ns, loss = paths.to_many(source, targets, now_ns)
         if loss.any():
             return None
-        own_ns_per_byte, rates = self._rates.of(source, now_ns)
-        self._uplinks.reserve(source, own_ns_per_byte * size_bytes * len(targets), now_ns, small=False)
+        own_ns_per_byte, rates = self.rates.of(source, now_ns)
+        self._reserve(source, len(targets), size_bytes, own_ns_per_byte * size_bytes, now_ns)
         one_way_ns, ns_per_byte = ideal_ns - now_ns, rates.take(targets)
         slower_ns = np.maximum(ns_per_byte, own_ns_per_byte * len(targets))
         sent = WarmBroadcast(targets, size_bytes, now_ns, start_ns, one_way_ns, round_trip_ns, slower_ns)
@@ -230,10 +238,10 @@ class TransportChannel(Channel):
         # Lightly used connections are handled together with array operations, and all others one by one.
         self._warm.open(source)
         paths, row = self._paths, self._row(source)
-        own_ns_per_byte, ns_per_byte = self._rates.of(source, now_ns)
+        own_ns_per_byte, ns_per_byte = self.rates.of(source, now_ns)
         ns_per_byte = ns_per_byte.take(targets)
         copy_ns = own_ns_per_byte * size_bytes
-        wait_ns = self._uplinks.reserve(source, copy_ns * len(targets), now_ns, small=True)
+        wait_ns = self._reserve(source, len(targets), size_bytes, copy_ns, now_ns)
         waits_ns = wait_ns + np.arange(len(targets)) * copy_ns
         paths.count_affected(source, targets, now_ns)
         added_ns, round_trip_ns, loss = paths.to_many(source, targets, now_ns)

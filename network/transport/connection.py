@@ -445,6 +445,27 @@ class Connection:
             self._lose(flight)
         return flight
 
+    def postpone(self, flight: Flight | None, left_ns: int) -> None:
+        """Note that the latest `flight`, or a message that needed none, has left a shared uplink only at `left_ns`."""
+        self.clock_ns = max(self.clock_ns, left_ns)
+        self.sparse_from_ns = max(self.sparse_from_ns, left_ns)
+        if flight is not None and left_ns > flight.end_ns:
+            flight.repaired_ns = left_ns + (flight.repaired_ns - flight.end_ns)
+            flight.last_ack_ns = max(flight.last_ack_ns, left_ns + self.path.round_trip_ns)
+            self.sent_ns = self._flight_sent_ns = flight.end_ns = left_ns
+
+    def cut_short(self, flight: Flight, unsent_bytes: int, now_ns: int) -> None:
+        """Take back the last `unsent_bytes` of the latest `flight`, whose path is cut. `step` then meets the cut."""
+        segments = max(0, flight.size_bytes - unsent_bytes) // self.rules.segment_bytes
+        sent_bytes = segments * self.rules.segment_bytes
+        self.unsent_bytes += flight.size_bytes - sent_bytes
+        self._in_flight -= flight.segments - segments
+        flight.segments, flight.size_bytes, flight.first_lost = segments, sent_bytes, 0
+        flight.last_ack_ns = now_ns + self.path.round_trip_ns
+        self.clock_ns = self.sent_ns = self._flight_sent_ns = flight.repaired_ns = flight.end_ns = now_ns
+        if not segments:
+            self._flights.pop()
+
     @property
     def _timeout_ns(self) -> float:
         return self.path.round_trip_ns + self.rules.timeout_margin_ns

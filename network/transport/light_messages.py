@@ -217,30 +217,35 @@ class LightMessages(Channel):
         return np.where(due_ns < 0, due_ns, due_ns + np.ceil(added_ns).astype(np.int64))
 
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
-        clock_ns, wire_bytes = self._clock.now_ns, self._rules.wire_bytes(size_bytes)
-        free_ns, repaid_ns, open_ns = self._wiring.free_ns, self._repaid_ns, self._open_ns
         due_ns = self._propagation.carry_few(source, targets, size_bytes, now_ns)
         for index, target in enumerate(targets):
-            route, latest_ns = self._wiring.route(source, target), float(clock_ns)
-            for link in route.links:
-                number, takes_ns = link.number, wire_bytes * link.ns_per_byte
-                start_ns, owed_until_ns = free_ns[number], repaid_ns[number]
-                if start_ns < clock_ns:
-                    start_ns = clock_ns
-                elif start_ns > latest_ns:
-                    latest_ns = start_ns
-                free_ns[number] = start_ns + takes_ns
-                repaid_ns[number] = (owed_until_ns if owed_until_ns > clock_ns else clock_ns) + takes_ns / LIGHT_SHARE
-                link.messages += 1
-                link.bytes += wire_bytes
-            added_ns = latest_ns - clock_ns + route.relay_ns_per_byte * min(wire_bytes, self._mtu)
-            added_ns += route.slowest_ns_per_byte * (wire_bytes - size_bytes)
-            for link in route.links if route.jitter_ns else ():
-                if link.jitter_ns:
-                    if open_ns[link.number] <= clock_ns:
-                        open_ns[link.number] = clock_ns + self._rng.exponential(link.jitter_ns)
-                    added_ns += open_ns[link.number] - clock_ns
+            added_ns = self.cross(source, target, size_bytes)
             self._counters.added_ns[size_bytes > self._rules.segment_bytes] += added_ns
             if due_ns[index] >= 0:
                 due_ns[index] += int(added_ns) + (added_ns > 0)
         return due_ns
+
+    def cross(self, source: int, target: int, size_bytes: int) -> float:
+        """Add a copy to the queues of its route, and return what the links add to its delay in ns."""
+        clock_ns, wire_bytes = self._clock.now_ns, self._rules.wire_bytes(size_bytes)
+        free_ns, repaid_ns, open_ns = self._wiring.free_ns, self._repaid_ns, self._open_ns
+        route, latest_ns = self._wiring.route(source, target), float(clock_ns)
+        for link in route.links:
+            number, takes_ns = link.number, wire_bytes * link.ns_per_byte
+            start_ns, owed_until_ns = free_ns[number], repaid_ns[number]
+            if start_ns < clock_ns:
+                start_ns = clock_ns
+            elif start_ns > latest_ns:
+                latest_ns = start_ns
+            free_ns[number] = start_ns + takes_ns
+            repaid_ns[number] = (owed_until_ns if owed_until_ns > clock_ns else clock_ns) + takes_ns / LIGHT_SHARE
+            link.messages += 1
+            link.bytes += wire_bytes
+        added_ns = latest_ns - clock_ns + route.relay_ns_per_byte * min(wire_bytes, self._mtu)
+        added_ns += route.slowest_ns_per_byte * (wire_bytes - size_bytes)
+        for link in route.links if route.jitter_ns else ():
+            if link.jitter_ns:
+                if open_ns[link.number] <= clock_ns:
+                    open_ns[link.number] = clock_ns + self._rng.exponential(link.jitter_ns)
+                added_ns += open_ns[link.number] - clock_ns
+        return added_ns

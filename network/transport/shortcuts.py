@@ -3,6 +3,9 @@
 A light copy (`light_messages`) takes one step through `TransportChannel`. Its arrival time is known at once, so votes
 can be batched. Any other copy travels in the bursts of `LinkTransport`, as does everything behind it on its connection.
 Those skip the links that cannot queue (`delivery.link_skipping`), and are larger for a large message on fast links.
+
+A copy that takes a share of its host's uplink goes into a stream too. It may still be light for the links, and then
+takes its share flight by flight instead of burst by burst. That is decided when the connection begins to send it.
 """
 
 from __future__ import annotations
@@ -74,7 +77,7 @@ class ShortcutTransport(LinkTransport):
     def copies(self) -> tuple[int, int, int]:
         sent, delivered, under_way = super().copies()
         # The clock counts the fabric's bursts as deliveries too.
-        light_delivered = self._clock.delivered - self.fabric.counters.delivered
+        light_delivered = self._clock.delivered - self.fabric.counters.delivered - self._light_delivered
         sent += self._direct.copies + self._deferred
         return sent, delivered + light_delivered, under_way + self._clock.flying + self._deferred
 
@@ -140,15 +143,14 @@ class ShortcutTransport(LinkTransport):
                 heavy.update(self._light.refuse_few(source, targets, size_bytes, leaves_ns))
         if not heavy:
             return self._direct.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
-        light = [target for target in targets if target not in heavy]
-        due_ns = iter(self._direct.carry_few(source, light, size_bytes, parcel, actions, now_ns) if light else ())
-        self._queue(source, [target for target in targets if target in heavy], size_bytes, parcel, actions, now_ns)
-        return [UNDER_WAY if target in heavy else next(due_ns) for target in targets]
+        return self._split(self._direct, heavy, source, targets, size_bytes, parcel, actions, now_ns)
 
     def _leaves_ns(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int, now_ns: int) -> float | None:
-        """Return by when a message has left its sender's uplink; None if that makes it heavy."""
+        """Return by when a message has left its sender's uplink; None if it needs a stream for that."""
         if self._rates is None:
             return now_ns
+        if self._departures is not None and self._departures.needs_share(source, targets, size_bytes, now_ns):
+            return None
         sending_ns = len(targets) * size_bytes * self._rates.of(source, now_ns)[0]
         takes_ns = self._uplinks.wait_ns(source, now_ns) + sending_ns
         # Single packets queue at an uplink as their bursts would, but larger messages share it in another way.
@@ -156,7 +158,7 @@ class ShortcutTransport(LinkTransport):
         return None if is_large and takes_ns > self._light.limit_ns(source, targets, size_bytes) else now_ns + takes_ns
 
     def _held_up(self, source: int, targets: Sequence[int] | IntArray, now_ns: int) -> list[int]:
-        """List the positions of the `targets` that have bursts ahead, are down, or are cut off.
+        """List the positions of the `targets` whose stream is busy, or that are down or cut off.
 
         A connection that is cut off later sends all that has piled up, which is no light load.
         """
@@ -181,11 +183,35 @@ class ShortcutTransport(LinkTransport):
         return max(BURST_BYTES, allowed_bytes)
 
     def _on_queued(self, stream: Stream, message: Copy) -> None:
-        if stream.target not in self._borrowed.of(stream.source, stream.lane):
-            # Before any burst leaves, so that simultaneous senders meet.
-            self._skipping.claim(stream.source, stream.target)
         self._borrowed.borrow(stream, message.handed_ns)
+        is_large = message.size_bytes > stream.connection.rules.segment_bytes
+        may_be_light = message.uplink_ns_per_byte and (is_large or stream.unfinished > 1)
+        if not may_be_light:
+            self._switch_to_bursts(stream)  # before any burst leaves, so that simultaneous senders meet
+
+    def _begin(self, stream: Stream, message: Copy) -> None:
+        if not stream.in_bursts:
+            self.fabric.apply_postponed_change()
+            if message.takes_share and self._is_light(stream, message):
+                message.links_ns = self._light.cross(stream.source, stream.target, message.size_bytes)
+            else:
+                self._switch_to_bursts(stream)
+        super()._begin(stream, message)
+
+    def _is_light(self, stream: Stream, message: Copy) -> bool:
+        source, now_ns = stream.source, self._clock.now_ns
+        if message.path.at(now_ns).loss >= 1:  # it will cross the links of a later time
+            return False
+        rivals = len(self._borrowed.of(source, stream.lane))
+        leaves_ns = now_ns + rivals * message.size_bytes * message.uplink_ns_per_byte
+        return not self._light.refuse_few(source, (stream.target,), message.size_bytes, leaves_ns)
+
+    def _switch_to_bursts(self, stream: Stream) -> None:
+        if not stream.in_bursts:
+            stream.in_bursts = True
+            self._skipping.claim(stream.source, stream.target)
 
     def _on_idle(self, stream: Stream) -> None:
+        stream.in_bursts = False
         if self._borrowed.give_back(stream):
             self._skipping.release(stream.source, stream.target)

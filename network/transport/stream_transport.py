@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
+from typing import Final
 
 import numpy as np
 
@@ -16,19 +17,33 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Actions, Cargo, VirtualClock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
+from quorbit.network.delivery.meter import Meter
 from quorbit.network.transport.congestion import Flight
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.connections import Connections
+from quorbit.network.transport.departures import Departure, Departures
+from quorbit.network.transport.shared_uplinks import SharedUplinks
 from quorbit.network.transport.streams import Copy, Stream, whole_ns
+from quorbit.network.transport.uplinks import Rates
+
+PIECES_ON_SLOW_ROUTE: Final = 16
+"""A light message takes its share in so many pieces if its route is slower than the uplink. In one piece, it would take
+more than it can use."""
 
 Lost = Callable[[object, str, int], None]
 """The callback `lost(message, reason, now_ns)`, called when a message is dropped after it was sent."""
 
 
 class StreamTransport(Forwarding):
-    """Sends each connection's messages in order, and delivers or drops each once. A subclass carries the data."""
+    """Sends each connection's messages in order, and delivers or drops each once.
 
-    def __init__(self, clock: VirtualClock, connections: Connections, lost: Lost) -> None:
+    By itself it carries only light messages through a shared uplink.
+    """
+
+    def __init__(
+        self, clock: VirtualClock, connections: Connections, rates: Rates | None, meter: Meter | None, lost: Lost
+    ) -> None:
+        """`rates` has the senders' own limits, if there are any."""
         self.sent = self.delivered = 0
         self.drops: Counter[str] = Counter()
         self._clock = clock
@@ -36,18 +51,15 @@ class StreamTransport(Forwarding):
         self._paths = connections.paths
         self._lost = lost
         self._streams: dict[Connection, Stream] = {}
+        self._light_delivered = 0
+        """The part of `delivered` that the clock counts too, since no links do."""
+        self._departures = None
+        if rates is not None and isinstance(connections.uplinks, SharedUplinks):
+            self._departures = Departures(clock, connections, connections.uplinks, rates, meter, self._resume)
 
     @abstractmethod
     def _paths_to(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[Path]:
         """Return the conditions that each copy of a message meets."""
-
-    @abstractmethod
-    def _enter_flight(self, stream: Stream, message: Copy, flight: Flight) -> None:
-        """Carry a flight that the connection has just planned."""
-
-    @abstractmethod
-    def _enter_packet(self, stream: Stream, message: Copy) -> None:
-        """Carry a message that needs no flight: it bypasses the window, or fills up the previous packet."""
 
     def copies(self) -> tuple[int, int, int]:
         """Count the message copies (one per recipient) that were sent, that were delivered, and that are under way."""
@@ -68,8 +80,9 @@ class StreamTransport(Forwarding):
         if self._paths.phase(now_ns).impairments:
             self._paths.count_affected(source, np.array(targets, np.int64), now_ns)
         self.sent += len(targets)
+        uplink_ns_per_byte = 0.0 if self._departures is None else self._departures.rates.of(source, now_ns)[0]
         for target, path in zip(targets, self._paths_to(source, targets, size_bytes, now_ns), strict=True):
-            message = Copy(source, parcel, actions[target], size_bytes, now_ns, path)
+            message = Copy(source, parcel, actions[target], size_bytes, now_ns, path, uplink_ns_per_byte)
             if connections.is_down(target, now_ns):
                 self._clock.at(now_ns + round(path.delay_ns), self._deliver, (target, message))
                 continue
@@ -77,6 +90,23 @@ class StreamTransport(Forwarding):
             stream.unfinished += 1
             self._on_queued(stream, message)
             self._clock.at(max(now_ns, self._clock.now_ns), self._accept, (stream, message))
+
+    def _split(
+        self,
+        direct: Forwarding,
+        in_streams: Collection[int],
+        source: int,
+        targets: Sequence[int],
+        size_bytes: int,
+        parcel: Cargo,
+        actions: Actions[Cargo],
+        now_ns: int,
+    ) -> list[int]:
+        """Send a message to the targets `in_streams` in streams, and to the other `targets` through `direct`."""
+        others = [target for target in targets if target not in in_streams]
+        due_ns = iter(direct.carry_few(source, others, size_bytes, parcel, actions, now_ns) if others else ())
+        self._queue(source, [target for target in targets if target in in_streams], size_bytes, parcel, actions, now_ns)
+        return [UNDER_WAY if target in in_streams else next(due_ns) for target in targets]
 
     def _stream(self, source: int, target: int, now_ns: int) -> Stream:
         connections = self._connections
@@ -102,9 +132,21 @@ class StreamTransport(Forwarding):
 
     def _accept(self, handed: tuple[Stream, Copy], now_ns: int) -> None:
         stream, message = handed
+        if self._departures is not None:
+            message.takes_share = self._takes_share(stream, message)
+            message.earlier_uplink_ns = self._departures.waited_ns(stream)
         stream.unsent.append(message)
         stream.undelivered[message] = None
         self._send(stream, now_ns)
+
+    def _takes_share(self, stream: Stream, message: Copy) -> bool:
+        """Return False if a message, which is about to join `stream`, needs no share of a shared uplink."""
+        return True
+
+    def _resume(self, stream: Stream, now_ns: int) -> None:
+        if not self._is_reset(stream, now_ns):
+            self._pop_if_sent(stream, now_ns)
+            self._send(stream, now_ns)
 
     def _wake(self, stream: Stream, now_ns: int) -> None:
         stream.asleep = False
@@ -113,7 +155,7 @@ class StreamTransport(Forwarding):
     def _send(self, stream: Stream, now_ns: int) -> None:
         """Send the queued messages of the connection `stream`, until it must wait for a timer or an acknowledgement."""
         connection = stream.connection
-        while stream.unsent and not stream.asleep and not self._is_reset(stream, now_ns):
+        while stream.unsent and not (stream.asleep or stream.is_departing) and not self._is_reset(stream, now_ns):
             message = stream.unsent[0]
             if connection.broken(message.handed_ns):
                 self._drop(stream, message, self._connections.why_lost(stream.source, stream.target, message.handed_ns))
@@ -124,21 +166,46 @@ class StreamTransport(Forwarding):
                 stream.asleep = True
                 self._clock.at(whole_ns(connection.clock_ns), self._wake, stream)
                 return
-            if (oldest := next(iter(stream.unconfirmed), None)) is not None:
+            if stream.unconfirmed:
+                oldest = next(iter(stream.unconfirmed))
                 oldest.first_ack_ns = max(oldest.first_ack_ns, now_ns + 1)
             if not connection.unsent_bytes:
                 self._begin(stream, message)
-            elif connection.awaited in stream.unconfirmed:
+            elif stream.unconfirmed and connection.awaited in stream.unconfirmed:
                 return
             elif (flight := connection.step()) is not None:
-                self._enter_flight(stream, message, flight)
-            self._connections.counters.take_counts(connection)
+                self._enter_data(stream, message, flight)
+            if connection.retransmitted_bytes or connection.restarted_messages:
+                self._connections.counters.take_counts(connection)
             if connection.stalls:
                 self._connections.take_stalls(stream.source, stream.target, connection)
-            if not connection.unsent_bytes and not connection.broken(message.handed_ns):
-                stream.unsent.popleft()
-                message.at_sender -= 1
-                self._note_arrival(stream, message)
+            if not (connection.unsent_bytes or stream.is_departing):
+                self._pop_if_sent(stream, now_ns)
+
+    def _pop_if_sent(self, stream: Stream, now_ns: int) -> None:
+        """Remove the first unsent message of `stream`, if the connection has sent all of it."""
+        connection, message = stream.connection, stream.unsent[0]
+        if connection.unsent_bytes or connection.broken(message.handed_ns):
+            return
+        stream.unsent.popleft()
+        if message.takes_share:
+            # A later route may be shorter, but the lower bounds know only the route at the time of sending.
+            message.due_ns = max(message.due_ns, message.handed_ns + message.idle_ns)
+            if message.size_bytes > connection.rules.segment_bytes:
+                self._connections.uplinks.count_waits(stream.source, 1, stream.uplink_ns - message.earlier_uplink_ns)
+        if message.left_ns > now_ns:
+            self._clock.at(whole_ns(message.left_ns), self._leave_later, (stream, message))
+        else:
+            self._note_left(stream, message)
+
+    def _leave_later(self, sent: tuple[Stream, Copy], now_ns: int) -> None:
+        stream, message = sent
+        if not self._is_reset(stream, now_ns):
+            self._note_left(stream, message)
+
+    def _note_left(self, stream: Stream, message: Copy) -> None:
+        message.at_sender -= 1
+        self._note_arrival(stream, message)
 
     def _begin(self, stream: Stream, message: Copy) -> None:
         """Start sending `message` on the connection `stream`.
@@ -153,8 +220,31 @@ class StreamTransport(Forwarding):
         sparse = sparse and not lost and path.loss < 1
         if not sparse or connection.send_sparse(message.handed_ns, path.round_trip_ns, path.until_ns) is None:
             connection.begin(message.handed_ns, message.size_bytes, path, lost=lost)
+        message.filling_bytes = max(1, message.size_bytes) - connection.unsent_bytes
         if not connection.unsent_bytes and not connection.broken(message.handed_ns):
-            self._enter_packet(stream, message)
+            self._enter_data(stream, message, None)
+
+    def _enter_data(self, stream: Stream, message: Copy, flight: Flight | None) -> None:
+        """Carry a flight. It is None for a message that bypasses the window, or only fills up the previous packet."""
+        piece_bytes = max(1, message.size_bytes)
+        if message.path.ns_per_byte > message.uplink_ns_per_byte:
+            piece_bytes = max(piece_bytes // PIECES_ON_SLOW_ROUTE, stream.connection.rules.initial_window_bytes)
+        self._depart(stream, message, flight, piece_bytes)
+
+    def _depart(
+        self,
+        stream: Stream,
+        message: Copy,
+        flight: Flight | None,
+        piece_bytes: int,
+        on_piece: Callable[[Departure, int], None] | None = None,
+    ) -> None:
+        assert self._departures is not None, "the message takes a share"
+        if stream.connection.broken(message.handed_ns):  # it has given up on this very flight
+            return
+        size_bytes = message.filling_bytes + (0 if flight is None else flight.size_bytes)
+        message.filling_bytes = 0
+        self._departures.start(Departure(stream, message, flight, size_bytes, piece_bytes, on_piece))
 
     # The receiver
 
@@ -163,6 +253,10 @@ class StreamTransport(Forwarding):
         if message.missing or message not in stream.undelivered:
             return
         if stream.connection.rules.quic:
+            # Packets keep their order. Only a message that waits for a retransmission is overtaken.
+            message.due_ns = max(message.due_ns, stream.clear_ns)
+            if message.takes_share:
+                stream.clear_ns = message.due_ns
             self._release(stream, message)
         else:
             self._release_in_order(stream)
@@ -182,10 +276,12 @@ class StreamTransport(Forwarding):
             self._count_drop(message, Drop.RESET)
             return
         self.delivered += 1
-        idle_ns = message.path.delay_ns + message.size_bytes * message.path.ns_per_byte
+        if message.links_ns is not None:
+            self._light_delivered += 1
+            self._clock.delivered += 1
         large = message.size_bytes > connections.rules.segment_bytes
         if not connections.joins_backlog(message.source, target, message.handed_ns + message.path.delay_ns, now_ns):
-            connections.counters.count(large, 1, now_ns - message.handed_ns, idle_ns)
+            connections.counters.count(large, 1, now_ns - message.handed_ns, message.idle_ns)
         message.action(message.parcel, now_ns)
 
     # Messages that are given up
@@ -200,8 +296,13 @@ class StreamTransport(Forwarding):
             if message.at_sender or behind_gap:
                 self._drop(stream, message, Drop.RESET)
                 behind_gap = not stream.connection.rules.quic
-        stream.unsent.clear()
+        self._stop_sending(stream)
         return True
+
+    def _stop_sending(self, stream: Stream) -> None:
+        stream.unsent.clear()
+        if self._departures is not None and stream.is_departing:
+            self._departures.cancel(stream)
 
     def _drop(self, stream: Stream, message: Copy, reason: Drop) -> None:
         self._finish(stream, message)

@@ -23,6 +23,17 @@ class Copy:
     size_bytes: int
     handed_ns: int
     path: Path
+    uplink_ns_per_byte: float = 0.0
+    """The time per byte of the sender's uplink, if that is shared."""
+    takes_share: bool = False
+    links_ns: float | None = None
+    """What the links add to the delay of a light message, which crosses them in one step; None for one in bursts."""
+    filling_bytes: int = 0
+    """The bytes that have filled up the previous packet, and that the first flight takes through the uplink."""
+    earlier_uplink_ns: int = 0
+    """For how long its stream had had data at the uplink before it came."""
+    left_ns: float = 0.0
+    """The time at which it has left a shared uplink, with its retransmissions."""
     due_ns: float = 0.0
     """A lower bound on the message's delivery time, which rises as the message's packets arrive."""
     missing: int = 1
@@ -30,6 +41,11 @@ class Copy:
     at_sender: int = 1
     """The number of the message's bursts (groups of packets) still to be sent or resent, plus 1 until all are
     scheduled."""
+
+    @property
+    def idle_ns(self) -> float:
+        """The time of its propagation and transmission on an idle route."""
+        return self.path.delay_ns + self.size_bytes * self.path.ns_per_byte
 
 
 @dataclass(eq=False, slots=True)
@@ -50,6 +66,18 @@ class Stream:
     sender gets the flight's first acknowledgement."""
     delivered_ns: float = 0.0
     asleep: bool = False
+    in_bursts: bool = False
+    """Under `full`, True from a message that is not light until the stream is idle."""
+    is_departing: bool = False
+    """True while it waits for a flight to leave a shared uplink."""
+    uplink_ns: int = 0
+    """For how long it has had data at a shared uplink."""
+    left_ns: float = 0.0
+    """The time at which its latest flight has left a shared uplink, without retransmissions."""
+    clear_ns: float = 0.0
+    """Under QUIC, the time at which all that has left a shared uplink has arrived."""
+    burst_left_ns: float = 0.0
+    """Under QUIC, the time at which its latest burst has left the sender."""
 
 
 class BorrowedConnections:

@@ -31,23 +31,34 @@ def host_limits_of(world: World) -> HostLimits | None:
     )
 
 
-def uplinks_gbps(world: World) -> list[float]:
-    """Return the real rate of the uplink of each host, and then of each client. It is inf if there is no limit."""
+def own_uplinks_gbps(world: World) -> list[float]:
+    """Return the rate that each host, and then each client, has wherever it is. It is inf if there is no limit."""
     scenario, network = world.scenario, world.scenario.network
     tables = [scenario.committee[group] for group in world.groups]
     own_mbps = dict(enumerate(own_values(scenario, world.hosts[: len(tables)], tables, "uplink_mbps")))
     usual_gbps = network.terrestrial_rate_gbps if network.terrestrial_rate_of == "host" else inf
+    found = []
+    for member in range(len(world.all_delays.endpoints)):
+        mbps = own_mbps.get(member) if network.limits_hosts else None
+        found.append(usual_gbps if mbps is None else mbps / 1e3)
+    return found
+
+
+def has_own_uplinks(world: World) -> bool:
+    """Return True if a transport limits some host or client by an uplink, and not only by links or connections."""
+    return world.scenario.network.limits_hosts and min(own_uplinks_gbps(world)) < inf
+
+
+def uplinks_gbps(world: World) -> list[float]:
+    """Return the real rate of the uplink of each host, and then of each client: its own, or its dish's if lower."""
+    scenario, network = world.scenario, world.scenario.network
     dish_mbps = {
         f"gs/{station.name}": getattr(station.gsl_rate_mbps, "up", None) or network.gsl_rate_mbps.up
         for station in scenario.ground_station
         if not (station.fibre and network.hybrid)
     }
-    found = []
-    for member, endpoint in enumerate(world.all_delays.endpoints):
-        mbps = own_mbps.get(member) if network.limits_hosts else None
-        gbps = usual_gbps if mbps is None else mbps / 1e3
-        found.append(min(gbps, dish_mbps.get(endpoint, inf) / 1e3))
-    return found
+    members = zip(own_uplinks_gbps(world), world.all_delays.endpoints, strict=True)
+    return [min(gbps, dish_mbps.get(endpoint, inf) / 1e3) for gbps, endpoint in members]
 
 
 def has_unequal_links(world: World, n: int) -> bool:

@@ -12,6 +12,7 @@ from quorbit.network.spreading.dissemination import Dissemination, Peers
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
 from quorbit.scenario.features import Feature, Features
 from quorbit.world.gossip_peers import peers_of
+from quorbit.world.host_rates import has_own_uplinks
 
 if TYPE_CHECKING:
     from quorbit.scenario import Network
@@ -67,6 +68,8 @@ class MessagingRules:
     """False if per-route traffic need not be counted, because the run has no links, no losses and no missing routes."""
     arrivals_known: bool
     """True if the arrival time of each copy of a message is known when it is sent."""
+    shares_uplinks: bool
+    """True if busy connections get equal shares of their host's uplink in virtual time; see `SharedUplinks`."""
     out_of_order: bool
     """True if hosts relay blocks or transactions beside their replicas' own messages; see `DeliveryParts`."""
 
@@ -86,6 +89,8 @@ def messaging_rules_of(world: World, features: Features) -> MessagingRules:
         else None,
         counts_traffic=bool(features.outside(NO_TRAFFIC_TO_COUNT)) or _lacks_routes(world),
         arrivals_known=not features.outside(ARRIVALS_KNOWN),
+        # For direct broadcasts without queues, fixed shares give nearly the same times, and know them in advance.
+        shares_uplinks=(method.relayed or world.network.hop_by_hop) and has_own_uplinks(world),
         out_of_order=method.relayed or network.compact.enabled or shares or Feature.BATCHES in features,
     )
 

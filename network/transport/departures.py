@@ -1,0 +1,188 @@
+"""Takes each flight of a connection through its host's shared uplink.
+
+`Connection` plans a flight as if it had the uplink to itself. It then waits until its share has carried that flight, as
+under Linux's TCP Small Queues, and learns how much later that was. So there is no second window and no second timer.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from quorbit.network.arrays import IntArray
+from quorbit.network.clock import VirtualClock
+from quorbit.network.delivery.meter import Meter
+from quorbit.network.transport.congestion import Flight
+from quorbit.network.transport.connections import Connections
+from quorbit.network.transport.shared_uplinks import SharedUplinks
+from quorbit.network.transport.streams import Copy, Stream, whole_ns
+from quorbit.network.transport.uplinks import Rates
+
+BRIEF_SHARE: Final = 0.03
+"""The order of copies hardly matters if an idle uplink sends them all within this share of their median delay."""
+
+
+@dataclass(eq=False, slots=True)
+class Departure:
+    """Data that a connection has sent, and that has yet to leave the uplink. It gets its share piece by piece."""
+
+    stream: Stream
+    message: Copy
+    flight: Flight | None
+    """None for a message that needs no flight."""
+    size_bytes: int
+    most_piece_bytes: int
+    on_piece: Callable[[Departure, int], None] | None = None
+    """Called when a piece begins, to put it on the links; None for a light message."""
+    left_bytes: int = 0
+    piece_bytes: int = 0
+    """The size of the piece that has a share now; 0 if the next one is not ready."""
+    piece_begin_ns: int = 0
+    metered_until_ns: float = 0.0
+    """When the piece would have left in a FIFO queue. Counted so, the pieces together keep to the uplink's rate."""
+
+
+class Departures:
+    """The departures of all connections, of which each has at most one."""
+
+    def __init__(
+        self,
+        clock: VirtualClock,
+        connections: Connections,
+        uplinks: SharedUplinks,
+        rates: Rates,
+        meter: Meter | None,
+        resume: Callable[[Stream, int], None],
+    ) -> None:
+        """`resume(stream, now_ns)` is called when a departure has ended, or a cut or a crash has interrupted it."""
+        self.uplinks = uplinks
+        self.rates = rates
+        self._clock = clock
+        self._delays = connections.paths.delays
+        self._segment_bytes = connections.rules.segment_bytes
+        self._meter = meter
+        self._resume = resume
+        self._current: dict[Stream, Departure] = {}
+        self._checks_ns = {math.inf}
+        """The times at which `_interrupt_broken` will run."""
+
+    def needs_share(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int, now_ns: int) -> bool:
+        """Return False if a message on idle connections may reserve its time instead, so that its arrival is known."""
+        if size_bytes <= self._segment_bytes:
+            return self.uplinks.is_flooded(source)
+        if self.uplinks.is_shared(source):
+            return True
+        sending_ns = len(targets) * size_bytes * self.rates.of(source, now_ns)[0]
+        if not sending_ns:
+            return False
+        delays_ns: list[int] = sorted(self._delays.at(now_ns).delay_ns[source].take(targets).tolist())
+        return self.uplinks.wait_ns(source, now_ns) + sending_ns > BRIEF_SHARE * delays_ns[len(delays_ns) // 2]
+
+    def waited_ns(self, stream: Stream) -> int:
+        """Return for how long `stream` has had data at the uplink so far."""
+        departure = self._current.get(stream)
+        if departure is None or not departure.piece_bytes:
+            return stream.uplink_ns
+        return stream.uplink_ns + self._clock.now_ns - departure.piece_begin_ns
+
+    def start(self, departure: Departure) -> None:
+        stream = departure.stream
+        stream.is_departing = True
+        self._current[stream] = departure
+        self._check_at(stream.reset_ns)
+        if departure.flight is not None:
+            self._check_at(stream.connection.path.until_ns)
+        self._begin_piece(departure, self._clock.now_ns)
+
+    def cancel(self, stream: Stream) -> None:
+        """Free the share of a connection that sends no more."""
+        departure = self._current.pop(stream)
+        stream.is_departing = False
+        if departure.piece_bytes:
+            ns_per_byte = departure.message.uplink_ns_per_byte
+            unsent_bytes = self.uplinks.withdraw(stream.source, departure, ns_per_byte)
+            departure.piece_bytes -= unsent_bytes
+            departure.metered_until_ns -= unsent_bytes * ns_per_byte
+            self._count_piece(departure, self._clock.now_ns)
+
+    def _begin_piece(self, departure: Departure, now_ns: int) -> None:
+        stream, flight = departure.stream, departure.flight
+        if self._current.get(stream) is not departure:
+            return
+        # Pacing, acknowledgements or a slower route may release the data later than the uplink could send it.
+        if flight is None:
+            ready_ns = stream.connection.sent_ns
+        else:
+            ready_ns = flight.start_ns + (flight.end_ns - flight.start_ns) * departure.left_bytes / departure.size_bytes
+        if ready_ns > now_ns:
+            self._clock.at(whole_ns(ready_ns), self._begin_piece, departure)
+            return
+        size_bytes = min(departure.most_piece_bytes, departure.size_bytes - departure.left_bytes)
+        departure.piece_bytes, departure.piece_begin_ns = size_bytes, now_ns
+        self.uplinks.serve(stream.source, size_bytes, departure.message.uplink_ns_per_byte, self._end_piece, departure)
+        departure.metered_until_ns = self.uplinks.idle_from_ns(stream.source)
+        if departure.on_piece is not None:
+            departure.on_piece(departure, now_ns)
+
+    def _end_piece(self, departure: Departure, now_ns: int) -> None:
+        self._count_piece(departure, now_ns)
+        if departure.left_bytes < departure.size_bytes:
+            self._begin_piece(departure, now_ns)
+            return
+        del self._current[departure.stream]
+        departure.stream.is_departing = False
+        self._end(departure, now_ns)
+
+    def _count_piece(self, departure: Departure, now_ns: int) -> None:
+        stream, size_bytes = departure.stream, departure.piece_bytes
+        departure.left_bytes += size_bytes
+        departure.piece_bytes = 0
+        stream.uplink_ns += now_ns - departure.piece_begin_ns
+        if self._meter is not None and departure.on_piece is None:  # or else the links count it
+            ns_per_byte = departure.message.uplink_ns_per_byte
+            self._meter.send_steadily(stream.source, size_bytes, ns_per_byte, departure.metered_until_ns)
+            self._meter.came[stream.target] += size_bytes
+
+    def _end(self, departure: Departure, now_ns: int) -> None:
+        """Tell the connection and the message that the data has left."""
+        stream, message, flight = departure.stream, departure.message, departure.flight
+        connection = stream.connection
+        connection.postpone(flight, now_ns)
+        if flight is None:
+            stream.left_ns = left_ns = max(stream.left_ns, now_ns)
+            path = message.path
+        else:
+            stream.left_ns = max(stream.left_ns, flight.end_ns)
+            left_ns, path = max(stream.left_ns, flight.repaired_ns), connection.path
+        message.left_ns = max(message.left_ns, left_ns)
+        message.due_ns = max(message.due_ns, left_ns + path.delay_ns + (message.links_ns or 0.0))
+        self._resume(stream, now_ns)
+
+    # Crashes and cuts
+
+    def _check_at(self, at_ns: float) -> None:
+        if at_ns not in self._checks_ns:
+            self._checks_ns.add(at_ns)
+            self._clock.at(max(whole_ns(at_ns), self._clock.now_ns), self._interrupt_broken, at_ns)
+
+    def _interrupt_broken(self, planned_ns: float, now_ns: int) -> None:
+        """End the departures whose connection is reset or cut off. Behind a narrow uplink, a flight lasts seconds."""
+        self._checks_ns.remove(planned_ns)
+        for stream, departure in list(self._current.items()):
+            if now_ns >= stream.reset_ns:
+                self.cancel(stream)
+                self._resume(stream, now_ns)
+            elif departure.flight is not None:
+                self._interrupt_if_cut(departure, departure.flight, now_ns)
+
+    def _interrupt_if_cut(self, departure: Departure, flight: Flight, now_ns: int) -> None:
+        connection = departure.stream.connection
+        path = connection.path.at(now_ns)
+        if path.loss < 1:
+            self._check_at(path.until_ns)
+            return
+        self.cancel(departure.stream)
+        connection.cut_short(flight, departure.size_bytes - departure.left_bytes, now_ns)
+        self._end(departure, now_ns)

@@ -1,0 +1,122 @@
+"""Shares each host's uplink equally among its connections that have data ready, as Linux does."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from heapq import heapify, heappop, heappush
+from itertools import count
+from typing import Final, TypeVar
+
+from quorbit.network.arrays import AFTER_ANY_RUN_NS
+from quorbit.network.clock import KeptAction, VirtualClock
+from quorbit.network.transport.uplinks import Uplinks
+
+LONGEST_PRIORITY_NS: Final = 50e6
+"""The backlog of reserved time from which single packets must share too. A flood of them would starve the others."""
+
+Flow = TypeVar("Flow")
+
+
+@dataclass(eq=False, slots=True)
+class _Uplink:
+    flows: list[tuple[float, int, object, KeptAction]] = field(default_factory=list)
+    """A heap of (`served_ns` at which a flow is done, serial number, flow, callback)."""
+    served_ns: float = 0.0
+    """The link time that each flow has got up to `at_ns`, if it has been there since the uplink last had none."""
+    at_ns: float = 0.0
+    """It lies ahead of the clock while the uplink sends reserved data."""
+    alarm_ns: int | None = None
+
+    def advance(self, now_ns: int) -> None:
+        if now_ns > self.at_ns:
+            self.served_ns = self.served_ns + (now_ns - self.at_ns) / len(self.flows) if self.flows else 0.0
+            self.at_ns = now_ns
+
+    def next_done_ns(self) -> float:
+        """Return when the first flow is done, unless further data comes."""
+        return self.at_ns + (self.flows[0][0] - self.served_ns) * len(self.flows)
+
+
+class SharedUplinks(Uplinks):
+    """The hosts' uplinks under processor sharing. A flow is the data that one connection has ready.
+
+    Invariants:
+
+    - An uplink is never idle while it has data, and never exceeds its rate.
+    - All its flows advance at the same rate, whenever and in whichever call they came.
+    - Time that `reserve` grants comes first, and delays all flows. So single packets keep a known arrival time.
+    - Each flow's callback is called once, unless the flow is withdrawn. A connection keeps its order by waiting for it.
+    - An uplink with flows has an alarm, which is due no later than the first of them is done.
+    """
+
+    def __init__(self, members: int, clock: VirtualClock) -> None:
+        super().__init__(members)
+        self._clock = clock
+        self._uplinks = [_Uplink() for _ in range(members)]
+        self._serials = count()
+        self._idle_from_ns = [0.0] * members
+
+    def is_shared(self, source: int) -> bool:
+        return bool(self._uplinks[source].flows)
+
+    def is_flooded(self, source: int) -> bool:
+        """Return True if reserving more time would starve the flows of `source`."""
+        uplink = self._uplinks[source]
+        return bool(uplink.flows) and uplink.at_ns > self._clock.now_ns + LONGEST_PRIORITY_NS
+
+    def idle_from_ns(self, source: int) -> float:
+        return self._idle_from_ns[source]
+
+    def reserve(self, source: int, size_bytes: int, takes_ns: float, now_ns: int, *, small: bool) -> float:
+        self._add_work(source, takes_ns).at_ns += takes_ns
+        return super().reserve(source, size_bytes, takes_ns, now_ns, small=small)
+
+    def serve(
+        self, source: int, size_bytes: int, ns_per_byte: float, done: Callable[[Flow, int], None], flow: Flow
+    ) -> None:
+        """Give `flow` a share of the uplink until it has sent `size_bytes`, and then call `done(flow, now_ns)`."""
+        takes_ns = size_bytes * ns_per_byte
+        self._count_work(source, size_bytes, takes_ns)
+        uplink = self._add_work(source, takes_ns)
+        heappush(uplink.flows, (uplink.served_ns + takes_ns, next(self._serials), flow, done))
+        self._set_alarm(uplink)
+
+    def withdraw(self, source: int, flow: object, ns_per_byte: float) -> int:
+        """Stop serving `flow`, and return the bytes that it has not sent."""
+        uplink = self._uplinks[source]
+        uplink.advance(self._clock.now_ns)
+        entry = next(entry for entry in uplink.flows if entry[2] is flow)
+        uplink.flows.remove(entry)
+        heapify(uplink.flows)
+        unsent_ns = max(0.0, entry[0] - uplink.served_ns)
+        unsent_bytes = round(unsent_ns / ns_per_byte) if ns_per_byte else 0
+        self._idle_from_ns[source] -= unsent_ns
+        self._count_work(source, -unsent_bytes, -unsent_ns)
+        self._set_alarm(uplink)
+        return unsent_bytes
+
+    def _add_work(self, source: int, takes_ns: float) -> _Uplink:
+        uplink, now_ns, idle_from_ns = self._uplinks[source], self._clock.now_ns, self._idle_from_ns[source]
+        uplink.advance(now_ns)
+        self._idle_from_ns[source] = (idle_from_ns if idle_from_ns > now_ns else now_ns) + takes_ns
+        return uplink
+
+    def _set_alarm(self, uplink: _Uplink) -> None:
+        """An alarm that comes too early is kept, since setting the next one then costs less than a new one now."""
+        if uplink.flows:
+            due_ns = max(self._clock.now_ns, math.ceil(min(uplink.next_done_ns(), AFTER_ANY_RUN_NS)))
+            if uplink.alarm_ns is None or due_ns < uplink.alarm_ns:
+                uplink.alarm_ns = due_ns
+                self._clock.at(due_ns, self._on_alarm, uplink)
+
+    def _on_alarm(self, uplink: _Uplink, now_ns: int) -> None:
+        if now_ns != uplink.alarm_ns:
+            return
+        uplink.advance(now_ns)
+        while uplink.flows and (uplink.flows[0][0] <= uplink.served_ns or uplink.next_done_ns() <= now_ns):
+            _, _, flow, done = heappop(uplink.flows)
+            done(flow, now_ns)
+        uplink.alarm_ns = None
+        self._set_alarm(uplink)

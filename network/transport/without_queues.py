@@ -1,0 +1,110 @@
+"""TCP or QUIC where hosts share their uplinks, but the links beyond them have no queues."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+import numpy as np
+
+from quorbit.network.arrays import IntArray
+from quorbit.network.clock import Actions, Cargo, VirtualClock
+from quorbit.network.delivery.forwarding import Direct
+from quorbit.network.delivery.meter import Meter
+from quorbit.network.delivery.traffic import Traffic
+from quorbit.network.transport.channel import TransportChannel
+from quorbit.network.transport.connection import Path
+from quorbit.network.transport.connections import Connections
+from quorbit.network.transport.stream_transport import Lost, StreamTransport
+from quorbit.network.transport.streams import BorrowedConnections, Copy, Stream
+
+
+class QueuelessTransport(StreamTransport):
+    """Sends in streams what needs a share of the uplink, and what is behind that on its connection.
+
+    All other copies take one step through the channel.
+    """
+
+    def __init__(
+        self,
+        clock: VirtualClock,
+        channel: TransportChannel,
+        direct: Direct,
+        connections: Connections,
+        traffic: Traffic,
+        meter: Meter | None,
+        lost: Lost,
+    ) -> None:
+        """`direct` must send through `channel`, and count in `traffic` and `meter`."""
+        super().__init__(clock, connections, channel.rates, meter, lost)
+        assert self._departures is not None, "without shared uplinks, the channel alone suffices"
+        self._needs_share = self._departures.needs_share
+        self._channel = channel
+        self._direct = direct
+        self._traffic = traffic
+        self.drops = traffic.drops
+        self._borrowed = BorrowedConnections(channel)
+
+    def copies(self) -> tuple[int, int, int]:
+        sent, delivered, under_way = super().copies()
+        delivered += self._clock.delivered - self._light_delivered
+        return sent + self._direct.copies, delivered, under_way + self._clock.flying
+
+    def carry(
+        self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
+    ) -> IntArray:
+        listed = targets.tolist()
+        if self._in_streams(source, listed, size_bytes, now_ns):
+            return np.array(self.carry_few(source, listed, size_bytes, parcel, actions, now_ns), np.int64)
+        return self._direct.carry(source, targets, size_bytes, parcel, actions, now_ns)
+
+    def carry_few(
+        self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
+    ) -> list[int]:
+        in_streams = self._in_streams(source, targets, size_bytes, now_ns)
+        if not in_streams:
+            return self._direct.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
+        return self._split(self._direct, in_streams, source, targets, size_bytes, parcel, actions, now_ns)
+
+    def announce(
+        self,
+        source: int,
+        targets: Sequence[int],
+        size_bytes: int,
+        parcel: Cargo,
+        actions: Actions[Cargo],
+        now_ns: int,
+        deaf: Sequence[bool],
+        first_ns: list[int] | None,
+    ) -> None:
+        if self._in_streams(source, targets, size_bytes, now_ns):
+            self.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
+        else:
+            self._direct.announce(source, targets, size_bytes, parcel, actions, now_ns, deaf, first_ns)
+
+    def _in_streams(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> Collection[int]:
+        """Return the `targets` whose copy cannot take one step."""
+        if self._needs_share(source, targets, size_bytes, now_ns):
+            return set(targets)
+        busy = self._borrowed.of(source, self._connections.lane)
+        return busy.keys() & targets if busy else ()
+
+    def _paths_to(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[Path]:
+        _, rates = self._channel.rates.of(source, now_ns)
+        ideal_ns = self._channel.latency.carry_few(source, targets, size_bytes, now_ns)
+        return [
+            self._paths.between(source, target, now_ns, rates.item(target), at_ns - now_ns)
+            for target, at_ns in zip(targets, ideal_ns, strict=True)
+        ]
+
+    def _on_queued(self, stream: Stream, message: Copy) -> None:
+        self._borrowed.borrow(stream, message.handed_ns)
+        message.links_ns = 0.0
+
+    def _release(self, stream: Stream, message: Copy) -> None:
+        now_ns = self._clock.now_ns
+        self._traffic.count(stream.source, stream.target, now_ns, message.size_bytes, now_ns)
+        super()._release(stream, message)
+
+    def _on_idle(self, stream: Stream) -> None:
+        self._borrowed.give_back(stream)
+        del self._streams[stream.connection]  # a million idle streams would take a gigabyte
