@@ -22,6 +22,7 @@ from quorbit.network.delivery.meter import Meter
 if TYPE_CHECKING:
     from quorbit.network.delivery.in_flight import Link
     from quorbit.network.delivery.queued_links import Fabric
+    from quorbit.network.transport.connections import Connections
 
 Receiver = Callable[..., int | None]
 """Callback `receive(parcel, due_ns)` for a message that reaches a replica.
@@ -59,6 +60,8 @@ class Medium:
     """`up(replica)` is true while the replica is running. A replica that is down does not request, answer or relay."""
     peers: Callable[[], Peers] | None = None
     """Function that builds the peer graph for relaying; None for a complete graph."""
+    connections: Connections | None = None
+    """The connections of the transport, if there is one."""
 
     @property
     def bodies(self) -> Forwarding:

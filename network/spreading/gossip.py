@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, partial
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 import numpy as np
 
@@ -46,7 +46,7 @@ class GossipRules:
     """Interval in ms at whose multiples announcements are sent; 0 sends them at once. gossipsub has 1,000 ms."""
     retry_ns: Annotated[TimeNs, "Retry timeout"] = 1_000_000_000
     """Time in ms after which a replica whose request is unanswered asks the next peer that announced the message; 0
-    disables retries."""
+    disables retries. With a transport, an answer that is flowing counts, even if it takes longer."""
     rounds: Annotated[FromOne, "Gossip rounds"] = 1
     """Number of times that a replica pushes each message, each time to new random peers."""
     round_ns: Annotated[TimeNs, "Gossip round interval"] = 0
@@ -148,6 +148,17 @@ class Rumour:
         """Time at which each replica gets its first announcement of the message."""
 
 
+class PendingRequest(NamedTuple):
+    """A request for an announced message, whose retry timer is running."""
+
+    asker: int
+    peer: int
+    rumour: Rumour
+    sent_ns: int
+    due_ns: int
+    """Its arrival time; negative if it is lost, or the time is not known."""
+
+
 SendTo = Callable[[int, Rumour, Sequence[int], int], None]
 """`send(sender, rumour, peers, now_ns)` pushes or announces a message."""
 
@@ -183,6 +194,7 @@ class Gossip(Dissemination):
         self._rng = rng
         self._validation_ns = medium.validation_ns
         self._up = medium.up
+        self._connections = medium.connections
         count = len(medium.receivers)
         self.peers: Peers = complete_graph(count) if medium.peers is None else medium.peers()
         self.refresh_peers: Callable[[], None] | None = None
@@ -353,14 +365,25 @@ class Gossip(Dissemination):
 
     def _ask(self, me: int, rumour: Rumour, whom: int, now_ns: int) -> None:
         self.counters.requests += 1
-        self._forwarding.carry_one(me, whom, self._rules.request_bytes, (rumour, me), self._take_request, now_ns)
+        due_ns = self._forwarding.carry_one(
+            me, whom, self._rules.request_bytes, (rumour, me), self._take_request, now_ns
+        )
         if self._rules.retry_ns:
-            self._clock.at(now_ns + self._rules.retry_ns, self._ask_again, (me, rumour))
+            self._clock.at(
+                now_ns + self._rules.retry_ns, self._ask_again, PendingRequest(me, whom, rumour, now_ns, due_ns)
+            )
 
-    def _ask_again(self, question: tuple[int, Rumour], now_ns: int) -> None:
-        me, rumour = question
-        others = rumour.announced_by.get(me)
-        if others and not rumour.have[me] and self._up(me):
+    def _is_being_answered(self, request: PendingRequest, now_ns: int) -> bool:
+        if self._connections is None:
+            return False
+        return self._connections.is_answering(request.asker, request.peer, request.sent_ns, now_ns)
+
+    def _ask_again(self, request: PendingRequest, now_ns: int) -> None:
+        me, rumour = request.asker, request.rumour
+        is_wanted = not rumour.have[me] and self._up(me)
+        if is_wanted and self._is_being_answered(request, now_ns):
+            self._clock.at(now_ns + self._rules.retry_ns, self._ask_again, request)
+        elif is_wanted and (others := rumour.announced_by.get(me)):
             self._ask(me, rumour, others.pop(0), now_ns)
         else:
             # If the message is still missing, the next announcement triggers a request at once.

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import math
 import random
-from bisect import bisect_right
+from bisect import bisect_right, insort
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import pairwise, takewhile
 
 import numpy as np
 
@@ -19,7 +20,7 @@ from quorbit.network.delivery.channel import Drop
 from quorbit.network.transport.connection import Connection, Stall
 from quorbit.network.transport.paths import Paths
 from quorbit.network.transport.rules import TransportRules
-from quorbit.network.transport.silences import Silence, SilenceLog
+from quorbit.network.transport.silences import CUTTING_LOSS, Silence, SilenceLog
 from quorbit.network.transport.uplinks import Uplinks
 
 Windows = tuple[tuple[int, int | None], ...]
@@ -105,6 +106,8 @@ class Connections:
         self._reset_ns: dict[Connection, float] = {}
         self.behind_until_ns: dict[int, FloatArray] = {}
         """By sender and receiver, until when a cut path, or the backlog that it has caused, holds up messages."""
+        self._stalls: dict[tuple[int, int], list[Stall]] = defaultdict(list)
+        """By sender and receiver, in the order of their ends. Those that overlap are merged."""
 
     def of(self, source: int) -> dict[int, Connection]:
         """Return the open connections from `source` by target, for the class of messages `self.lane`."""
@@ -132,6 +135,8 @@ class Connections:
             self.counters.silences.give_up(source, targets, now_ns)
         if source in self.behind_until_ns:
             self.behind_until_ns[source][list(targets)] = 0
+        for target in targets:
+            self._stalls[source, target] = [Stall(now_ns, now_ns, gave_up=True)]
         lanes = [by_target for (sender, _), by_target in self._open.items() if sender == source]
         for by_target in lanes:
             for target in by_target.keys() & targets:
@@ -151,6 +156,7 @@ class Connections:
         end_ns = min(stall.end_ns, self._reset_ns.get(connection, math.inf), self.paths.end_ns)
         if stall.gave_up and end_ns == stall.end_ns:
             log.gave_up_ns.append(round(end_ns))
+        self.remember_stall(source, target, stall._replace(end_ns=end_ns))
         cuts = self.paths.cuts(source, target, stall.begin_ns, end_ns)
         if not cuts:
             return
@@ -161,6 +167,31 @@ class Connections:
         if source not in self.behind_until_ns:
             self.behind_until_ns[source] = np.zeros(len(self.paths.delays.endpoints))
         self.behind_until_ns[source][target] = max(self.behind_until_ns[source][target], end_ns)
+
+    def remember_stall(self, source: int, target: int, stall: Stall) -> None:
+        stalls = self._stalls[source, target]
+        last = stalls[-1] if stalls else None
+        if last and last.begin_ns <= stall.begin_ns <= last.end_ns and not (last.gave_up or stall.gave_up):
+            stalls[-1] = Stall(last.begin_ns, max(last.end_ns, stall.end_ns))
+        else:
+            insort(stalls, stall, key=lambda each: each.end_ns)
+
+    def is_answering(self, asker: int, peer: int, asked_ns: int, now_ns: int) -> bool:
+        """Return True if the answer to a request of `asked_ns` is flowing, or only waits behind data that is.
+
+        A transport loses nothing while its connection lasts. So that holds from one round trip after the request on,
+        unless a crash or giving up has closed the connection since, or it is cut off or waits for its timer now.
+        """
+        for source, target in (asker, peer), (peer, asker):
+            if self.is_down(source, asked_ns) or self.next_crash_ns(source, asked_ns) <= now_ns:
+                return False
+            path = self.paths.between(source, target, now_ns, 0.0)
+            if path.loss >= CUTTING_LOSS or now_ns < asked_ns + path.round_trip_ns:
+                return False
+            recent = takewhile(lambda stall: stall.end_ns > asked_ns, reversed(self._stalls.get((source, target), ())))
+            if any(stall.begin_ns <= now_ns and (stall.gave_up or now_ns < stall.end_ns) for stall in recent):
+                return False
+        return True
 
     def joins_backlog(self, source: int, target: int, ideal_ns: float, arrival_ns: float) -> bool:
         """Return True if a cut or its backlog has held up a message, which then holds up later ones until it arrives.

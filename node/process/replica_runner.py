@@ -24,11 +24,12 @@ from quorbit.node.connection_lanes import lane_of
 from quorbit.node.host import Host
 from quorbit.node.peer_keeper import PeerKeeper
 from quorbit.node.process.frame_types import ALL
+from quorbit.node.process.inbox import MAX_WAIT_NS
 from quorbit.node.process.node_bus import NodeBus
 from quorbit.node.process.node_clients import NodeCommitteeIntake, NodeIntake, ReplicatedLanes
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.process.node_counters import Lateness, NodeCounters
-from quorbit.node.process.node_gossip import NodeGossip
+from quorbit.node.process.node_gossip import NamedRumour, NodeGossip
 from quorbit.node.process.paged_chain import PagedStorage
 from quorbit.node.process.reliable_stream import ReliableStream
 from quorbit.node.process.shared_parts import SharedParts
@@ -43,6 +44,9 @@ from quorbit.node.transactions.mempool import payload_judge
 
 RESEND_WINDOW_NS = 60_000_000_000
 """Wall time after its due time for which a message can be resent. A node gives up after a broker outage this long."""
+
+PUBLISHING_NS = MAX_WAIT_NS + 500_000_000
+"""Wall time within which a live peer's message has passed the broker and the inbox."""
 
 MAX_STATE_BYTES = 8_000_000
 """The largest application state that a node sends to a new voter. With one block, it must fit into a frame."""
@@ -232,9 +236,11 @@ class ReplicaRunner:
                 validation_ns=validation_ns,
                 up=lambda _: host.up,
                 peers=lambda: peers,
+                connections=self._stack.connections,
             )
             rng = python_random(config.run.seed, f"gossip/{self.me}")
-            gossip = NodeGossip(medium, config.gossip.rules, rng, shared.rumours, self._bus.notify_all)
+            publishing_ns = clock.emulated_ns(PUBLISHING_NS)
+            gossip = NodeGossip(medium, config.gossip.rules, rng, shared.rumours, self._bus.notify_all, publishing_ns)
             gossip.counters = self._counters.gossip
             self._bus.gossip_handlers = gossip.handlers
             self._handlers += (handlers[self.me] for handlers in gossip.handlers)
@@ -297,6 +303,9 @@ class ReplicaRunner:
         assert self._clock is not None, "start() comes first"
         if self.stream.boot_ns <= due_ns <= self._clock.end_ns:
             self._clock.at(due_ns, self._deliver, delivery)
+        match delivery:
+            case 1, (NamedRumour() as rumour, int(sender)) if due_ns >= 0:  # a full copy
+                rumour.coming.add((sender, self.me))
 
     def _publish(self, to: int, payload: bytes) -> None:
         if to in self._shared.local or (to == ALL and len(self._shared.local) > 1):
