@@ -40,8 +40,9 @@ class Departure:
     piece_bytes: int = 0
     """The size of the piece that has a share now; 0 if the next one is not ready."""
     piece_begin_ns: int = 0
+    metered_bytes: int = 0
     metered_until_ns: float = 0.0
-    """When the piece would have left in a FIFO queue. Counted so, the pieces together keep to the uplink's rate."""
+    """When those would have left in a FIFO queue. Counted so, all departures together keep to the uplink's rate."""
 
 
 class Departures:
@@ -102,10 +103,16 @@ class Departures:
         stream.is_departing = False
         if departure.piece_bytes:
             ns_per_byte = departure.message.uplink_ns_per_byte
-            unsent_bytes = self.uplinks.withdraw(stream.source, departure, ns_per_byte)
-            departure.piece_bytes -= unsent_bytes
-            departure.metered_until_ns -= unsent_bytes * ns_per_byte
+            departure.piece_bytes -= self.uplinks.withdraw(stream.source, departure, ns_per_byte)
             self._count_piece(departure, self._clock.now_ns)
+
+    def settle(self) -> None:
+        """Let the meter count what has left of the pieces that are not finished."""
+        unsent_ns = self.uplinks.unsent_ns()
+        for departure in self._current.values():
+            if unsent_ns.get(departure, 0) > 0:
+                unsent_bytes = round(unsent_ns[departure] / departure.message.uplink_ns_per_byte)
+                self._meter_up_to(departure, departure.left_bytes + departure.piece_bytes - unsent_bytes)
 
     def _begin_piece(self, departure: Departure, now_ns: int) -> None:
         stream, flight = departure.stream, departure.flight
@@ -121,8 +128,8 @@ class Departures:
             return
         size_bytes = min(departure.most_piece_bytes, departure.size_bytes - departure.left_bytes)
         departure.piece_bytes, departure.piece_begin_ns = size_bytes, now_ns
+        departure.metered_until_ns = max(now_ns, self.uplinks.idle_from_ns(stream.source))
         self.uplinks.serve(stream.source, size_bytes, departure.message.uplink_ns_per_byte, self._end_piece, departure)
-        departure.metered_until_ns = self.uplinks.idle_from_ns(stream.source)
         if departure.on_piece is not None:
             departure.on_piece(departure, now_ns)
 
@@ -136,14 +143,19 @@ class Departures:
         self._end(departure, now_ns)
 
     def _count_piece(self, departure: Departure, now_ns: int) -> None:
-        stream, size_bytes = departure.stream, departure.piece_bytes
-        departure.left_bytes += size_bytes
+        departure.left_bytes += departure.piece_bytes
         departure.piece_bytes = 0
-        stream.uplink_ns += now_ns - departure.piece_begin_ns
-        if self._meter is not None and departure.on_piece is None:  # or else the links count it
-            ns_per_byte = departure.message.uplink_ns_per_byte
-            self._meter.send_steadily(stream.source, size_bytes, ns_per_byte, departure.metered_until_ns)
-            self._meter.came[stream.target] += size_bytes
+        departure.stream.uplink_ns += now_ns - departure.piece_begin_ns
+        self._meter_up_to(departure, departure.left_bytes)
+
+    def _meter_up_to(self, departure: Departure, left_bytes: int) -> None:
+        if self._meter is None or departure.on_piece is not None:  # the links count bursts
+            return
+        size_bytes, ns_per_byte = left_bytes - departure.metered_bytes, departure.message.uplink_ns_per_byte
+        departure.metered_bytes = left_bytes
+        departure.metered_until_ns += size_bytes * ns_per_byte
+        self._meter.send_steadily(departure.stream.source, size_bytes, ns_per_byte, departure.metered_until_ns)
+        self._meter.came[departure.stream.target] += size_bytes
 
     def _end(self, departure: Departure, now_ns: int) -> None:
         """Tell the connection and the message that the data has left."""

@@ -97,6 +97,15 @@ class SharedUplinks(Uplinks):
         self._set_alarm(uplink)
         return unsent_bytes
 
+    def unsent_ns(self) -> dict[object, float]:
+        """Return the link time that each flow of any host still needs."""
+        now_ns = self._clock.now_ns
+        return {
+            flow: done_ns - uplink.served_ns - max(0.0, now_ns - uplink.at_ns) / len(uplink.flows)
+            for uplink in self._uplinks
+            for done_ns, _, flow, _ in uplink.flows
+        }
+
     def _add_work(self, source: int, takes_ns: float) -> _Uplink:
         uplink, now_ns, idle_from_ns = self._uplinks[source], self._clock.now_ns, self._idle_from_ns[source]
         uplink.advance(now_ns)

@@ -61,6 +61,11 @@ class StreamTransport(Forwarding):
     def _paths_to(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[Path]:
         """Return the conditions that each copy of a message meets."""
 
+    def settle(self) -> None:
+        """Bring the meter up to date."""
+        if self._departures is not None:
+            self._departures.settle()
+
     def copies(self) -> tuple[int, int, int]:
         """Count the message copies (one per recipient) that were sent, that were delivered, and that are under way."""
         waiting = sum(action in (self._accept, self._deliver) for action, _ in self._clock.pending())
