@@ -35,7 +35,16 @@ class LeadIn:
     def usage_since(self, whole: NetworkUsage, until_ns: int) -> NetworkUsage:
         """Return the traffic after the lead-in, from that of the `whole` run up to `until_ns`."""
         before = self.carried
-        sums = ("delays", "bursts", "transport", "gossip", "sent_bytes", "received_bytes", "total_sent_bytes")
+        sums = (
+            "delays",
+            "bursts",
+            "transport",
+            "uplinks",
+            "gossip",
+            "sent_bytes",
+            "received_bytes",
+            "total_sent_bytes",
+        )
         return replace(
             whole,
             links=self._links_since(whole.links, until_ns),

@@ -20,6 +20,7 @@ from quorbit.network.routes.mesh import LinkClass
 from quorbit.network.spreading.gossip import GossipCounters
 from quorbit.network.traffic_statistics import LinkUse, NetworkUsage
 from quorbit.network.transport.connections import TransportCounters
+from quorbit.network.transport.uplinks import UplinkUse
 from quorbit.scenario.name_lookup import ORBIT, place_of
 
 _BUSIEST = 10
@@ -103,6 +104,26 @@ class BusyLink(ReportPart, frozen=True, kw_only=True):
     """Mean time that a message waited for the link; only in the `links` model."""
     longest_queueing_ms: Annotated[float | None, Unit("ms")] = None
     """Longest time that a message waited for the link; only in the `links` model."""
+
+
+class BusyUplink(ReportPart, frozen=True, kw_only=True):
+    """The host whose own uplink was the busiest."""
+
+    replica: Annotated[int, NEITHER]
+    """Number of the host."""
+    endpoint: str
+    """Endpoint of the host."""
+    bytes: Annotated[int, Unit("B")]
+    """Number of bytes that its uplink sent, without headers."""
+
+
+class UplinkWait(ReportPart, frozen=True, kw_only=True):
+    """The time that copies of blocks spent at their senders' uplinks."""
+
+    mean: float
+    """Mean wait of a copy."""
+    max: float
+    """Longest wait of a copy."""
 
 
 class DelayParts(ReportPart, frozen=True, kw_only=True):
@@ -228,6 +249,15 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     """The link that was transmitting for the longest time; only in the `full` and `links` models."""
     link_drops: int | None = None
     """Number of transmissions that found a link's buffer full; only in the `full` and `links` models."""
+    uplink_utilisation: Annotated[float | None, AtMost(1.0)] = None
+    """Share of its rate that the busiest of the hosts' own uplinks used; only if a host has one. Not on nodes in real
+    time."""
+    busiest_uplink: BusyUplink | None = None
+    """The host of `uplink_utilisation`."""
+    uplink_wait_ms: Annotated[UplinkWait | None, Unit("ms")] = None
+    """Time for which a copy of a block, or of another message of several packets, waited for its sender's uplink or
+    was being sent by it. It covers all hosts that have one, so it also shows senders that take turns. Waits for TCP's
+    window do not count, nor do copies that had not left at the end."""
     busiest_lasers_share: Annotated[float | None, AtMost(1.0)] = None
     """Share of all bytes on inter-satellite links that the busiest 10 % of these links carried; 0.1 for an even load.
     Each direction counts as a link, and idle links are included. Only if such links carried traffic."""
@@ -325,6 +355,35 @@ def network_metrics(
         acquisitions=None if turns is None else sum(turn.acquisitions for turn in turns.values()),
         rejected=dict(sorted(block_log.rejections.items())),
     )
+
+
+def with_uplink_load(
+    network: NetworkMetrics, use: UplinkUse, rates_gbps: Sequence[float], endpoints: Sequence[str], seconds: float
+) -> NetworkMetrics:
+    """Add the load of the hosts' own uplinks. A host without one has an infinite rate."""
+    hosts = [host for host, gbps in enumerate(rates_gbps) if gbps < math.inf]
+    if not hosts or seconds <= 0:
+        return network
+    shares = {host: use.sent_bytes[host] * 8e-9 / seconds / rates_gbps[host] for host in hosts}
+    busiest = max(shares, key=shares.__getitem__)
+    waits = None
+    if copies := sum(use.copies[host] for host in hosts):
+        mean_ns = sum_in_order([use.waited_ns[host] for host in hosts]) / copies
+        longest_ns = max(use.longest_wait_ns[host] for host in hosts)
+        waits = UplinkWait(mean=round(mean_ns / MS, 6), max=round(longest_ns / MS, 6))
+    return msgspec.structs.replace(
+        network,
+        uplink_utilisation=round(min(1.0, shares[busiest]), 6),
+        busiest_uplink=BusyUplink(replica=busiest, endpoint=endpoints[busiest], bytes=round(use.sent_bytes[busiest])),
+        uplink_wait_ms=waits,
+    )
+
+
+def uplink_if_busiest(network: NetworkMetrics) -> BusyUplink | None:
+    """Return the busiest uplink, unless a link was busier. Links without queues have no utilisation to compare."""
+    link = network.most_utilised_link
+    link_share = 0.0 if link is None else link.utilisation or 0.0
+    return network.busiest_uplink if (network.uplink_utilisation or 0.0) > link_share else None
 
 
 def _storage_metrics(waiting: Mapping[str, Waiting]) -> Mapping[str, PlaceStorage]:

@@ -11,6 +11,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from quorbit.measure.network_load import uplink_if_busiest
 from quorbit.measure.statistics import NORMAL_95, Summary, median_width
 from quorbit.measure.throughput import format_growth
 from quorbit.node.transactions.client_intake import KINDS
@@ -495,7 +496,16 @@ def _add_load(table: Table, network: NetworkMetrics) -> None:
             f"{in_unit(delays.transmission, unit)} transmission + {in_unit(delays.queueing, unit)} queueing + "
             f"{in_unit(delays.processing, unit)} processing",
         )
-    if (busiest := network.most_utilised_link) is not None:
+    if (uplink := uplink_if_busiest(network)) is not None:
+        text = f"replica {uplink.replica} at {uplink.endpoint}: {format_percent(network.uplink_utilisation)} busy"
+        if (waits := network.uplink_wait_ms) is not None:
+            text += f"; at all uplinks, blocks wait {time_text(waits.mean)}, at most {time_text(waits.max)}"
+        # Without queues, nothing says whether a link was busier.
+        if network.most_utilised_link is None:
+            table.add_row("Busiest uplink", text)
+        else:
+            table.add_row("Busiest link", f"the uplink of {text}")
+    elif (busiest := network.most_utilised_link) is not None:
         text = f"{busiest.source} to {busiest.target}: {format_percent(busiest.utilisation)} busy"
         if (longest_ms := busiest.longest_queueing_ms) is not None:
             text += (

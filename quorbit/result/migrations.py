@@ -241,5 +241,6 @@ MIGRATIONS: Final[Mapping[int, Migration]] = {
     9: lambda found: _with_most_utilised_link(found) | {"values": values_table({})},
     10: unchanged,
     11: lambda found: _with_estimates(found) | {"transactions": transactions_table([])},
+    12: unchanged,
 }
 """Maps each earlier version of the result format to the function that upgrades it by one version."""

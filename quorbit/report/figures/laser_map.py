@@ -1,4 +1,4 @@
-"""Figures of link load: a flat map of one shell's inter-satellite links, and a bar chart of the busiest links."""
+"""A flat map of the load on one shell's inter-satellite links."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ from quorbit.report.figures.canvas import (
     new_figure,
     segments,
     set_axes_title,
-    shorten_labels,
     styled,
 )  # fmt: skip
 from quorbit.report.figures.scales import format_axis_ticks
@@ -34,8 +33,6 @@ if TYPE_CHECKING:
 
 WIDTHS: Final = (0.5, 1.0, 1.6, 2.3)
 """Line widths of the links that are not highlighted, one per quarter of the smallest highlighted load."""
-MOST_BARS: Final = 12
-"""Maximum number of links in the bar chart."""
 
 
 class ShellLayout(NamedTuple):
@@ -183,31 +180,6 @@ def _link_segments(chart: LaserMap) -> tuple[FloatArray, IntArray]:
     return np.concatenate((ends[~around], halves)), np.concatenate((laser[~around], laser[around], laser[around]))
 
 
-@styled
-def links(result: Result, width_in: float = FULL_IN) -> Figure:
-    """Draw the load of the busiest links as bars."""
-    names, megabytes = busiest_links(result)
-    shown, names_in = shorten_labels(names, width_in)
-    figure, axes = new_figure(width_in, 0.75 + 0.19 * len(names), left_in=0.2 + names_in)
-    axes.barh(range(len(names)), megabytes, height=0.62, color=VOTE)
-    axes.set_yticks(range(len(names)), shown)
-    axes.invert_yaxis()
-    axes.set_ylim(len(names) - 0.4, -0.6)
-    axes.grid(visible=False, axis="y")
-    format_axis_ticks(axes.xaxis)
-    set_axes_title(axes, f"Busiest {len(names)} of {len(result.links):,} links", from_edge=True)
-    axes.set_xlabel("Total traffic (MB)")
-    return figure
-
-
-def busiest_links(result: Result) -> tuple[list[str], FloatArray]:
-    """Return the names of the busiest links and their loads in MB, busiest first."""
-    megabytes = result.links["bytes"].to_numpy() / 1e6
-    order = np.argsort(-megabytes, kind="stable")[:MOST_BARS]
-    source, target = (result.links[end].to_pylist() for end in ("from", "to"))
-    return [f"{source[row]} → {target[row]}" for row in order], megabytes[order]
-
-
 def lasers_summary(result: Result) -> str:
     chart = laser_map(result)
     assert chart is not None, "see `applies` in the menu"
@@ -217,8 +189,3 @@ def lasers_summary(result: Result) -> str:
         f"The busiest 10 % of ISLs carried {share} of the inter-satellite traffic; "
         f"the busiest, between {one} and {other}, carried {number(float(chart.megabytes.max()))} MB."
     )
-
-
-def links_summary(result: Result) -> str:
-    names, megabytes = busiest_links(result)
-    return f"The busiest of {len(result.links):,} links, {names[0]}, carried {number(float(megabytes[0]))} MB."

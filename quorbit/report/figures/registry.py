@@ -12,8 +12,9 @@ from quorbit.report.figures.block_times import is_mined
 from quorbit.report.figures.canvas import FULL_IN, HALF_IN, add_footnotes
 from quorbit.report.figures.caveat_keys import describe_briefly
 from quorbit.report.figures.contact_timeline import timeline, timeline_summary
-from quorbit.report.figures.laser_map import has_busy_lasers, lasers, lasers_summary, links, links_summary
+from quorbit.report.figures.laser_map import has_busy_lasers, lasers, lasers_summary
 from quorbit.report.figures.latency_curves import finality, finality_summary, propagation, propagation_summary
+from quorbit.report.figures.link_bars import has_link_bars, links, links_summary
 from quorbit.report.figures.message_diagram import messages, messages_summary
 from quorbit.report.figures.race_diagram import race, race_summary
 from quorbit.report.figures.themed_svg import themed_svg
@@ -126,7 +127,7 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
         "Load of the busiest links",
         "The total traffic of each link during the run.",
         links,
-        lambda result: len(result.links) > 0 and not has_busy_lasers(result),
+        has_link_bars,
         links_summary,
     ),
 }
