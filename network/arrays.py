@@ -1,4 +1,4 @@
-"""Array type aliases, sentinel values such as `UNREACHABLE`, and a fast row-wise dot product.
+"""Array type aliases, sentinel values such as `UNREACHABLE`, and small array functions.
 
 Several sentinels equal -1, but do not rely on that: always compare a value with the sentinel defined for its kind. A
 dropped message has a negative arrival time that encodes the reason: see `delivery.channel.Drop`.
@@ -37,3 +37,11 @@ def dots(one: FloatArray, other: FloatArray) -> FloatArray:
     """Return row-wise dot products of float64[n, 3]: the bits of `np.sum(one * other, axis=1)`, six times faster."""
     x, y, z = (one * other).T
     return np.asarray(x + y + z)
+
+
+def find_sorted(ascending: IntArray, wanted: IntArray) -> IntArray:
+    """Return the index of each of `wanted` in `ascending`; `NOWHERE` for those that it lacks."""
+    if not len(ascending):
+        return np.full(len(wanted), NOWHERE)
+    places = ascending.searchsorted(wanted)
+    return np.where(ascending.take(places, mode="clip") == wanted, places, NOWHERE)

@@ -65,7 +65,7 @@ class Hazards:
         if at_ns not in self._link_changes_ns:
             return frozenset()
         before, after = self._delays.mesh(at_ns - 1).graph, self._delays.mesh(at_ns).graph
-        gone = ~np.isin(before.tail * before.nodes + before.head, after.tail * after.nodes + after.head)
+        gone = ~np.isin(before.codes, after.codes)
         return frozenset(zip(before.tail[gone].tolist(), before.head[gone].tolist(), strict=True))
 
     def _in_blackholes(self, at_ns: int) -> Ends:

@@ -14,7 +14,7 @@ import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
 from quorbit.network.delay_map import MatrixDelays, Snapshot
-from quorbit.network.routes.routing import Graph, ShortestPaths
+from quorbit.network.routes.routing import DirectPaths, Graph, ShortestPaths
 
 
 class LinkClass(IntEnum):
@@ -119,7 +119,7 @@ class PrivateLinks:
         graph = Graph(2 * count, source, target + count)
         link_ns = delay_ns[source, target][graph.order]
         return Mesh(
-            ways=ShortestPaths(graph, link_ns),
+            ways=DirectPaths(graph, link_ns),
             delay_ns=link_ns,
             ns_per_byte=snapshot.ns_per_byte[source, target][graph.order],
             link_class=np.full(len(link_ns), LinkClass.TERRESTRIAL, dtype=np.int64),

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 import numpy.typing as npt
 
-from quorbit.network.arrays import NOWHERE, UNREACHABLE, FloatArray, IntArray
+from quorbit.network.arrays import NOWHERE, UNREACHABLE, FloatArray, IntArray, find_sorted
 
 if TYPE_CHECKING:
     from scipy.sparse import csr_array
@@ -64,6 +64,11 @@ class Graph:
         self.first_edge: IntArray = _csr_offsets(self.tail, nodes)
         # A node without incoming edges is never an intermediate hop, so Dijkstra can skip it.
         self.entered = np.bincount(head, minlength=nodes) > 0
+
+    @cached_property
+    def codes(self) -> IntArray:
+        """A number for each edge that depends only on its ends, and so is the same in a later graph. They ascend."""
+        return self.tail * self.nodes + self.head
 
     @cached_property
     def _back(self) -> tuple[IntArray, IntArray, IntArray]:
@@ -303,6 +308,24 @@ class ShortestPaths:
             for member, (sender, receiver) in enumerate(zip(senders, receivers, strict=True))
             if sender != source and receiver != source and entered_by[receiver] == NOWHERE
         ]
+
+
+class DirectPaths(ShortestPaths):
+    """The paths of a graph in which no node relays. Each is a single edge, so none needs a search."""
+
+    def towards(self, target: int) -> IntArray:
+        graph = self.graph
+        return find_sorted(graph.codes, np.arange(graph.nodes) * graph.nodes + target)
+
+    def tree(self, source: int) -> IntArray:
+        graph = self.graph
+        edges = np.arange(graph.first_edge[source], graph.first_edge[source + 1])
+        found = np.full(graph.nodes, NOWHERE)
+        found[graph.head[edges]] = edges
+        return found
+
+    def routes_from(self, source: int) -> IntArray:
+        return self.tree(source)
 
 
 def find_routes(graph: Graph, delay_ns: IntArray, sources: IntArray, targets: IntArray) -> RouteTrees:
