@@ -46,23 +46,23 @@ class Link:
 
     def __init__(
         self,
+        number: int,
         tail: int,
         head: int,
         kind: LinkClass,
         ns_per_byte: float,
-        buffer_bytes: float,
+        buffer_ns: int,
         others_ns: int,
         free_ns: array[float],
     ) -> None:
-        """Create a link, and append its queue to `free_ns`, which all links share so that numpy can read it."""
-        self.number = len(free_ns)
+        """Create a link whose queue is `free_ns[number]`. All links share that array, so that numpy can read it."""
+        self.number = number
         self._free_ns = free_ns
-        free_ns.append(0.0)
         self.tail = tail
         self.head = head
         self.kind = kind
         self.ns_per_byte = ns_per_byte
-        self.buffer_ns = round(min(buffer_bytes * ns_per_byte, ENDLESS_NS)) if ns_per_byte else ENDLESS_NS
+        self.buffer_ns = buffer_ns
         self.delay_ns = 0
         self.others_ns = others_ns
         """The part of the delay that is queueing behind background traffic, which is not simulated."""

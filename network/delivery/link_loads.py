@@ -29,7 +29,7 @@ class LinkLoads:
     def so_far(self) -> Loads:
         """Return the traffic of each link until now, per time window."""
         self._count(self._clock.now_ns // self._window_ns)
-        ends = np.array([(link.tail, link.head) for link in self._wiring.links], dtype=np.int64).reshape(-1, 2)
+        ends = np.array([(link.tail, link.head) for link in self._wiring.made], dtype=np.int64).reshape(-1, 2)
         windows, used, amounts = zip(*self._windows, strict=True)
         return Loads.summed(
             self._wiring.node_names,
@@ -46,10 +46,10 @@ class LinkLoads:
     def add(self, link: IntArray, size_bytes: IntArray, now_ns: IntArray) -> None:
         """Add a batch of messages to the record of link traffic over time.
 
-        Message i has `size_bytes[i]` bytes, and was sent over `link[i]` at `now_ns[i]`. The links' own counters must
-        already include these messages.
+        Message i has `size_bytes[i]` bytes, and was sent over `LinkTable.made[link[i]]` at `now_ns[i]`. The links' own
+        counters must already include these messages.
         """
-        count = len(self._wiring.links)
+        count = len(self._wiring.made)
         keys, row = np.unique(now_ns // self._window_ns * count + link, return_inverse=True)
         amounts = np.stack([np.bincount(row, each, len(keys)) for each in (None, size_bytes)], axis=1).astype(np.int64)
         windows, links = np.divmod(keys, count)
@@ -61,7 +61,7 @@ class LinkLoads:
     def _read_counters(self) -> IntArray:
         """Return an array with a row (messages, bytes) per link, with the link's totals so far."""
         self._wiring.settle()
-        links = self._wiring.links
+        links = self._wiring.made
         return np.array([[link.messages for link in links], [link.bytes for link in links]], dtype=np.int64).T
 
     def _await_end(self, end_ns: int) -> None:

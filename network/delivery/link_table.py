@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from array import array
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
+from operator import attrgetter
 from typing import Final
 
 import numpy as np
@@ -12,9 +12,8 @@ import numpy as np
 from quorbit.network.arrays import NOWHERE, FloatArray, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delivery.in_flight import Link, MulticastTree, Route
+from quorbit.network.delivery.link_register import LinkRegister
 from quorbit.network.routes.mesh import LinkClass, MeshSource
-
-NextHops = list[Link | None]
 
 TREES_KEPT: Final = 256
 """Size of the cache of multicast trees. A tree to 1,584 replicas takes 0.4 MB, and with random loss it may never be
@@ -25,21 +24,28 @@ ROUTES_KEPT: Final = 1 << 16
 class LinkTable:
     """The links that currently exist in a network, with cached routes and multicast trees over them.
 
+    A link gets its `Link` object when that is first needed: 1,000 hosts on fibre have a million links, and use few.
     A link that disappears and later returns is the same `Link` object, with an empty queue.
     """
 
     def __init__(self, delays: MeshSource, buffer_bytes: Callable[[LinkClass], float]) -> None:
-        """Create the links that exist at time 0. `buffer_bytes` gives the buffer size of each link class."""
+        """Begin with the links that exist at time 0. `buffer_bytes` gives the buffer size of each link class."""
         self.delays = delays
-        self._buffer_bytes = buffer_bytes
-        self._links: dict[tuple[int, int], Link] = {}
-        self._present: list[Link] = []
-        """The present links, in the order of the mesh's edges."""
-        self.free_ns = array("d")
+        self._register = LinkRegister(buffer_bytes)
+        self._made: dict[int, Link] = {}
+        """The links that have an object, by their numbers."""
+        self._present: dict[int, Link] = {}
+        """Those of them that exist now, by their edges in the mesh."""
+        self.numbers: IntArray = np.zeros(0, np.int64)
+        """The link number of each edge of the mesh. This is the same object until the links change."""
+        self._edges: IntArray = np.zeros(0, np.int64)
+        """The edge of each link number; `NOWHERE` for a link that does not exist now."""
+        self.free_ns = self._register.free_ns
         """`Link.free_ns` of all links, by their numbers."""
         self._uncounted = np.zeros((2, 0))
         """The messages and bytes from `count` that the links' own counters lack, by link number."""
-        self._towards: dict[int, NextHops] = {}
+        self._towards: dict[int, Sequence[int]] = {}
+        self._neighbours: dict[int, list[Link]] = {}
         self._routes: Cache[tuple[int, int], Route] = Cache(limit=ROUTES_KEPT)
         self._trees: Cache[tuple[int, bytes], tuple[MulticastTree, list[int]]] = Cache(limit=TREES_KEPT)
         self._out_of_reach: dict[int, list[int]] = {}
@@ -53,37 +59,39 @@ class LinkTable:
 
     @property
     def links(self) -> list[Link]:
-        """All links that have existed so far."""
-        return list(self._links.values())
+        """The links of `made`, in the order of their numbers."""
+        return sorted(self._made.values(), key=attrgetter("number"))
 
     @property
-    def present(self) -> Sequence[Link]:
-        """The links that exist now, in the order of the edges of the routing graph."""
-        return self._present
+    def made(self) -> list[Link]:
+        """The links that have an object, oldest first. After `settle`, no other link has carried anything."""
+        return list(self._made.values())
 
     @cached_property
-    def numbers(self) -> IntArray:
-        """The numbers of the `present` links. This is the same object until they change."""
-        return np.array([link.number for link in self._present], np.int64)
+    def present(self) -> Sequence[Link]:
+        """All links that exist now, in the order of the edges of the routing graph."""
+        return self._links_at(range(len(self.numbers)))
 
     @cached_property
     def buffers_ns(self) -> IntArray:
-        return np.array([link.buffer_ns for link in self._present], np.int64)
+        return self._register.buffers_ns(self.numbers)
 
     def count(self, numbers: IntArray, copies: FloatArray, size_bytes: int) -> None:
         """Count copies of a message on many links at once. Their counters show them after `settle`."""
-        if self._uncounted.shape[1] < len(self._links):
-            self._uncounted = np.pad(self._uncounted, ((0, 0), (0, len(self._links) - self._uncounted.shape[1])))
+        if missing := len(self.free_ns) - self._uncounted.shape[1]:
+            self._uncounted = np.pad(self._uncounted, ((0, 0), (0, missing)))
         self._uncounted[0][numbers] += copies
         self._uncounted[1][numbers] += copies * size_bytes
 
     def settle(self) -> None:
         """Add the copies from `count` to the links' own counters."""
-        if self._uncounted.any():
-            for link, messages, size_bytes in zip(self.links, *self._uncounted.astype(np.int64).tolist(), strict=False):
-                link.messages += messages
-                link.bytes += size_bytes
-            self._uncounted[:] = 0
+        numbers = np.flatnonzero(self._uncounted[0] > 0)
+        amounts = self._uncounted[:, numbers].astype(np.int64)
+        self._uncounted[:, numbers] = 0
+        for number, messages, size_bytes in zip(numbers.tolist(), *amounts.tolist(), strict=True):
+            link = self._made.get(number) or self._make(number)
+            link.messages += messages
+            link.bytes += size_bytes
 
     def within_ns(self, member: int) -> int:
         """Return the delay between hosts at the satellite or site of `member`; `UNREACHABLE` while that is down."""
@@ -91,22 +99,31 @@ class LinkTable:
 
     def neighbours(self, node: int) -> list[Link]:
         """Return the links that currently leave `node`."""
-        first = self.mesh.graph.first_edge
-        return self._present[first[node] : first[node + 1]]
+        found = self._neighbours.get(node)
+        if found is None:
+            first = self.mesh.graph.first_edge
+            found = self._neighbours[node] = self._links_at(range(first[node], first[node + 1]))
+        return found
 
-    def towards(self, target: int) -> NextHops:
-        """Return each node's next link on the route to node `target`; None for nodes without a route."""
-        next_hops = self._towards.get(target)
-        if next_hops is None:
-            present = self._present
-            edges: list[int] = self.mesh.ways.towards(target).tolist()
-            next_hops = self._towards[target] = [None if edge == NOWHERE else present[edge] for edge in edges]
-        return next_hops
+    def towards(self, target: int) -> Sequence[int]:
+        """Return each node's next edge on the route to node `target`; `NOWHERE` for nodes without a route."""
+        edges = self._towards.get(target)
+        if edges is None:
+            # A memory view gives plain integers, and needs no copy.
+            edges = self._towards[target] = self.mesh.ways.towards(target).data
+        return edges
+
+    def next_link(self, node: int, target: int) -> Link | None:
+        """Return the first link from `node` to the node `target`; None if no route leads there."""
+        # Every hop comes through here, so the usual case makes no further call.
+        edge = (self._towards.get(target) or self.towards(target))[node]
+        if edge == NOWHERE:
+            return None
+        return self._present.get(edge) or self._make_at(edge)
 
     def follow(self, node: int, target: int) -> Iterator[Link]:
         """Yield the links from `node` to the node `target`; none if no route leads there."""
-        next_hops = self.towards(target)
-        while (link := next_hops[node]) is not None:
+        while (link := self.next_link(node, target)) is not None:
             yield link
             node = link.head
 
@@ -142,17 +159,21 @@ class LinkTable:
         return len(self.tree(node, targets)[0].links.get(node, ()))
 
     def change(self, now_ns: int) -> set[Link]:
-        """Update the table to the links that exist at `now_ns`. Return the links that have disappeared."""
-        chosen = self.mesh.ways
+        """Update the table to the links that exist at `now_ns`. Return those of `made` that have disappeared."""
+        chosen, numbers = self.mesh.ways, self.numbers
         self.mesh = self.delays.mesh(now_ns)
-        vanished: set[Link] = set()
-        if self.mesh.ways is not chosen:
-            before = set(self._present)
-            self._update_links()
-            vanished = before - set(self._present)
-            for link in vanished:
-                link.cut(now_ns)
         self.behind = True
+        if self.mesh.ways is chosen:
+            return set()
+        before = self._present.values()
+        self._update_links()
+        vanished = {link for link in before if not link.present}
+        # Light messages also queue on links that have no object.
+        gone = numbers[self._edges[numbers] == NOWHERE]
+        for number in gone[np.frombuffer(self.free_ns)[gone] > 0].tolist():
+            vanished.add(self._made.get(number) or self._make(number))
+        for link in vanished:
+            link.cut(now_ns)
         return vanished
 
     def catch_up(self) -> None:
@@ -161,34 +182,56 @@ class LinkTable:
         self._update_delays()
         self.behind = False
 
-    def _update_links(self) -> None:
-        mesh, links = self.mesh, self._links
-        for before in self._present:
-            before.present = False
-        self._present = []
-        ends = zip(mesh.graph.tail.tolist(), mesh.graph.head.tolist(), strict=True)
-        for edge, (key, ns_per_byte) in enumerate(zip(ends, mesh.ns_per_byte.tolist(), strict=True)):
-            link = links.get(key)
-            if link is None:
-                kind = LinkClass(int(mesh.link_class[edge]))
-                others_ns = 0 if mesh.waits_ns is None else int(mesh.waits_ns[edge])
-                link = links[key] = Link(*key, kind, ns_per_byte, self._buffer_bytes(kind), others_ns, self.free_ns)
+    def _links_at(self, edges: Iterable[int]) -> list[Link]:
+        present = self._present
+        return [present.get(edge) or self._make_at(edge) for edge in edges]
+
+    def _make_at(self, edge: int) -> Link:
+        return self._make(self.numbers.item(edge))
+
+    def _make(self, number: int) -> Link:
+        """Create the object of a link that has none."""
+        link = self._made[number] = self._register.make_link(number)
+        edge = self._edges.item(number)
+        if edge != NOWHERE:
+            self._present[edge] = link
             link.present = True
-            self._present.append(link)
-        self._towards.clear()
-        self._routes.clear()
-        self._trees.clear()
-        self._out_of_reach.clear()
-        for name in ("numbers", "buffers_ns"):
+            if self.mesh.jitter_ns is not None:
+                link.jitter_ns = self.mesh.jitter_ns.item(edge)
+            if not self.behind:
+                link.delay_ns = self.mesh.delay_ns.item(edge)
+        return link
+
+    def _update_links(self) -> None:
+        self.numbers = self._register.enter(self.mesh)
+        self._edges = np.full(len(self._register), NOWHERE)
+        self._edges[self.numbers] = np.arange(len(self.numbers))
+        self._update_presence()
+        if self.mesh.jitter_ns is not None:
+            for link, jitter_ns in self._present_with(self.mesh.jitter_ns):
+                link.jitter_ns = jitter_ns
+        for cache in (self._towards, self._neighbours, self._routes, self._trees, self._out_of_reach):
+            cache.clear()
+        for name in ("present", "buffers_ns"):
             vars(self).pop(name, None)
 
-        if mesh.jitter_ns is not None:
-            for link, jitter_ns in zip(self._present, mesh.jitter_ns.tolist(), strict=True):
-                link.jitter_ns = jitter_ns
+    def _update_presence(self) -> None:
+        for link in self._present.values():
+            link.present = False
+        edges = np.flatnonzero(self._register.is_made[self.numbers])
+        links = map(self._made.__getitem__, self.numbers[edges].tolist())
+        self._present = dict(zip(edges.tolist(), links, strict=True))
+        for link in self._present.values():
+            link.present = True
 
     def _update_delays(self) -> None:
-        for link, delay_ns in zip(self._present, self.mesh.delay_ns.tolist(), strict=True):
+        for link, delay_ns in self._present_with(self.mesh.delay_ns):
             link.delay_ns = delay_ns
+
+    def _present_with(self, per_edge: IntArray) -> Iterator[tuple[Link, int]]:
+        """Pair each present link that has an object with its entry of `per_edge`."""
+        edges = np.fromiter(self._present, np.int64, len(self._present))
+        return zip(self._present.values(), per_edge[edges].tolist(), strict=True)
 
     def _links_between(self, source: int, target: int) -> list[Link]:
         node = self.senders[source]
@@ -197,7 +240,7 @@ class LinkTable:
         edges = self.mesh.known_route(source, target)
         if edges is None:
             return list(self.follow(node, self.receivers[target]))
-        return [self._present[edge] for edge in edges]
+        return self._links_at(edges)
 
     def _build_tree(self, root: int, targets: Sequence[int]) -> tuple[MulticastTree, list[int]]:
         entered_by: list[int] = self.mesh.ways.tree(root).tolist()
@@ -213,7 +256,8 @@ class LinkTable:
             members.setdefault(node, []).append(target)
             while node not in on_tree:
                 on_tree.add(node)
-                link = self._present[entered_by[node]]
+                edge = entered_by[node]
+                link = self._present.get(edge) or self._make_at(edge)
                 links.setdefault(link.tail, []).append(link)
                 node = link.tail
         return MulticastTree(links, members), left_out

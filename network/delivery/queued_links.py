@@ -200,7 +200,7 @@ class Fabric:
 
     def _route(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
         """Send `flight` from `node` over the next link of its route, or drop it if there is no route."""
-        link = self.wiring.towards(flight.target)[node]
+        link = self.wiring.next_link(node, flight.target)
         if link is None:
             self._drop(flight, Drop.NO_ROUTE, flight.bound_for())
         else:

@@ -229,8 +229,9 @@ def test_links_that_are_too_short_are_faster_than_possible(monkeypatch: pytest.M
     measure = LinkTable._update_delays
 
     def too_short(wiring: LinkTable) -> None:
+        links = wiring.present
         measure(wiring)
-        for link in wiring.links:
+        for link in links:
             link.delay_ns -= 1_000
 
     monkeypatch.setattr(LinkTable, "_update_delays", too_short)

@@ -130,7 +130,8 @@ class Net:
         return self.got
 
     def link(self, tail: int, head: int) -> Link:
-        return next(link for link in self.fabric.wiring.links if (link.tail, link.head) == (tail, head))
+        wiring = self.fabric.wiring
+        return next(link for link in (*wiring.present, *wiring.links) if (link.tail, link.head) == (tail, head))
 
     @property
     def times_ns(self) -> list[int]:

@@ -241,7 +241,7 @@ class World(random.Random):
             elif what < 0.9:
                 net.spread(at_ns, source, sorted(self.sample(others, self.randint(1, len(others)))), size, parcel)
             else:
-                net.relay(at_ns, self.choice([(link.tail, link.head) for link in net.fabric.wiring.links]), size)
+                net.relay(at_ns, self.choice([(link.tail, link.head) for link in net.fabric.wiring.present]), size)
 
 
 def misfortunes(seed: int, fabric: type[Fabric] = Fabric) -> tuple[Net, set[int]]:

@@ -126,8 +126,8 @@ def test_idle_links_get_only_the_latest_change_before_a_message():
     plan = HandMade(11, LONG, (S, detour), (2 * S, line(*[(3000, 1.0)] * 10)))
     exact, fast = both(plan, [(0, 0, 10, 100), (2 * S + 1, 0, 10, 100)])
     assert fast.times_ns == exact.times_ns == [11_000, 2 * S + 31_001]
-    assert len(exact.fabric.wiring.links) == len(detour)
-    assert len(fast.fabric.wiring.links) == len(LONG)
+    assert len(exact.fabric.wiring.free_ns) == len(detour)
+    assert len(fast.fabric.wiring.free_ns) == len(LONG)
 
 
 def test_a_link_that_vanishes_for_a_while_loses_its_queue_of_light_messages():

@@ -116,7 +116,7 @@ class FloodCounters:
 
         Links that disappeared during the run are marked as cut.
         """
-        known = self._fabric.wiring.links
+        known = self._fabric.wiring.made
         places = {link: place for place, link in enumerate(known)}
         place = np.array([places[link] for link in self._links.links], np.int64)[self._crossed.life]
         sent, count = ~self._full, len(known)
