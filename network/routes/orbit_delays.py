@@ -366,6 +366,7 @@ class OrbitDelays(DelayMap):
             within_ns=within_ns,
             senders=self.senders,
             receivers=self.receivers[: self._receiving],
+            routes_all_pairs=self._routes_class is OrbitRoutes,
             direct=None if direct is None else direct[used],
         )
 

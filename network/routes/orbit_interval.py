@@ -79,6 +79,8 @@ class OrbitInterval:
     """The graph node from which each replica or client sends."""
     receivers: IntArray
     """The graph node at which each replica or client receives."""
+    routes_all_pairs: bool
+    """True if the delay map takes all its routes from `trees`, instead of searching them for each sender."""
     direct: BoolArray | None = None
     """The links that their ends use even if another route is faster. Neither end relays, so no other route has them."""
 
@@ -95,6 +97,14 @@ class OrbitInterval:
     def trees(self) -> RouteTrees:
         """The routes between all replicas and clients. They are expensive to compute, so this happens on first use."""
         return ROUTE_CACHE.find(self.graph, self._cost_ns, self.senders, self.receivers)
+
+    def known_route(self, source: int, target: int) -> list[int] | None:
+        """Return the edges of a route in `trees`; None if they lack it, or if nothing else needs them."""
+        # On a reused network the delays are cached, so `trees` is unread although `ROUTE_CACHE` may have it.
+        uses_trees = self.routes_all_pairs or "trees" in vars(self)
+        if not uses_trees or target >= len(self.receivers):
+            return None
+        return self.trees.edges(source, target)
 
     def delays_ns(self, link_delay_ns: IntArray) -> IntArray:
         """Return the delay of each route, as a matrix indexed by [source, target], given the delay of each link."""
@@ -147,9 +157,7 @@ class LazyMesh(Mesh):
 
     def known_route(self, source: int, target: int) -> list[int] | None:
         interval: OrbitInterval = vars(self)["_interval"]
-        if "trees" not in vars(interval) or target >= len(interval.receivers):
-            return None
-        return interval.trees.edges(source, target)
+        return interval.known_route(source, target)
 
     @cached_property
     def delay_ns(self) -> IntArray:

@@ -13,6 +13,8 @@ from quorbit.network.routes.routing import Graph, RouteTrees, find_routes
 
 LEAST_STATES: Final = 100_000
 """Number of (target, node) pairs from which a search is worth its memory."""
+LEAST_TARGETS: Final = 16
+"""A search for this many targets is kept in a smaller graph too, since it takes far longer than hashing the graph."""
 LEAST_ENTRIES: Final = 32
 """Routes are kept only if this many of their size would fit. Fewer would be evicted before they are needed again."""
 
@@ -27,7 +29,7 @@ class RouteCache:
 
     def find(self, graph: Graph, delay_ns: IntArray, sources: IntArray, targets: IntArray) -> RouteTrees:
         """Return the result of `find_routes`."""
-        if len(targets) * graph.nodes < LEAST_STATES:
+        if len(targets) < LEAST_TARGETS and len(targets) * graph.nodes < LEAST_STATES:
             return find_routes(graph, delay_ns, sources, targets)
         key = b"".join(sha256(each.tobytes()).digest() for each in (graph.tail, graph.head, delay_ns, sources, targets))
         if (arrays := self._entries.get(key)) is not None:

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from quorbit.network.delivery.link_table import LinkTable
+from quorbit.network.routes.isl_cache import CACHED_STEPS
 from quorbit.network.routes.orbit_delays import LazyOrbitDelays, OrbitDelays
 from quorbit.network.routes.routing import Graph, ShortestPaths, find_routes
 from quorbit.scenario import make_scenario
@@ -52,11 +53,21 @@ def test_connections_take_the_same_routes_from_the_delay_matrix_without_a_search
         routes = (table.route(*pair) for pair in product(range(24), repeat=2))
         return [[(link.tail, link.head) for link in route.links] for route in routes]
 
-    fresh, with_matrix = (OrbitDelays(world.hosts, world.network.orbits.topology) for _ in range(2))
-    searched = links_between_all(fresh)
+    lazy, with_matrix = (each(world.hosts, world.network.orbits.topology) for each in (LazyOrbitDelays, OrbitDelays))
+    searched = links_between_all(lazy)
     with_matrix.at(0)
     monkeypatch.delattr(Graph, "costs_to")
     assert links_between_all(with_matrix) == searched
+
+
+def test_a_reused_network_searches_no_route_again(monkeypatch):
+    world = build_world(make_scenario(MINERS))
+    delays = OrbitDelays(world.hosts, world.network.orbits.topology)
+    for step in range(CACHED_STEPS + 1):  # the first step keeps its delays, but not its links
+        delays.at(step * 15 * 10**9)
+    monkeypatch.delattr(Graph, "costs_to")
+    delays.at(0)
+    assert LinkTable(delays, lambda _: 1e6).route(0, 9).links
 
 
 @pytest.mark.quick_cases(1)
