@@ -6,7 +6,7 @@ Each mined block spreads as one of the samples did. So blocks do not delay one a
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -15,6 +15,7 @@ from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.node.random_streams import numpy_random, python_random
 
 BLOCKS: Final = 100_000
+_BLOCKS_PER_CHECK: Final = 1_000
 
 
 class MiningRules(NamedTuple):
@@ -50,13 +51,22 @@ class _RacedBlock(NamedTuple):
     """The parent's index among the blocks of its height."""
 
 
-def simulate_races(miners: IntArray, known_s: FloatArray, power: FloatArray, rules: MiningRules) -> RaceCounts:
+def simulate_races(
+    miners: IntArray,
+    known_s: FloatArray,
+    power: FloatArray,
+    rules: MiningRules,
+    check: Callable[[], None] = lambda: None,
+) -> RaceCounts:
     """Mine `BLOCKS` blocks. The arrays have an entry per sample.
 
     `known_s[sample, miner]` is the time from choosing the sample's parent until that miner has the sample.
+    `check` is called now and then, and may raise an exception to stop the work.
     """
     chain = _RacedChain(known_s, rules)
-    for found_s, sample in _draw_blocks(miners, power, rules):
+    for number, (found_s, sample) in enumerate(_draw_blocks(miners, power, rules)):
+        if number % _BLOCKS_PER_CHECK == 0:
+            check()
         chain.mine(sample, miners.item(sample), found_s)
     samples = [block.sample for rivals in chain.by_height for block in rivals]
     mined = np.bincount(samples, minlength=len(power))

@@ -8,6 +8,8 @@ Where those are frequent, `simulated_races.py` takes over.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -46,17 +48,22 @@ class Losses(NamedTuple):
     """Less than 1 if heights have several stale blocks."""
 
 
-def predict_losses(samples: Samples, rules: MiningRules, intermittent: BoolArray) -> Losses:
+def predict_losses(
+    samples: Samples, rules: MiningRules, intermittent: BoolArray, advance: Callable[[int], None] = lambda done: None
+) -> Losses:
     """Evaluate each sample block.
 
     `intermittent` marks the miners that are at times out of contact with the others. Their blocks must be evenly spaced
     in time, and they must have so little power that they do not outgrow the others' chain.
+
+    `advance` is called often with the number of samples evaluated, and may raise an exception to stop the work.
     """
     held_up, unaware_s, delay_s = _separate_waits(samples, intermittent)
     known_s = delay_s + rules.build_s[samples.miner, None]
     known_s[np.arange(len(known_s)), samples.miner] = 0.0
     stale = np.zeros(len(known_s))
     for sample, miner in enumerate(samples.miner.tolist()):
+        advance(sample)
         # A block that waited for a contact comes too late to be a rival.
         others = samples.miner != miner
         rivals = others & ~held_up
@@ -71,7 +78,8 @@ def predict_losses(samples: Samples, rules: MiningRules, intermittent: BoolArray
                 stale[sample] = -ceiling * np.expm1(-winners / ceiling) if winners else 0.0
             else:
                 stale[sample] = _lose_by_draw(before_s, after_s, per_s, rules.slot_s)
-    stale, forks_per_stale_block = _with_frequent_races(stale, samples, known_s, ~held_up, rules)
+    check = partial(advance, len(stale))
+    stale, forks_per_stale_block = _with_frequent_races(stale, samples, known_s, ~held_up, rules, check)
     for miner in np.flatnonzero(intermittent):
         own = samples.miner == miner
         lost = np.median(delay_s[own][:, ~intermittent], axis=1) >= NEVER_S
@@ -80,7 +88,12 @@ def predict_losses(samples: Samples, rules: MiningRules, intermittent: BoolArray
 
 
 def _with_frequent_races(
-    stale: FloatArray, samples: Samples, known_s: FloatArray, in_contact: BoolArray, rules: MiningRules
+    stale: FloatArray,
+    samples: Samples,
+    known_s: FloatArray,
+    in_contact: BoolArray,
+    rules: MiningRules,
+    check: Callable[[], None],
 ) -> tuple[FloatArray, float]:
     """Correct the formula's values if some miner is beyond its range. Also return the forks per stale block."""
     rows = np.flatnonzero(in_contact)
@@ -89,7 +102,7 @@ def _with_frequent_races(
     if not is_frequent.any():
         return stale, 1.0
     power = samples.power[rows]
-    races = simulate_races(miners, known_s[rows], power, rules)
+    races = simulate_races(miners, known_s[rows], power, rules, check)
     forks_per_stale_block = max(1, races.forked_heights) / max(1, int(races.stale.sum()))
 
     # The other miners lose too rarely to count each, so only their total is corrected.
@@ -99,7 +112,7 @@ def _with_frequent_races(
 
     least_power = is_frequent * LEAST_RACING_POWER / is_frequent.sum()
     if (power < least_power).any():
-        races = simulate_races(miners, known_s[rows], np.maximum(power, least_power), rules)
+        races = simulate_races(miners, known_s[rows], np.maximum(power, least_power), rules, check)
     counted = is_frequent & (races.mined > 0)
     stale[rows[counted]] = races.stale[counted] / races.mined[counted]
     return stale, forks_per_stale_block

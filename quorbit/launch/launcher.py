@@ -40,6 +40,7 @@ from quorbit.node.process.frame_types import Heartbeat, run_name
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
 from quorbit.virtual.leader_search import find_leaders
+from quorbit.virtual.reruns.sample_monitor import SampleMonitor
 from quorbit.world.resource_estimate import check_processes
 from quorbit.world.run_settings import Setup
 
@@ -143,17 +144,20 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
         if not gathered.partial and run.served is None:
             gathered = replace(gathered, estimate_scale=partial(_estimate, setup, grouping, options))
         setup = setup if run.served is None else run.served.setup
+        if run.served is not None:
+            interruption.requested = False  # that was its ordinary end, and only a further one stops its sample blocks
+        sample_monitor = SampleMonitor(lambda: interruption.requested)
         if run.failures.protocol_error is None:
-            return _fold(setup, gathered)
+            return _fold(setup, gathered, sample_monitor)
         with suppress(LaunchError, ProtocolError):  # the first error is the one to report
-            if len((result := _fold(setup, gathered)).blocks):
+            if len((result := _fold(setup, gathered, sample_monitor)).blocks):
                 options.keep(result)
         raise ProtocolError(run.failures.protocol_error)
 
 
-def _fold(setup: Setup, gathered: Gathered) -> Result:
+def _fold(setup: Setup, gathered: Gathered, sample_monitor: SampleMonitor) -> Result:
     try:
-        return fold_nodes(setup, gathered)
+        return fold_nodes(setup, gathered, sample_monitor)
     except BreachError as error:
         if gathered.failure is not None:  # a trace has a gap, which is not the protocol's fault
             raise LaunchError(gathered.failure) from None

@@ -54,6 +54,7 @@ from quorbit.result.build_result import EngineReport, build_result
 from quorbit.scenario.features import Feature
 from quorbit.time_units import three_digits
 from quorbit.virtual.reruns.sample_blocks import with_predicted_losses
+from quorbit.virtual.reruns.sample_monitor import UNMONITORED, SampleMonitor
 from quorbit.world.fault_effects import fault_effects
 from quorbit.world.fault_windows import merge_intervals
 from quorbit.world.run_settings import Setup
@@ -143,7 +144,7 @@ class _CountTraffic(Observer):
             self._add(source, self._directions.targets(source, target), due_ns, size_bytes, now_ns)
 
 
-def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
+def fold_nodes(setup: Setup, gathered: Gathered, sample_monitor: SampleMonitor = UNMONITORED) -> Result:
     """Merge the nodes' traces, run the observers and checks on them, and build the run's result."""
     config, mqtt = setup.config, setup.scenario.mqtt
 
@@ -202,7 +203,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             records=list(_kept_records(traces)),
         ),
     )
-    return with_predicted_losses(result, planned)
+    return with_predicted_losses(result, planned, sample_monitor)
 
 
 def _outages_s(

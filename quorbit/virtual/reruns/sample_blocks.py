@@ -30,6 +30,7 @@ from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.scenario.dishes import SLOT_S
 from quorbit.virtual.assemble import assemble
 from quorbit.virtual.reruns.sample_checks import are_crowded, are_lost, rests_on_few_samples, waits_for_cpus
+from quorbit.virtual.reruns.sample_monitor import UNMONITORED, SampleMonitor, SamplesStoppedError
 from quorbit.world.fault_windows import episodes_of
 from quorbit.world.host_strata import has_rare_miners, stratify
 
@@ -54,6 +55,8 @@ INTERMITTENT_S: Final = 86_400.0
 """The time over which such miners are sampled, since their passes differ over a day."""
 MOST_INTERMITTENT_POWER: Final = 0.25
 """With more power than this out of contact, the other miners' chain no longer wins almost always."""
+_EVENTS_PER_CHECK: Final = 20
+"""Few, because on a moving network a single event may compute all routes."""
 
 
 class _NoEstimateError(Exception):
@@ -72,8 +75,11 @@ class _Planned(NamedTuple):
     power: float
 
 
-def with_predicted_losses(result: Result, setup: Setup) -> Result:
-    """Return `result` with the rates of sample blocks, if its scenario asks for them or its own blocks are too few."""
+def with_predicted_losses(result: Result, setup: Setup, monitor: SampleMonitor) -> Result:
+    """Return `result` with the rates of sample blocks, if its scenario asks for them or its own blocks are too few.
+
+    If they are interrupted, the result is partial, and has no estimates.
+    """
     own = result.consensus
     is_short = own.stale_rate.estimated is not None and has_rare_miners(setup, own.proposed_blocks)
     if is_short:
@@ -86,7 +92,9 @@ def with_predicted_losses(result: Result, setup: Setup) -> Result:
     except _NoEstimateError as error:
         return _with_refusal(result, error, by_group=by_group)
     try:
-        samples, losses = _sample_losses(result, setup, rules, by_group=by_group)
+        samples, losses = _sample_losses(result, setup, rules, monitor, by_group=by_group)
+    except SamplesStoppedError:
+        return _as_interrupted(result, by_group=by_group)
     except _NoEstimateError as error:  # the run's own blocks are no better
         return _with_refusal(_with_estimates(result, None, None), error, by_group=by_group)
     if not by_group:  # `predicted` remains the formula's
@@ -106,15 +114,17 @@ def _checked_rules(result: Result, setup: Setup) -> MiningRules:
     return rules
 
 
-def _sample_losses(result: Result, setup: Setup, rules: MiningRules, *, by_group: bool) -> tuple[Samples, Losses]:
+def _sample_losses(
+    result: Result, setup: Setup, rules: MiningRules, monitor: SampleMonitor, *, by_group: bool
+) -> tuple[Samples, Losses]:
     strata, mines = stratify(setup, by_group=by_group), rules.power > 0
     count = SAMPLES if by_group else FEW_SAMPLES
     needed_s = count * _round_s(result, rules, strata)
     world = _sampled_world(setup.world, needed_s)
-    intermittent = _find_intermittent(world, rules.power)
+    intermittent = _find_intermittent(world, rules.power, monitor)
     if intermittent.any():
         world = _sampled_world(setup.world, INTERMITTENT_S, INTERMITTENT_S)
-        intermittent |= _find_intermittent(world, rules.power)
+        intermittent |= _find_intermittent(world, rules.power, monitor)
     elif setup.scenario.client:
         world = _world_with_clients(setup.world, result, needed_s)
     if rules.power[intermittent].sum() > MOST_INTERMITTENT_POWER:
@@ -122,14 +132,14 @@ def _sample_losses(result: Result, setup: Setup, rules: MiningRules, *, by_group
 
     def take_samples(world: World) -> Samples:
         planned = _schedule_samples(world, rules, strata, intermittent, count)
-        return _send_samples(world, setup.protocol, planned, _mean_payload(result), mines, intermittent)
+        return _send_samples(world, setup.protocol, planned, _mean_payload(result), mines, intermittent, monitor)
 
     samples = take_samples(world)
     if not intermittent.any() and are_crowded(samples, strata, mines):
         samples = take_samples(_with_wider_spacing(world))
     if are_lost(samples, mines & ~intermittent):
         raise _NoEstimateError("some blocks reach a miner very late or never")
-    losses = predict_losses(samples, rules, intermittent)
+    losses = predict_losses(samples, rules, intermittent, monitor.begin("evaluated", len(samples.miner)))
     groups = np.array(setup.world.groups)[samples.miner] if by_group else np.zeros_like(samples.miner)
     for group in np.unique(groups):  # only the rates that the result has must be precise
         own = (groups == group) & ~intermittent[samples.miner]
@@ -168,7 +178,7 @@ def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, fl
     strata, mines = stratify(setup, by_group=True), rules.power > 0
     per_stratum = math.ceil(count * len(np.unique(groups[mines])) / len(np.unique(strata[mines])))
     planned = sorted(_plan_samples(rules.power, strata, intermittent, world.network.duration_ns, per_stratum))
-    samples = _send_samples(world, setup.protocol, planned, _mean_payload(result), mines, intermittent)
+    samples = _send_samples(world, setup.protocol, planned, _mean_payload(result), mines, intermittent, UNMONITORED)
     if are_lost(samples, mines):
         return {}
     shares = _with_losses(result.consensus, samples, predict_losses(samples, rules, intermittent), groups).by_committee
@@ -201,6 +211,12 @@ def _with_refusal(result: Result, error: _NoEstimateError, *, by_group: bool) ->
     needs_remedy = error.remedy and result.consensus.stale_rate.count < ENOUGH_STALE
     warning = f"{subject}: {error}; {error.remedy}" if needs_remedy else f"{subject}: {error}"
     return msgspec.structs.replace(result, warnings=[*result.warnings, warning])
+
+
+def _as_interrupted(result: Result, *, by_group: bool) -> Result:
+    error = _NoEstimateError("the run was stopped after its own blocks, during the sample blocks", remedy="")
+    refused = _with_refusal(_with_estimates(result, None, None), error, by_group=by_group)
+    return msgspec.structs.replace(refused, partial=True)
 
 
 def _rules_of(setup: Setup) -> MiningRules | None:
@@ -281,8 +297,9 @@ def _times_ns(count: int, duration_ns: int, phase: float) -> list[int]:
     return [round((part + phase) * SAMPLED_SHARE * duration_ns / count) for part in range(count)]
 
 
-def _find_intermittent(world: World, power: FloatArray) -> BoolArray:
-    return find_cut_off_miners(world, power, _times_ns(SAMPLES, world.network.duration_ns, 0.25))
+def _find_intermittent(world: World, power: FloatArray, monitor: SampleMonitor) -> BoolArray:
+    times_ns = _times_ns(SAMPLES, world.network.duration_ns, 0.25)
+    return find_cut_off_miners(world, power, monitor.checking(times_ns))
 
 
 def _plan_samples(
@@ -323,22 +340,24 @@ def _send_samples(
     payload: Payload,
     mines: BoolArray,
     intermittent: BoolArray,
+    monitor: SampleMonitor,
 ) -> Samples:
     """Simulate the spread of the sample blocks. One that never arrives takes `NEVER_S`."""
     times_ns: dict[int, list[int]] = defaultdict(list)
     for each in planned:
         times_ns[each.miner].append(each.at_ns)
     machine, end_ns = assemble(world, _sender_of(protocol, times_ns, payload)), world.network.duration_ns
-    while machine.clock.run(end_ns, 10_000):
-        pass
     block_log = machine.watch.block_log
+    advance = monitor.begin("sent", len(planned))
+    while machine.clock.run(end_ns, _EVENTS_PER_CHECK):
+        advance(len(block_log.blocks))
     at_ns, miner, power = map(np.array, zip(*planned, strict=True))
     missing = block_log.held_ns == NOT_YET
     delay_s = np.where(missing, NEVER_S, (block_log.held_ns - block_log.proposed_ns[:, None]) / SECOND_NS)
     if intermittent.any() and (mesh := machine.messaging.mesh) is not None:
         # Sample blocks form no chain, so no tip announces them when their miner reconnects.
         usual_s = np.median(delay_s[~intermittent[miner]], axis=0)
-        for sample in np.flatnonzero(intermittent[miner]).tolist():
+        for sample in monitor.checking(np.flatnonzero(intermittent[miner]).tolist()):
             sent = planned[sample]
             if wait_s := _wait_for_contact_s(mesh.reachability, sent, mines & ~intermittent, end_ns):
                 delay_s[sample] = np.minimum(delay_s[sample], wait_s + usual_s)
