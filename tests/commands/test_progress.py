@@ -1,6 +1,7 @@
 """Progress: seen to go on in a terminal, said now and then in a log, and never mixed with results."""
 
 import json
+import os
 import time
 from io import StringIO
 from pathlib import Path
@@ -55,6 +56,18 @@ def test_in_a_terminal_one_line_is_rewritten_at_most_ten_times_a_second_and_leav
     assert shown[0] == "placing satellites   0:00"
     assert shown[-1] == "15.0 / 60 s   1,200 blocks   180,000 deliveries/s   ETA 0:02"
     assert 2 <= len(shown) <= tenths + 2
+
+
+@pytest.mark.parametrize(("columns", "shown"), [(0, "0123456789"), (11, "0123456789"), (10, "012345...")])
+def test_the_line_never_wraps(columns, shown, monkeypatch):
+    terminal = Terminal()
+    terminal.fileno = lambda: 2
+    monkeypatch.setattr(os, "get_terminal_size", lambda _: os.terminal_size((columns, 24)))
+    line = ProgressLine("", terminal)
+    line.say("0123456789")
+    with line:
+        terminal.wait_for("0")
+    assert terminal.lines()[1] == shown
 
 
 def test_time_is_seen_to_pass_where_nobody_reports(monkeypatch: pytest.MonkeyPatch) -> None:
