@@ -44,7 +44,7 @@ class Meter:
 
     def send_steadily(self, member: int, size_bytes: int, ns_per_byte: float, until_ns: float) -> None:
         """Count `size_bytes` as sent at a constant rate, so that the last one leaves at `until_ns`."""
-        begin_ns, end_ns = max(0, int(until_ns - size_bytes * ns_per_byte)), int(until_ns)
+        begin_ns, end_ns = int(until_ns - size_bytes * ns_per_byte), int(until_ns)
         seconds = end_ns // SECOND_NS - begin_ns // SECOND_NS
         if seconds > 0:
             last_bytes = int(end_ns % SECOND_NS / ns_per_byte)

@@ -286,8 +286,9 @@ class Connection:
             self._handed_ns, self._room_bytes = self.sent_ns, max(0, rules.segment_bytes - size_bytes)
             self._small_acked_ns = self._acked_ns = self.sent_ns + path.round_trip_ns
             self.clock_ns = max(self.clock_ns, self.sent_ns)
-        self._gap_ns, self._handed_ns = max(0.0, now_ns - self._handed_ns), now_ns
-        size_bytes = max(size_bytes, 1)
+        self._gap_ns = now_ns - self._handed_ns if now_ns > self._handed_ns else 0.0
+        self._handed_ns = now_ns
+        size_bytes = size_bytes or 1
         if now_ns < self.sent_ns and not lost:  # the last segment has not left yet, and is filled up
             filled_bytes = min(size_bytes, self._room_bytes)
             self._room_bytes -= filled_bytes
@@ -296,7 +297,8 @@ class Connection:
         if not size_bytes:
             return
         self._room_bytes, self._small_message = -size_bytes % rules.segment_bytes, size_bytes < rules.segment_bytes
-        self.clock_ns = max(now_ns, self.clock_ns)
+        if now_ns >= self.clock_ns:
+            self.clock_ns = now_ns
         if self.sent_ns == LONG_AGO_NS:
             self._shake_hands()
             self._busy_from_ns = self._acked_ns = self.clock_ns
@@ -406,11 +408,12 @@ class Connection:
         control, rules, start_ns = self.control, self.rules, self.clock_ns
         if control.measures_rate:
             self._take_acks()
-        room = int(min(control.window, rules.buffer_segments)) - self._in_flight
+        is_window_limited = control.window <= rules.buffer_segments
+        room = int(control.window if is_window_limited else rules.buffer_segments) - self._in_flight
         if room <= 0:
             oldest = self._flights[0]
             self.clock_ns, self._ack_clock_ns = max(start_ns, oldest.first_ack_ns), oldest.last_ack_ns
-            if control.window <= rules.buffer_segments:
+            if is_window_limited:
                 control.on_window_full(self.clock_ns + self.path.round_trip_ns)
             self._acknowledge()
             return None
@@ -447,8 +450,10 @@ class Connection:
 
     def postpone(self, flight: Flight | None, left_ns: int) -> None:
         """Note that the latest `flight`, or a message that needed none, has left a shared uplink only at `left_ns`."""
-        self.clock_ns = max(self.clock_ns, left_ns)
-        self.sparse_from_ns = max(self.sparse_from_ns, left_ns)
+        if left_ns > self.clock_ns:
+            self.clock_ns = left_ns
+        if left_ns > self.sparse_from_ns:
+            self.sparse_from_ns = left_ns
         if flight is not None and left_ns > flight.end_ns:
             flight.repaired_ns = left_ns + (flight.repaired_ns - flight.end_ns)
             flight.last_ack_ns = max(flight.last_ack_ns, left_ns + self.path.round_trip_ns)

@@ -59,7 +59,7 @@ class Departures:
     ) -> None:
         """`resume(stream, now_ns)` is called when a departure has ended, or a cut or a crash has interrupted it."""
         self.uplinks = uplinks
-        self.rates = rates
+        self._rates = rates
         self._clock = clock
         self._delays = connections.paths.delays
         self._segment_bytes = connections.rules.segment_bytes
@@ -75,10 +75,10 @@ class Departures:
             return self.uplinks.is_flooded(source)
         if self.uplinks.is_shared(source):
             return True
-        sending_ns = len(targets) * size_bytes * self.rates.of(source, now_ns)[0]
+        sending_ns = len(targets) * size_bytes * self._rates.of(source, now_ns)[0]
         if not sending_ns:
             return False
-        delays_ns: list[int] = sorted(self._delays.at(now_ns).delay_ns[source].take(targets).tolist())
+        delays_ns: list[int] = sorted(map(self._delays.at(now_ns).delay_ns[source].item, targets))
         return self.uplinks.wait_ns(source, now_ns) + sending_ns > BRIEF_SHARE * delays_ns[len(delays_ns) // 2]
 
     def waited_ns(self, stream: Stream) -> int:
@@ -92,9 +92,7 @@ class Departures:
         stream = departure.stream
         stream.is_departing = True
         self._current[stream] = departure
-        self._check_at(stream.reset_ns)
-        if departure.flight is not None:
-            self._check_at(stream.connection.path.until_ns)
+        self._check_at(stream, math.inf if departure.flight is None else stream.connection.path.until_ns)
         self._begin_piece(departure, self._clock.now_ns)
 
     def cancel(self, stream: Stream) -> None:
@@ -126,10 +124,13 @@ class Departures:
         if ready_ns > now_ns:
             self._clock.at(whole_ns(ready_ns), self._begin_piece, departure)
             return
-        size_bytes = min(departure.most_piece_bytes, departure.size_bytes - departure.left_bytes)
+        size_bytes = departure.size_bytes - departure.left_bytes
+        if size_bytes > departure.most_piece_bytes:
+            size_bytes = departure.most_piece_bytes
         departure.piece_bytes, departure.piece_begin_ns = size_bytes, now_ns
-        departure.metered_until_ns = max(now_ns, self.uplinks.idle_from_ns(stream.source))
-        self.uplinks.serve(stream.source, size_bytes, departure.message.uplink_ns_per_byte, self._end_piece, departure)
+        ns_per_byte = departure.message.uplink_ns_per_byte
+        self.uplinks.serve(stream.source, size_bytes, ns_per_byte, self._end_piece, departure)
+        departure.metered_until_ns = self.uplinks.idle_from_ns(stream.source) - size_bytes * ns_per_byte
         if departure.on_piece is not None:
             departure.on_piece(departure, now_ns)
 
@@ -163,18 +164,24 @@ class Departures:
         connection = stream.connection
         connection.postpone(flight, now_ns)
         if flight is None:
-            stream.left_ns = left_ns = max(stream.left_ns, now_ns)
-            path = message.path
+            end_ns, repaired_ns, path = float(now_ns), 0.0, message.path
         else:
-            stream.left_ns = max(stream.left_ns, flight.end_ns)
-            left_ns, path = max(stream.left_ns, flight.repaired_ns), connection.path
-        message.left_ns = max(message.left_ns, left_ns)
-        message.due_ns = max(message.due_ns, left_ns + path.delay_ns + (message.links_ns or 0.0))
+            end_ns, repaired_ns, path = flight.end_ns, flight.repaired_ns, connection.path
+        # Every flight comes through here, and comparisons are several times faster than `max`.
+        if end_ns > stream.left_ns:
+            stream.left_ns = end_ns
+        left_ns = repaired_ns if repaired_ns > stream.left_ns else stream.left_ns
+        if left_ns > message.left_ns:
+            message.left_ns = left_ns
+        due_ns = left_ns + path.delay_ns + (message.links_ns or 0.0)
+        if due_ns > message.due_ns:
+            message.due_ns = due_ns
         self._resume(stream, now_ns)
 
     # Crashes and cuts
 
-    def _check_at(self, at_ns: float) -> None:
+    def _check_at(self, stream: Stream, path_ends_ns: float) -> None:
+        at_ns = path_ends_ns if path_ends_ns < stream.reset_ns else stream.reset_ns
         if at_ns not in self._checks_ns:
             self._checks_ns.add(at_ns)
             self._clock.at(max(whole_ns(at_ns), self._clock.now_ns), self._interrupt_broken, at_ns)
@@ -193,7 +200,7 @@ class Departures:
         connection = departure.stream.connection
         path = connection.path.at(now_ns)
         if path.loss < 1:
-            self._check_at(path.until_ns)
+            self._check_at(departure.stream, path.until_ns)
             return
         self.cancel(departure.stream)
         connection.cut_short(flight, departure.size_bytes - departure.left_bytes, now_ns)

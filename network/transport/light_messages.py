@@ -44,12 +44,12 @@ class _Sender:
         self.longest_ns: int = routed_ns.item(-1) if len(routed_ns) else 0
         self._source, self._wiring, self._delay_ns = source, wiring, delay_ns
 
-    def typical_ns(self, targets: Sequence[int] | IntArray) -> int:
-        """Return the median delay to `targets`, or that to all receivers if it is less."""
+    def typical_ns(self, targets: Sequence[int] | IntArray, sending_ns: float) -> float:
+        """Return the median delay to `targets` plus `sending_ns`, but at most the median to all receivers."""
         if len(targets) >= len(self._delay_ns) - 1:
             return self._median_ns
         routed_ns = sorted(delay_ns for delay_ns in self._delay_ns.take(targets).tolist() if delay_ns > 0)
-        return min(self._median_ns, routed_ns[len(routed_ns) // 2]) if routed_ns else 0
+        return min(self._median_ns, routed_ns[len(routed_ns) // 2] + sending_ns) if routed_ns else 0
 
     @cached_property
     def fan(self) -> _Fan:
@@ -139,10 +139,10 @@ class LightMessages(Channel):
 
     # Deciding
 
-    def limit_ns(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int) -> float:
-        """Return the longest time for which a light message of this size may queue."""
+    def limit_ns(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int, sending_ns: float = 0) -> float:
+        """Return for how long a light message of this size may queue, if a shared uplink takes `sending_ns` for it."""
         share = LIGHT_SHARE if size_bytes <= self._rules.initial_window_bytes else ROUND_TRIP_SHARE
-        return share * self._sender(source).typical_ns(targets)
+        return share * self._sender(source).typical_ns(targets, sending_ns)
 
     def _hazards_for(self, sender: _Sender, size_bytes: int, leaves_ns: float) -> Ends:
         """Return the links that may lose a message. It is taken to need slow start from a window of one segment."""
@@ -165,9 +165,12 @@ class LightMessages(Channel):
             refused = refused | (fan.relay_ns_per_byte * self._mtu + jitter_ns > limit_ns)
         return refused.take(targets)
 
-    def refuse_few(self, source: int, targets: Sequence[int], size_bytes: int, leaves_ns: float) -> list[int]:
+    def refuse_few(
+        self, source: int, targets: Sequence[int], size_bytes: int, leaves_ns: float, sending_ns: float = 0
+    ) -> list[int]:
         """List the `targets` for which a message is not light. All its copies are assumed to share each link."""
-        sender, now_ns, limit_ns = self._sender(source), self._clock.now_ns, self.limit_ns(source, targets, size_bytes)
+        sender, now_ns = self._sender(source), self._clock.now_ns
+        limit_ns = self.limit_ns(source, targets, size_bytes, sending_ns)
         hazards = self._hazards_for(sender, size_bytes, leaves_ns)
         free_ns, repaid_ns, senders = self._wiring.free_ns, self._repaid_ns, self._wiring.senders
         all_bytes, refused = len(targets) * self._rules.wire_bytes(size_bytes), []

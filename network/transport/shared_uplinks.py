@@ -27,16 +27,12 @@ class _Uplink:
     """The link time that each flow has got up to `at_ns`, if it has been there since the uplink last had none."""
     at_ns: float = 0.0
     """It lies ahead of the clock while the uplink sends reserved data."""
-    alarm_ns: int | None = None
+    alarm_ns: int = AFTER_ANY_RUN_NS
 
     def advance(self, now_ns: int) -> None:
         if now_ns > self.at_ns:
             self.served_ns = self.served_ns + (now_ns - self.at_ns) / len(self.flows) if self.flows else 0.0
             self.at_ns = now_ns
-
-    def next_done_ns(self) -> float:
-        """Return when the first flow is done, unless further data comes."""
-        return self.at_ns + (self.flows[0][0] - self.served_ns) * len(self.flows)
 
 
 class SharedUplinks(Uplinks):
@@ -114,18 +110,23 @@ class SharedUplinks(Uplinks):
 
     def _set_alarm(self, uplink: _Uplink) -> None:
         """An alarm that comes too early is kept, since setting the next one then costs less than a new one now."""
-        if uplink.flows:
-            due_ns = max(self._clock.now_ns, math.ceil(min(uplink.next_done_ns(), AFTER_ANY_RUN_NS)))
-            if uplink.alarm_ns is None or due_ns < uplink.alarm_ns:
-                uplink.alarm_ns = due_ns
-                self._clock.at(due_ns, self._on_alarm, uplink)
+        flows = uplink.flows
+        if not flows:
+            return
+        done_ns = uplink.at_ns + (flows[0][0] - uplink.served_ns) * len(flows)
+        if done_ns <= uplink.alarm_ns - 1:
+            now_ns = self._clock.now_ns
+            uplink.alarm_ns = math.ceil(done_ns) if done_ns > now_ns else now_ns
+            self._clock.at(uplink.alarm_ns, self._on_alarm, uplink)
 
     def _on_alarm(self, uplink: _Uplink, now_ns: int) -> None:
         if now_ns != uplink.alarm_ns:
             return
         uplink.advance(now_ns)
-        while uplink.flows and (uplink.flows[0][0] <= uplink.served_ns or uplink.next_done_ns() <= now_ns):
-            _, _, flow, done = heappop(uplink.flows)
+        flows = uplink.flows
+        # Late in a long run, floats have steps of several ns. A rest that is too small to add counts as done.
+        while flows and float(now_ns) + (flows[0][0] - uplink.served_ns) <= float(now_ns + 1):
+            _, _, flow, done = heappop(flows)
             done(flow, now_ns)
-        uplink.alarm_ns = None
+        uplink.alarm_ns = AFTER_ANY_RUN_NS
         self._set_alarm(uplink)

@@ -29,7 +29,7 @@ from quorbit.network.transport.light_messages import LightMessages
 from quorbit.network.transport.over_links import BURST_BYTES, LinkTransport
 from quorbit.network.transport.stream_transport import Lost
 from quorbit.network.transport.streams import BorrowedConnections, Copy, Stream
-from quorbit.network.transport.uplinks import HostLimits, RouteRates
+from quorbit.network.transport.uplinks import HostLimits
 
 # A burst may exceed `BURST_BYTES` while it stays within all three of these shares.
 BURST_MESSAGE_SHARE: Final = 1 / 32
@@ -66,9 +66,8 @@ class ShortcutTransport(LinkTransport):
         assert fabric.skipping is not None, "both shortcuts go together"
         self._skipping = fabric.skipping
         self._light = LightMessages(clock, fabric.wiring, fabric.skipping.hazards, connections, fabric.mtu_bytes, rng)
-        rates = self._rates or RouteRates(delays, links_queue=True)
         losses = np.random.default_rng(rng.getrandbits(64))
-        channel = TransportChannel(self._light, rates, connections, losses)
+        channel = TransportChannel(self._light, self._rates, connections, losses)
         light_drops = Traffic(delays)
         self.drops = light_drops.drops
         self._direct = direct(channel, light_drops.count_drops)
@@ -147,7 +146,7 @@ class ShortcutTransport(LinkTransport):
 
     def _leaves_ns(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int, now_ns: int) -> float | None:
         """Return by when a message has left its sender's uplink; None if it needs a stream for that."""
-        if self._rates is None:
+        if self._host_rates is None:
             return now_ns
         if self._departures is not None and self._departures.needs_share(source, targets, size_bytes, now_ns):
             return None
@@ -202,9 +201,9 @@ class ShortcutTransport(LinkTransport):
         source, now_ns = stream.source, self._clock.now_ns
         if message.path.at(now_ns).loss >= 1:  # it will cross the links of a later time
             return False
-        rivals = len(self._borrowed.of(source, stream.lane))
-        leaves_ns = now_ns + rivals * message.size_bytes * message.uplink_ns_per_byte
-        return not self._light.refuse_few(source, (stream.target,), message.size_bytes, leaves_ns)
+        sending_ns = message.size_bytes * message.uplink_ns_per_byte
+        leaves_ns = now_ns + sending_ns * len(self._borrowed.of(source, stream.lane))
+        return not self._light.refuse_few(source, (stream.target,), message.size_bytes, leaves_ns, sending_ns)
 
     def _switch_to_bursts(self, stream: Stream) -> None:
         if not stream.in_bursts:

@@ -19,7 +19,7 @@ from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.transport.congestion import Flight
-from quorbit.network.transport.connection import Connection, Path
+from quorbit.network.transport.connection import Connection
 from quorbit.network.transport.connections import Connections
 from quorbit.network.transport.departures import Departure, Departures
 from quorbit.network.transport.shared_uplinks import SharedUplinks
@@ -41,25 +41,25 @@ class StreamTransport(Forwarding):
     """
 
     def __init__(
-        self, clock: VirtualClock, connections: Connections, rates: Rates | None, meter: Meter | None, lost: Lost
+        self, clock: VirtualClock, connections: Connections, rates: Rates, meter: Meter | None, lost: Lost
     ) -> None:
-        """`rates` has the senders' own limits, if there are any."""
         self.sent = self.delivered = 0
         self.drops: Counter[str] = Counter()
         self._clock = clock
         self._connections = connections
         self._paths = connections.paths
+        self._rates = rates
         self._lost = lost
         self._streams: dict[Connection, Stream] = {}
         self._light_delivered = 0
         """The part of `delivered` that the clock counts too, since no links do."""
         self._departures = None
-        if rates is not None and isinstance(connections.uplinks, SharedUplinks):
+        if isinstance(connections.uplinks, SharedUplinks):
             self._departures = Departures(clock, connections, connections.uplinks, rates, meter, self._resume)
 
     @abstractmethod
-    def _paths_to(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[Path]:
-        """Return the conditions that each copy of a message meets."""
+    def _delays_ns(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
+        """Return the one-way delay of each copy of a message, without its transmission; negative for no route."""
 
     def settle(self) -> None:
         """Bring the meter up to date."""
@@ -85,10 +85,13 @@ class StreamTransport(Forwarding):
         if self._paths.phase(now_ns).impairments:
             self._paths.count_affected(source, np.array(targets, np.int64), now_ns)
         self.sent += len(targets)
-        uplink_ns_per_byte = 0.0 if self._departures is None else self._departures.rates.of(source, now_ns)[0]
-        for target, path in zip(targets, self._paths_to(source, targets, size_bytes, now_ns), strict=True):
+        own_ns_per_byte, rates = self._rates.of(source, now_ns)
+        uplink_ns_per_byte = 0.0 if self._departures is None else own_ns_per_byte
+        delays_ns = self._delays_ns(source, targets, size_bytes, now_ns)
+        for index, target in enumerate(targets):
+            path = self._paths.between(source, target, now_ns, rates.item(target), delays_ns[index])
             message = Copy(source, parcel, actions[target], size_bytes, now_ns, path, uplink_ns_per_byte)
-            if connections.is_down(target, now_ns):
+            if connections.crashes_ns and connections.is_down(target, now_ns):
                 self._clock.at(now_ns + round(path.delay_ns), self._deliver, (target, message))
                 continue
             stream = self._stream(source, target, now_ns)
@@ -108,6 +111,9 @@ class StreamTransport(Forwarding):
         now_ns: int,
     ) -> list[int]:
         """Send a message to the targets `in_streams` in streams, and to the other `targets` through `direct`."""
+        if len(in_streams) == len(targets):
+            self._queue(source, targets, size_bytes, parcel, actions, now_ns)
+            return [UNDER_WAY] * len(targets)
         others = [target for target in targets if target not in in_streams]
         due_ns = iter(direct.carry_few(source, others, size_bytes, parcel, actions, now_ns) if others else ())
         self._queue(source, [target for target in targets if target in in_streams], size_bytes, parcel, actions, now_ns)
@@ -149,8 +155,9 @@ class StreamTransport(Forwarding):
         return True
 
     def _resume(self, stream: Stream, now_ns: int) -> None:
-        if not self._is_reset(stream, now_ns):
-            self._pop_if_sent(stream, now_ns)
+        if now_ns < stream.reset_ns and not stream.connection.unsent_bytes:
+            self._pop_sent(stream, now_ns)
+        if stream.unsent:
             self._send(stream, now_ns)
 
     def _wake(self, stream: Stream, now_ns: int) -> None:
@@ -160,7 +167,9 @@ class StreamTransport(Forwarding):
     def _send(self, stream: Stream, now_ns: int) -> None:
         """Send the queued messages of the connection `stream`, until it must wait for a timer or an acknowledgement."""
         connection = stream.connection
-        while stream.unsent and not (stream.asleep or stream.is_departing) and not self._is_reset(stream, now_ns):
+        if not stream.unsent or stream.asleep or self._is_reset(stream, now_ns):
+            return
+        while stream.unsent and not stream.is_departing:
             message = stream.unsent[0]
             if connection.broken(message.handed_ns):
                 self._drop(stream, message, self._connections.why_lost(stream.source, stream.target, message.handed_ns))
@@ -185,12 +194,12 @@ class StreamTransport(Forwarding):
             if connection.stalls:
                 self._connections.take_stalls(stream.source, stream.target, connection)
             if not (connection.unsent_bytes or stream.is_departing):
-                self._pop_if_sent(stream, now_ns)
+                self._pop_sent(stream, now_ns)
 
-    def _pop_if_sent(self, stream: Stream, now_ns: int) -> None:
-        """Remove the first unsent message of `stream`, if the connection has sent all of it."""
+    def _pop_sent(self, stream: Stream, now_ns: int) -> None:
+        """Remove the first message from `stream.unsent`, of which nothing is left, unless the connection gave up."""
         connection, message = stream.connection, stream.unsent[0]
-        if connection.unsent_bytes or connection.broken(message.handed_ns):
+        if connection.broken(message.handed_ns):
             return
         stream.unsent.popleft()
         if message.takes_share:
@@ -225,13 +234,13 @@ class StreamTransport(Forwarding):
         sparse = sparse and not lost and path.loss < 1
         if not sparse or connection.send_sparse(message.handed_ns, path.round_trip_ns, path.until_ns) is None:
             connection.begin(message.handed_ns, message.size_bytes, path, lost=lost)
-        message.filling_bytes = max(1, message.size_bytes) - connection.unsent_bytes
+        message.filling_bytes = (message.size_bytes or 1) - connection.unsent_bytes
         if not connection.unsent_bytes and not connection.broken(message.handed_ns):
             self._enter_data(stream, message, None)
 
     def _enter_data(self, stream: Stream, message: Copy, flight: Flight | None) -> None:
         """Carry a flight. It is None for a message that bypasses the window, or only fills up the previous packet."""
-        piece_bytes = max(1, message.size_bytes)
+        piece_bytes = message.size_bytes or 1
         if message.path.ns_per_byte > message.uplink_ns_per_byte:
             piece_bytes = max(piece_bytes // PIECES_ON_SLOW_ROUTE, stream.connection.rules.initial_window_bytes)
         self._depart(stream, message, flight, piece_bytes)
@@ -267,8 +276,10 @@ class StreamTransport(Forwarding):
             self._release_in_order(stream)
 
     def _release_in_order(self, stream: Stream) -> None:
-        while (first := next(iter(stream.undelivered), None)) is not None and not first.missing:
-            stream.delivered_ns = first.due_ns = max(first.due_ns, stream.delivered_ns)
+        while stream.undelivered and not (first := next(iter(stream.undelivered))).missing:
+            if first.due_ns > stream.delivered_ns:
+                stream.delivered_ns = first.due_ns
+            first.due_ns = stream.delivered_ns
             self._release(stream, first)
 
     def _release(self, stream: Stream, message: Copy) -> None:
@@ -277,7 +288,7 @@ class StreamTransport(Forwarding):
 
     def _deliver(self, delivery: tuple[int, Copy], now_ns: int) -> None:
         (target, message), connections = delivery, self._connections
-        if connections.restarts_between(target, message.handed_ns, now_ns):
+        if connections.crashes_ns and connections.restarts_between(target, message.handed_ns, now_ns):
             self._count_drop(message, Drop.RESET)
             return
         self.delivered += 1

@@ -93,7 +93,7 @@ class BorrowedConnections:
 
     def borrow(self, stream: Stream, now_ns: int) -> None:
         """Take over the connection of `stream`, which must be in the lane of the message that is being sent."""
-        streams = self.of(stream.source, stream.lane)
+        streams = self._streams[stream.source, stream.lane]
         if streams.get(stream.target) is stream:
             return
         if stream.target not in streams:
@@ -103,11 +103,11 @@ class BorrowedConnections:
 
     def give_back(self, stream: Stream) -> bool:
         """Let the channel send on the connection again. Returns False if a new connection has replaced it."""
-        streams = self.of(stream.source, stream.lane)
+        streams = self._streams[stream.source, stream.lane]
         if streams.get(stream.target) is not stream:
             return False
         del streams[stream.target]
-        stream.connection.delivered_ns = math.ceil(min(stream.delivered_ns, AFTER_ANY_RUN_NS))
+        stream.connection.delivered_ns = whole_ns(stream.delivered_ns)
         self._channel.take_back(stream.source, stream.target, stream.lane, stream.connection)
         return True
 

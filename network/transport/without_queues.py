@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from typing import Final
 
 import numpy as np
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Actions, Cargo, VirtualClock
-from quorbit.network.delivery.forwarding import Direct
+from quorbit.network.delivery.forwarding import UNDER_WAY, Direct
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.traffic import Traffic
 from quorbit.network.transport.channel import TransportChannel
-from quorbit.network.transport.connection import Path
 from quorbit.network.transport.connections import Connections
 from quorbit.network.transport.stream_transport import Lost, StreamTransport
 from quorbit.network.transport.streams import BorrowedConnections, Copy, Stream
+
+STREAMS_KEPT: Final = 1 << 15
+"""Idle streams are reused up to this number. A million of them would take a gigabyte."""
 
 
 class QueuelessTransport(StreamTransport):
@@ -65,6 +68,14 @@ class QueuelessTransport(StreamTransport):
             return self._direct.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
         return self._split(self._direct, in_streams, source, targets, size_bytes, parcel, actions, now_ns)
 
+    def carry_one(
+        self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
+    ) -> int:
+        if not self._in_streams(source, (target,), size_bytes, now_ns):
+            return self._direct.carry_one(source, target, size_bytes, parcel, actions, now_ns)
+        self._queue(source, (target,), size_bytes, parcel, actions, now_ns)
+        return UNDER_WAY
+
     def announce(
         self,
         source: int,
@@ -88,13 +99,10 @@ class QueuelessTransport(StreamTransport):
         busy = self._borrowed.of(source, self._connections.lane)
         return busy.keys() & targets if busy else ()
 
-    def _paths_to(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[Path]:
-        _, rates = self._channel.rates.of(source, now_ns)
-        ideal_ns = self._channel.latency.carry_few(source, targets, size_bytes, now_ns)
-        return [
-            self._paths.between(source, target, now_ns, rates.item(target), at_ns - now_ns)
-            for target, at_ns in zip(targets, ideal_ns, strict=True)
-        ]
+    def _delays_ns(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
+        if len(targets) == 1:
+            return [self._channel.latency.carry_one(source, targets[0], size_bytes, now_ns) - now_ns]
+        return [at_ns - now_ns for at_ns in self._channel.latency.carry_few(source, targets, size_bytes, now_ns)]
 
     def _on_queued(self, stream: Stream, message: Copy) -> None:
         self._borrowed.borrow(stream, message.handed_ns)
@@ -107,4 +115,5 @@ class QueuelessTransport(StreamTransport):
 
     def _on_idle(self, stream: Stream) -> None:
         self._borrowed.give_back(stream)
-        del self._streams[stream.connection]  # a million idle streams would take a gigabyte
+        if len(self._streams) > STREAMS_KEPT:
+            del self._streams[stream.connection]
