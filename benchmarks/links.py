@@ -123,6 +123,7 @@ def _crossings_per_s(plan: OrbitDelays) -> float:
         clock.at(rng.randrange(_SECONDS * SECOND_NS), send)
     gc.disable()
     # Compute the routes first: they are cached per interval, and are not part of this measurement.
+    assert fabric.wiring.present  # nor is making the links
     for target in plan.receivers.tolist():
         fabric.wiring.towards(target)
     began_s = time.process_time()

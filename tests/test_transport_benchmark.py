@@ -65,6 +65,15 @@ def test_a_known_miss_is_reported(capsys):
     assert "MISSED Lasers, 2 Mbit/s" in capsys.readouterr().out
 
 
+@pytest.mark.validate
+@pytest.mark.parametrize(("suite", "close"), [("host-uplink-10", 112), ("uplink-10", 82)])
+def test_the_pairs_behind_an_uplink(suite, close):
+    """A queue beyond the host favours near peers, which equal shares do not."""
+    rows = rows_of(suite, f"{suite}-tuned")
+    assert len(rows) == 112
+    assert sum(abs(row.error) <= comparison.CLOSE for row in rows) >= close
+
+
 def test_every_suite_has_stored_measurements():
     assert {each.suite for each in STORED} == set(comparison.NAMES)
 

@@ -114,15 +114,13 @@ class Departures:
 
     def _begin_piece(self, departure: Departure, now_ns: int) -> None:
         stream, flight = departure.stream, departure.flight
-        if self._current.get(stream) is not departure:
-            return
-        # Pacing, acknowledgements or a slower route may release the data later than the uplink could send it.
+        # Pacing or acknowledgements may release the data later than the uplink could send it.
         if flight is None:
             ready_ns = stream.connection.sent_ns
         else:
             ready_ns = flight.start_ns + (flight.end_ns - flight.start_ns) * departure.left_bytes / departure.size_bytes
         if ready_ns > now_ns:
-            self._clock.at(whole_ns(ready_ns), self._begin_piece, departure)
+            self._clock.at(whole_ns(ready_ns), self._go_on, departure)
             return
         size_bytes = departure.size_bytes - departure.left_bytes
         if size_bytes > departure.most_piece_bytes:
@@ -135,12 +133,22 @@ class Departures:
             departure.on_piece(departure, now_ns)
 
     def _end_piece(self, departure: Departure, now_ns: int) -> None:
+        route_free_ns = departure.piece_begin_ns + departure.piece_bytes * departure.message.path.ns_per_byte
         self._count_piece(departure, now_ns)
+        if route_free_ns > now_ns + 1:  # a connection that is behind its plan cannot catch up faster than its route
+            self._clock.at(whole_ns(route_free_ns), self._go_on, departure)
+        else:
+            self._go_on(departure, now_ns)
+
+    def _go_on(self, departure: Departure, now_ns: int) -> None:
+        stream = departure.stream
+        if self._current.get(stream) is not departure:
+            return
         if departure.left_bytes < departure.size_bytes:
             self._begin_piece(departure, now_ns)
             return
-        del self._current[departure.stream]
-        departure.stream.is_departing = False
+        del self._current[stream]
+        stream.is_departing = False
         self._end(departure, now_ns)
 
     def _count_piece(self, departure: Departure, now_ns: int) -> None:

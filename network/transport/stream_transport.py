@@ -29,6 +29,7 @@ from quorbit.network.transport.uplinks import Rates
 PIECES_ON_SLOW_ROUTE: Final = 16
 """A light message takes its share in so many pieces if its route is slower than the uplink. In one piece, it would take
 more than it can use."""
+LEAST_PIECE_BYTES: Final = 16_384
 
 Lost = Callable[[object, str, int], None]
 """The callback `lost(message, reason, now_ns)`, called when a message is dropped after it was sent."""
@@ -242,7 +243,7 @@ class StreamTransport(Forwarding):
         """Carry a flight. It is None for a message that bypasses the window, or only fills up the previous packet."""
         piece_bytes = message.size_bytes or 1
         if message.path.ns_per_byte > message.uplink_ns_per_byte:
-            piece_bytes = max(piece_bytes // PIECES_ON_SLOW_ROUTE, stream.connection.rules.initial_window_bytes)
+            piece_bytes = max(piece_bytes // PIECES_ON_SLOW_ROUTE, LEAST_PIECE_BYTES)
         self._depart(stream, message, flight, piece_bytes)
 
     def _depart(

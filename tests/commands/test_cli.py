@@ -392,7 +392,9 @@ def test_nodes_are_a_table_with_a_row_for_each():
 
 
 def test_there_is_no_eta_before_the_run_has_moved():
-    progress: Any = SimpleNamespace(virtual_s=0.0, duration_s=2.5, blocks=0, deliveries=0, wall_s=0.2, counted=None)
+    progress: Any = SimpleNamespace(
+        virtual_s=0.0, duration_s=2.5, blocks=0, deliveries=0, wall_s=0.2, counted=None, samples=None
+    )
     assert progress_text(progress) == "0.0 / 2.5 s   0 blocks   0 deliveries/s"
 
 

@@ -1,10 +1,11 @@
-"""The comparisons with etcd and Litecoin Core under load: their arithmetic, and the figures that the manual shows."""
+"""The comparisons with real programs on narrow uplinks: their arithmetic, and the figures that the manual shows."""
 
 import re
 from pathlib import Path
 
 import pytest
 
+from benchmarks import gossip
 from benchmarks.narrow_uplinks import etcd_load, litecoin_hops
 from benchmarks.narrow_uplinks.etcd_writer import send_times_s
 
@@ -23,7 +24,7 @@ def numbers_in(line):
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("comparison", [etcd_load, litecoin_hops], ids=["etcd", "litecoin"])
+@pytest.mark.parametrize("comparison", [etcd_load, litecoin_hops, gossip], ids=["etcd", "litecoin", "gossip"])
 @pytest.mark.ci_cases("litecoin")
 def test_the_manual_has_the_stored_measurements_and_todays_simulations(comparison):
     section = PAGE.read_text(encoding="utf-8").partition("### Real programs on narrow links")[2].partition("###")[0]
@@ -32,3 +33,12 @@ def test_the_manual_has_the_stored_measurements_and_todays_simulations(compariso
     assert lines
     for line in lines:
         assert pytest.approx(numbers_in(line), rel=0.02) in shown
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("model", gossip.MODELS)
+@pytest.mark.parametrize("phase", gossip.PHASES, ids=lambda phase: f"{phase.pushed}-{phase.size_bytes}")
+def test_gossip_is_within_a_tenth_of_linux_also_after_a_microsecond(phase, model):
+    simulated_ms = gossip.simulated_ms(phase, model)
+    assert simulated_ms == pytest.approx(gossip.measured_ms(phase), rel=0.1)
+    assert gossip.simulated_ms(phase, model, flush_ms=0.001) == pytest.approx(simulated_ms, rel=0.02)

@@ -139,6 +139,32 @@ def draw_heavy(seed):
     return tables
 
 
+DISTURBANCES = {
+    "crash": {"target": "replica/3"},
+    "partition": {"target": ["replica/1", "replica/2"]},
+    "loss": {"target": "replica/1", "rate": 0.01},
+    "handovers": None,
+}
+
+
+def draw_narrow(seed, disturbance):
+    """Uplinks are far slower than links, so that `full` sends light copies where `links` sends bursts."""
+    rng = random.Random(seed)
+    tables = draw_network(rng, 7, [100_000], PROTOCOLS)
+    tables["duration_s"] = max(tables["duration_s"], 30)
+    tables["consensus"]["delta_ms"] = 3000
+    tables["workload"]["block_bytes"] = rng.choice([20_000, 100_000, 200_000])
+    if seed % 2:
+        gossip(rng, tables)
+    if disturbance == "handovers":
+        handovers(rng, tables)
+    else:
+        tables["fault"] = [{"kind": disturbance, "window_s": [4, 7], **DISTURBANCES[disturbance]}]
+    for group in tables["committee"]:
+        group["uplink_mbps"] = rng.choice([5, 15])
+    return tables
+
+
 def error(tables):
     """Return the largest share by which a median of `full` differs from that of `links`."""
     full, exact = (simulate(make_scenario(tables, [f"network.model={each}"])) for each in ("full", "links"))
@@ -167,6 +193,17 @@ def test_a_sample_of_small_scenarios_agrees(seed):
 @pytest.mark.ci_cases("heavy0")
 def test_large_blocks_on_fast_links_agree(seed):
     check([draw_heavy(seed)], misses=0)
+
+
+@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("disturbance", DISTURBANCES)
+@pytest.mark.ci_cases("crash-0", "partition-1", "loss-2", "handovers-4")
+def test_narrow_uplinks_agree_under_disturbances(disturbance, seed):
+    tables = draw_narrow(seed, disturbance)
+    if disturbance == "loss":  # the models draw their losses separately, and each decides a window for long
+        check([tables | {"seed": tables["seed"] + turn} for turn in range(3)], misses=1)
+    else:
+        check([tables], misses=0)
 
 
 @pytest.mark.full

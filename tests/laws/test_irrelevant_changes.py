@@ -285,3 +285,24 @@ def test_fast_engines_under_faults(kind):
             compare_with_general_engine(case, fast)
             compared += all(fault.effect.count for fault in fast.faults)
     assert bool(compared) == (kind != "duplicate"), "a fast engine must meet each fault, but none supports duplicates"
+
+
+@pytest.mark.validate
+@pytest.mark.seeded
+@pytest.mark.parametrize("kind", ["crash", "partition", "loss", "handovers"])
+def test_batched_votes_behind_narrow_uplinks(kind):
+    narrow = {"network.model": "full", "committee.0.uplink_mbps": 10, "workload.block_bytes": 10_000, "duration_s": 5}
+    base = SHORTCUTS["votes in orbit"][0].changed(narrow | {"committee.0.count": 20})  # fewer get no arrays
+    stations = {
+        "ground_stations": ["London", "Paris", "Tokyo"],
+        "committee.1": {"on": "ground", "uplink_mbps": 5},
+        "network": {"model": "full", "gsl_max_range_km": 3000, "gsl_policy": "best"},
+        "consensus.parameters.block_interval_ms": 2000,
+        "consensus.delta_ms": 2000,
+        "duration_s": 62,
+    }
+    case = base.changed(stations if kind == "handovers" else draw_fault(rng_for("uplinks", kind), base.load(), kind))
+    fast, shortcuts = run_fast(case)
+    assert "batched_votes" in shortcuts, case
+    assert fast.network.handovers if kind == "handovers" else fast.faults[0].effect.count, case
+    compare_with_general_engine(case, fast)

@@ -9,6 +9,7 @@ import pytest
 
 from quorbit import Observer, simulate
 from quorbit.consensus.protocols.pbft import Pbft
+from quorbit.consensus.protocols.raft import Raft
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.result.stable_leader import replicas_with
 from tests.laws.harness import Case, Tally, rng_for
@@ -55,6 +56,8 @@ def check_return(case, replica):
     assert result.faults[0].effect.count, case
     if issubclass(protocol, Pbft) and replicas_with(result, "view change") == {replica}:
         return ALONE
+    if any(kinds.senders[kind] == {replica} for kind in kinds.proposals) and protocol is Raft:
+        return "compared"  # it has won an election, and a leader acknowledges nothing
     usual = {kind for kind, senders in kinds.senders.items() if len(senders - {replica}) > 1}
     votes = usual - kinds.proposals - {"fetch", "ancestors"} or usual  # in a DAG or a longest chain, blocks are votes
     assert votes, case
@@ -101,4 +104,25 @@ def test_a_replica_that_returns_votes_again(protocol):
         end_s = round(begin_s + rng.uniform(1, 4), 2)
         case = with_fault(protocol, kind, replica, [begin_s, end_s], draw_parameters(rng, protocol))
         tally[check_return(case, replica)] += 1
+    tally.check()
+
+
+BEHIND_UPLINKS = {
+    "direct": {"model": "full"},
+    "announced": {"transport": {"kind": "tcp"}, "dissemination": "gossip", "gossip": {"push": 0}},
+}
+
+
+@pytest.mark.validate
+@pytest.mark.ci_cases("hotstuff-*")
+@pytest.mark.parametrize("way", BEHIND_UPLINKS)
+@pytest.mark.parametrize("protocol", BUILT_IN)
+def test_a_replica_behind_a_narrow_uplink_votes_again(protocol, way):
+    tally = Tally()
+    parameters = draw_parameters(None, protocol) if protocol == "longest_chain" else {}
+    narrow = {"network": BEHIND_UPLINKS[way], "committee.0.uplink_mbps": 4, "workload": {"block_bytes": 10_000}}
+    longer = {"consensus.delta_ms": 600, "duration_s": 20}  # for announcements, and for TCP's backoff
+    for kind in FAULTS:
+        case = with_fault(protocol, kind, 1, [1.7, 4.5], parameters).changed(narrow | longer)
+        tally[check_return(case, 1)] += 1
     tally.check()
