@@ -51,6 +51,7 @@ JOBS: Final[dict[str, Job]] = {
     "blackholes": realistic.blackholes,
     "full-model": full_model.full_model,
     **PAPER,
+    "thousand-miners": paper_jobs.thousand_miners,
     "chains-in-orbit": chains.chains_in_orbit,
     "second-variant": chains.second_variant,
     "stepped": stepped.presets,

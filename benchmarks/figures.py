@@ -96,6 +96,9 @@ FIGURES: Final = {
     "paper-forks": Figure(
         "100 miners, full: the stale rate at three block sizes, 15 runs on two workers: wall time", "s"
     ),
+    "thousand-miners": Figure(
+        "1,000 miners with uplinks, full: the stale rate at three block sizes, 9 runs on two workers: wall time", "s"
+    ),
     "meetings": Figure("12 miners that meet now and then, 2 hours, without start-up: CPU", "s"),
     "meetings-digest": Digest("12 miners that meet now and then: digest", ""),
     "fleet-month": Figure("40 miners that meet now and then, 30 days, without start-up: CPU", "s"),

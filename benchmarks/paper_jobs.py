@@ -1,4 +1,4 @@
-"""Benchmarks of a paper's size under the full model. All but `forks` leave out start-up and the cross-check.
+"""Benchmarks of a paper's size under the full model. All but the studies leave out start-up and the cross-check.
 
 Relative to 1.4.0, the targets are 0.25 for the orbit, 0.3 for the neighbours, 0.6 for HotStuff and 0.9 for the miners.
 """
@@ -40,6 +40,10 @@ _MINERS: Final = _STARLINK | {
     "workload": {"block_bytes": 1_000_000},
     "network": {"model": "full", "dissemination": "gossip"},
 }
+_THOUSAND_MINERS: Final = (
+    "quorbit sweep orbit_miners.toml --vary workload.block_bytes=10000,100000,1000000 --repeat 3"
+    " --set committee.0.count=1000 network.update_interval_s=inf network.reconfiguration_interval_s=inf"
+)
 _ORBIT_S: Final = range(0, 5760, 240)
 """The beginnings of 24 windows over one orbit at 550 km."""
 _COUNTS_BLOCKS: Final = """
@@ -82,11 +86,21 @@ def miners(tree: Tree) -> dict[str, float]:
 
 
 def forks(tree: Tree) -> dict[str, float]:
-    """Measure the first command of the guide to forks, on the clock: `timed` misses the CPU time of workers."""
+    """Measure the first command of the guide to forks."""
     guide = (ROOT / "docs/forks.md").read_text(encoding="utf-8")
     scenario, command, *_ = re.findall(r"^```\w.*?\n(.*?)^```$", guide, re.DOTALL | re.MULTILINE)
+    return {"paper-forks": _study_s(tree, command, "forks.toml", scenario)}
+
+
+def thousand_miners(tree: Tree) -> dict[str, float]:
+    file = Path(__file__).with_name("orbit_miners.toml")
+    return {"thousand-miners": _study_s(tree, _THOUSAND_MINERS, file.name, file.read_text(encoding="utf-8"))}
+
+
+def _study_s(tree: Tree, command: str, file_name: str, scenario: str) -> float:
+    """Return a study's wall time, since `timed` misses the CPU time of workers."""
     with TemporaryDirectory() as folder:
-        Path(folder, "forks.toml").write_text(scenario, encoding="utf-8")
+        Path(folder, file_name).write_text(scenario, encoding="utf-8")
         began_s = time.perf_counter()
         tree.python("-m", *command.split(), "--workers", "2", folder=Path(folder))
-        return {"paper-forks": time.perf_counter() - began_s}
+        return time.perf_counter() - began_s

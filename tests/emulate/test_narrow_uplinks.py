@@ -27,7 +27,8 @@ def numbers_in(line):
 @pytest.mark.parametrize("comparison", [etcd_load, litecoin_hops, gossip], ids=["etcd", "litecoin", "gossip"])
 @pytest.mark.ci_cases("litecoin")
 def test_the_manual_has_the_stored_measurements_and_todays_simulations(comparison):
-    section = PAGE.read_text(encoding="utf-8").partition("### Real programs on narrow links")[2].partition("###")[0]
+    heading = "Gossip through uplinks" if comparison is gossip else "Real programs on narrow links"
+    section = PAGE.read_text(encoding="utf-8").partition(f"### {heading}")[2].partition("##")[0]
     shown = [numbers_in(line) for line in section.splitlines() if line.startswith("|")]
     _, _, *lines = comparison.compare()
     assert lines
