@@ -195,6 +195,8 @@ class Gossip(Dissemination):
         self._validation_ns = medium.validation_ns
         self._up = medium.up
         self._connections = medium.connections
+        if medium.connections is not None and rules.retry_ns:
+            medium.connections.watch_stalls()
         count = len(medium.receivers)
         self.peers: Peers = complete_graph(count) if medium.peers is None else medium.peers()
         self.refresh_peers: Callable[[], None] | None = None

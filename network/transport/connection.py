@@ -69,6 +69,8 @@ class Stall(NamedTuple):
     begin_ns: float
     end_ns: float
     gave_up: bool = False
+    met_cut: bool = True
+    """False if only random losses have caused it."""
 
 
 class Connection:
@@ -460,7 +462,7 @@ class Connection:
             self.sent_ns = self._flight_sent_ns = flight.end_ns = left_ns
 
     def cut_short(self, flight: Flight, unsent_bytes: int, now_ns: int) -> None:
-        """Take back the last `unsent_bytes` of the latest `flight`, whose path is cut. `step` then meets the cut."""
+        """Take back the last `unsent_bytes` of the latest `flight`, so that `step` sends them on a worse path."""
         segments = max(0, flight.size_bytes - unsent_bytes) // self.rules.segment_bytes
         sent_bytes = segments * self.rules.segment_bytes
         self.unsent_bytes += flight.size_bytes - sent_bytes
@@ -625,8 +627,8 @@ class Connection:
             is_lost = path.loss >= 1 or (random_loss and self._random() < path.loss)
             # If only the run is over, the connection lives, and QUIC's other streams go on.
             if not is_lost or (path.loss < 1 and at_ns >= give_up_ns == path.end_ns):
-                if is_cut:
-                    self.stalls += (Stall(lost_ns, at_ns),)
+                if is_cut or random_loss:
+                    self.stalls += (Stall(lost_ns, at_ns, met_cut=is_cut),)
                 return at_ns
             if at_ns >= give_up_ns:
                 break

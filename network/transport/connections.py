@@ -106,7 +106,7 @@ class Connections:
         self._reset_ns: dict[Connection, float] = {}
         self.behind_until_ns: dict[int, FloatArray] = {}
         """By sender and receiver, until when a cut path, or the backlog that it has caused, holds up messages."""
-        self._stalls: dict[tuple[int, int], list[Stall]] = defaultdict(list)
+        self._stalls: dict[tuple[int, int], list[Stall]] | None = None
         """By sender and receiver, in the order of their ends. Those that overlap are merged."""
 
     def of(self, source: int) -> dict[int, Connection]:
@@ -135,8 +135,8 @@ class Connections:
             self.counters.silences.give_up(source, targets, now_ns)
         if source in self.behind_until_ns:
             self.behind_until_ns[source][list(targets)] = 0
-        for target in targets:
-            self._stalls[source, target] = [Stall(now_ns, now_ns, gave_up=True)]
+        if self._stalls is not None:
+            self._stalls.update({(source, target): [Stall(now_ns, now_ns, gave_up=True)] for target in targets})
         lanes = [by_target for (sender, _), by_target in self._open.items() if sender == source]
         for by_target in lanes:
             for target in by_target.keys() & targets:
@@ -157,7 +157,7 @@ class Connections:
         if stall.gave_up and end_ns == stall.end_ns:
             log.gave_up_ns.append(round(end_ns))
         self.remember_stall(source, target, stall._replace(end_ns=end_ns))
-        cuts = self.paths.cuts(source, target, stall.begin_ns, end_ns)
+        cuts = self.paths.cuts(source, target, stall.begin_ns, end_ns) if stall.met_cut else []
         if not cuts:
             return
         for (cut_ns, returned_ns), (until_ns, _) in pairwise([*cuts, (end_ns, end_ns)]):
@@ -168,7 +168,13 @@ class Connections:
             self.behind_until_ns[source] = np.zeros(len(self.paths.delays.endpoints))
         self.behind_until_ns[source][target] = max(self.behind_until_ns[source][target], end_ns)
 
+    def watch_stalls(self) -> None:
+        """Keep the stalls for `is_flowing`. Other runs need not, and a lossy one may have millions."""
+        self._stalls = defaultdict(list)
+
     def remember_stall(self, source: int, target: int, stall: Stall) -> None:
+        if self._stalls is None:
+            return
         stalls = self._stalls[source, target]
         last = stalls[-1] if stalls else None
         if last and last.begin_ns <= stall.begin_ns <= last.end_ns and not (last.gave_up or stall.gave_up):
@@ -176,22 +182,25 @@ class Connections:
         else:
             insort(stalls, stall, key=lambda each: each.end_ns)
 
-    def is_answering(self, asker: int, peer: int, asked_ns: int, now_ns: int) -> bool:
-        """Return True if the answer to a request of `asked_ns` is flowing, or only waits behind data that is.
+    def is_flowing(self, source: int, target: int, since_ns: int, now_ns: int) -> bool:
+        """Return True if all that `source` has sent to `target` from `since_ns` on has arrived, or is on its way.
 
-        A transport loses nothing while its connection lasts. So that holds from one round trip after the request on,
-        unless a crash or giving up has closed the connection since, or it is cut off or waits for its timer now.
+        A transport loses nothing while its connection lasts. So that holds unless a crash or giving up has closed the
+        connection since, or it is cut off or waits for its timer now. Call `watch_stalls` before the run.
         """
-        for source, target in (asker, peer), (peer, asker):
-            if self.is_down(source, asked_ns) or self.next_crash_ns(source, asked_ns) <= now_ns:
-                return False
-            path = self.paths.between(source, target, now_ns, 0.0)
-            if path.loss >= CUTTING_LOSS or now_ns < asked_ns + path.round_trip_ns:
-                return False
-            recent = takewhile(lambda stall: stall.end_ns > asked_ns, reversed(self._stalls.get((source, target), ())))
-            if any(stall.begin_ns <= now_ns and (stall.gave_up or now_ns < stall.end_ns) for stall in recent):
-                return False
-        return True
+        assert self._stalls is not None, "stalls are watched"
+        if any(self.is_down(end, since_ns) or self.next_crash_ns(end, since_ns) <= now_ns for end in (source, target)):
+            return False
+        if self.paths.between(source, target, now_ns, 0.0).loss >= CUTTING_LOSS:
+            return False
+        recent = takewhile(lambda stall: stall.end_ns > since_ns, reversed(self._stalls.get((source, target), ())))
+        return not any(stall.begin_ns <= now_ns and (stall.gave_up or now_ns < stall.end_ns) for stall in recent)
+
+    def is_answering(self, asker: int, peer: int, asked_ns: int, now_ns: int) -> bool:
+        """Return True if the answer to a request of `asked_ns` is arriving, or only waits behind data that is."""
+        if now_ns < asked_ns + self.paths.between(asker, peer, now_ns, 0.0).round_trip_ns:
+            return False
+        return self.is_flowing(asker, peer, asked_ns, now_ns) and self.is_flowing(peer, asker, asked_ns, now_ns)
 
     def joins_backlog(self, source: int, target: int, ideal_ns: float, arrival_ns: float) -> bool:
         """Return True if a cut or its backlog has held up a message, which then holds up later ones until it arrives.

@@ -195,19 +195,19 @@ class Departures:
             self._clock.at(max(whole_ns(at_ns), self._clock.now_ns), self._interrupt_broken, at_ns)
 
     def _interrupt_broken(self, planned_ns: float, now_ns: int) -> None:
-        """End the departures whose connection is reset or cut off. Behind a narrow uplink, a flight lasts seconds."""
+        """End the departures that a crash, a cut or a new loss hits. Behind a narrow uplink, a flight lasts seconds."""
         self._checks_ns.remove(planned_ns)
         for stream, departure in list(self._current.items()):
             if now_ns >= stream.reset_ns:
                 self.cancel(stream)
                 self._resume(stream, now_ns)
             elif departure.flight is not None:
-                self._interrupt_if_cut(departure, departure.flight, now_ns)
+                self._interrupt_if_lossier(departure, departure.flight, now_ns)
 
-    def _interrupt_if_cut(self, departure: Departure, flight: Flight, now_ns: int) -> None:
+    def _interrupt_if_lossier(self, departure: Departure, flight: Flight, now_ns: int) -> None:
         connection = departure.stream.connection
         path = connection.path.at(now_ns)
-        if path.loss < 1:
+        if path.loss <= connection.path.loss:
             self._check_at(departure.stream, path.until_ns)
             return
         self.cancel(departure.stream)

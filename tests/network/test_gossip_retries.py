@@ -94,3 +94,11 @@ def test_a_request_is_repeated_if_the_links_drop_its_answer(give_up_s):
 def test_a_node_in_real_time_also_needs_to_have_seen_the_answer(coming, expected_s):
     on_node = partial(NodeGossip, rumours=None, notify=None, publishing_ns=S)
     assert retries_s({}, on_node, coming) == expected_s
+
+
+@pytest.mark.parametrize("model", ["latency", "full"])
+def test_a_request_is_repeated_if_heavy_loss_keeps_its_answer_waiting_for_timers(model):
+    (after_s,) = retries_s(
+        fault("loss", [1.6], rate=0.45) | {"network.model": model, "network.transport.initial_window": 10}
+    )
+    assert after_s <= 4

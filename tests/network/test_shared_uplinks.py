@@ -182,3 +182,9 @@ def test_links_that_are_faster_than_the_uplink_drop_nothing():
     run = Run("full", [(0, target, 500 * KB) for target in (1, 2, 3)], *narrow)
     assert max(run.left_ms.values()) == near(1500)
     assert run.connections.counters.retransmitted_bytes == 0
+
+
+@each_model
+def test_a_loss_that_begins_during_a_flight_hits_its_rest(model):
+    loss = 'fault=[{kind="loss", target="replica/1", window_s=[0.5, 9], rate=0.99}]'
+    assert Run(model, [(0, 1, 1000 * KB)], loss).left_ms[0] > 9000
