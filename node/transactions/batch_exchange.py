@@ -14,6 +14,8 @@ Rules of this file:
 - A missing batch is requested at once. Its holders take turns as `consensus/fetcher.py` says.
 - A timeout is no sign of a loss, because the answers may still wait for the holder's uplink. So a holder cuts its
   answer to a repeated request short. The rest is requested only if that answer brings a batch that is still missing.
+- Unlike in that program, an author with a shared uplink queues no second copy behind one that is on its way. The
+  lagging connection gets only an equal share, so it would fall further behind, and cause ever more requests.
 - An author reminds peers that have not acknowledged a batch within the timeout, so the last batch is not lost either.
 - A crash loses the messages that wait for batches. Transactions and stored batches are durable.
 
@@ -26,13 +28,14 @@ import random
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
 from quorbit.consensus.fetcher import Fetcher, Timing
 from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block, Payload
 from quorbit.consensus.types import Committee, ReplicaId
 from quorbit.network.clock import Clock
+from quorbit.network.transport.connections import Connections
 from quorbit.node.downtimes import Downtimes, hosts_up
 from quorbit.node.host import Host
 from quorbit.node.trace_observers import Trace
@@ -172,8 +175,13 @@ class BatchExchange(Intake):
         committee: Committee,
         timeout_ns: int,
         rng: random.Random,
+        connections: Connections | None = None,
     ) -> None:
+        """Pass `connections` if an author's answers queue behind its batches, at a shared uplink."""
         super().__init__(lanes, hosts, clock, trace, share_interval_ns=None, retry_timeout_ns=timeout_ns)
+        self._connections = connections
+        if connections is not None:
+            connections.watch_stalls()
         self._batches = lanes
         self._rules = rules
         self._timeout_ns = max(timeout_ns, rules.max_delay_ns)
@@ -409,6 +417,9 @@ class BatchExchange(Intake):
     def _on_request(self, me: int, request: BatchRequest, now_ns: int) -> None:
         lane, sent_bytes = request.lane, 0
         held = [number for number in request.numbers if me == lane or number < self._batches.stored[me][lane]]
+        if me == lane and self._connections is not None:
+            is_on_its_way = partial(self._connections.is_flowing, me, request.sender, now_ns=now_ns)
+            held = [number for number in held if not is_on_its_way(self._batches.sealed_ns[me][number])]
         for number in held:
             sent_bytes += self._batches.batch_bytes(lane, number)
             batch = FetchedBatch(lane, number)

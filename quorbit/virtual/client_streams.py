@@ -11,6 +11,7 @@ from quorbit.consensus.membership import Membership
 from quorbit.network.arrays import AFTER_ANY_RUN_NS
 from quorbit.network.clock import Clock
 from quorbit.network.model import NetworkModel
+from quorbit.network.transport.connections import Connections
 from quorbit.node.host import Host
 from quorbit.node.random_streams import numpy_random, python_random
 from quorbit.node.trace_observers import Trace
@@ -35,7 +36,9 @@ def build_lanes(rules: SubmissionRules, n: int) -> Lanes:
     return Lanes(n, rules.mempool_max_bytes, side_by_side=rules.side_by_side, with_content=rules.with_content)
 
 
-def build_intake(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock, trace: Trace) -> Intake:
+def build_intake(
+    setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock, trace: Trace, connections: Connections | None
+) -> Intake:
     """Create the component that accepts transactions into the replicas' mempools (`lanes`) and forwards them.
 
     The scenario must have clients, or must disseminate transactions in batches.
@@ -43,6 +46,8 @@ def build_intake(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock
     rules, config = setup.submissions, setup.config
     assert rules is not None, "lanes exist only with clients or batches"
     if isinstance(lanes, BatchedLanes) and rules.batches is not None:
+        messaging, has_one_lane = setup.messaging, setup.scenario.network.transport.lanes == "one"
+        answers_follow_batches = messaging.shares_uplinks and has_one_lane and not messaging.dissemination.relayed
         exchange = BatchExchange(
             lanes,
             hosts,
@@ -52,6 +57,7 @@ def build_intake(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock
             committee=setup.committee,
             timeout_ns=rules.patience_ns,
             rng=python_random(config.seed, "batches"),
+            connections=connections if answers_follow_batches else None,
         )
         if rate := config.transactions_per_s:
             source = config.mempool(setup.facts)

@@ -11,6 +11,7 @@ import pytest
 from quorbit import Observer, simulate
 from quorbit.consensus.protocols.mysticeti_sync import DagReplica
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
+from quorbit.node.transactions.client_intake import REQUEST
 from tests.laws.harness import Case
 
 pytestmark = pytest.mark.validate
@@ -81,3 +82,19 @@ def test_a_reminder_stays_behind_its_block_under_quic(protocol):
     assert network.by_kind["reminder"].messages
     assert copies == 1
     assert per_s == pytest.approx(run(protocol, "tcp")[2], rel=0.02)
+
+
+@pytest.mark.parametrize("model", ["full", "links"])
+def test_an_author_sends_each_batch_once_through_a_nearly_full_uplink(model):
+    """London's three copies take 90 % of its uplink. Sydney lags during slow start, and requests what is in transit."""
+    settings = {
+        "ground_stations": ["London", "New York", "Tokyo", "Sydney"],
+        "duration_s": 20,
+        "network": {"model": model, "transport": {"kind": "tcp", "warm": True}},
+        "workload": {"transaction_bytes": 1000, "batches": {"max_delay_ms": 100}},
+        "client": [{"at": "net/London", "transactions_per_s": 375}, {"at": "net/Tokyo", "transactions_per_s": 200}],
+    }
+    result = simulate(case_of("jolteon", "tcp", 2000).changed(settings).load())
+    assert result.network.by_kind[REQUEST].messages
+    assert result.network.uplink_utilisation == pytest.approx(0.9, abs=0.03)
+    assert result.consensus.transaction_latency_ms.mean < 1000
