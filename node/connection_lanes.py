@@ -8,12 +8,13 @@ from quorbit.consensus.epochs.messages import InEpoch, StateSnapshot
 from quorbit.consensus.groups import Within
 from quorbit.consensus.messages import Message
 from quorbit.consensus.reminders import Reminder
-from quorbit.node.transactions.batch_exchange import Acknowledgement, BatchRequest, FetchedBatch
+from quorbit.node.transactions.batch_exchange import Acknowledgement, BatchRequest, FetchedBatch, SealedBatch
 from quorbit.node.wire import Envelope
 
 VOTES: Final = 0
 BLOCKS: Final = 1
 TRANSACTIONS: Final = 2
+_CONTENTS: Final = Envelope, SealedBatch
 _BATCH_LANES: Final[dict[type, int]] = {Acknowledgement: 3, BatchRequest: 4, FetchedBatch: 5}
 """The lanes of `[workload.batches]` beside that of new batches. In github.com/asonnino/hotstuff, requests and fetched
 copies each have their own sender, and an acknowledgement returns on the connection that its batch came on."""
@@ -22,12 +23,20 @@ copies each have their own sender, and an acknowledgement returns on the connect
 def lane_of(parcel: object) -> int:
     """Return the number of the connection that carries `parcel`, or the message that it wraps."""
     # The other wrappers are those of erasure coding and compact blocks.
-    envelope = _envelope_in(parcel)
-    if envelope is None:
+    envelope = _content_of(parcel)
+    if not isinstance(envelope, Envelope):
         return _BATCH_LANES.get(type(parcel), TRANSACTIONS)
     message = envelope.message
     is_bulk = message.payload_bytes or message.proposes() is not None or type(message) is StateSnapshot
     return BLOCKS if is_bulk or _is_reminder(message) else VOTES
+
+
+def carries_block(parcel: object) -> bool:
+    """Return True if `parcel` is, or wraps, a block or one of the batches that blocks refer to."""
+    content = _content_of(parcel)
+    if isinstance(content, Envelope):
+        return bool(content.message.payload_bytes) or content.message.proposes() is not None
+    return content is not None
 
 
 def _is_reminder(message: Message) -> bool:
@@ -35,10 +44,12 @@ def _is_reminder(message: Message) -> bool:
     return _is_reminder(message.message) if isinstance(message, InEpoch | Within) else type(message) is Reminder
 
 
-def _envelope_in(parcel: object) -> Envelope | None:
-    if isinstance(parcel, Envelope):
+def _content_of(parcel: object) -> Envelope | SealedBatch | None:
+    if isinstance(parcel, _CONTENTS):
         return parcel
-    if isinstance(parcel, tuple):
-        return next(filter(None, map(_envelope_in, parcel)), None)
+    if type(parcel) is tuple:
+        for part in parcel:
+            if type(part) is not int and (content := _content_of(part)) is not None:
+                return content
     wrapped = getattr(parcel, "parcel", None)
-    return None if wrapped is None else _envelope_in(wrapped)
+    return None if wrapped is None else _content_of(wrapped)

@@ -37,6 +37,9 @@ class Drop(IntEnum):
 class Channel(ABC):
     """Decides whether and when a message arrives."""
 
+    parcel: object = None
+    """The message that is being carried. It serves only statistics: no delay may depend on it."""
+
     @abstractmethod
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         """Return the arrival time at each of `targets` of a message that `source` sends at `now_ns`.

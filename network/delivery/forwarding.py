@@ -114,6 +114,7 @@ class Direct(Forwarding):
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         """Schedule a message's deliveries and count the traffic. Return the arrival times or `Drop` codes."""
+        self._channel.parcel = parcel
         due_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         self.copies += len(targets)
         meter = self._meter
@@ -141,6 +142,7 @@ class Direct(Forwarding):
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
         """Do what `carry` does for a few targets, without numpy, and return a list."""
+        self._channel.parcel = parcel
         due_ns, schedule = self._send_few(source, targets, size_bytes, now_ns), self._clock.schedule_one
         for target, at_ns in zip(targets, due_ns, strict=True):
             if at_ns >= 0:
@@ -166,6 +168,7 @@ class Direct(Forwarding):
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
         """Do what `carry` does for one target."""
+        self._channel.parcel = parcel
         due_ns = self._due_ns_of_one(source, target, size_bytes, now_ns)
         self.copies += 1
         meter = self._meter
@@ -195,6 +198,7 @@ class Direct(Forwarding):
         - `deaf[target]` is True if the target would ignore the announcement.
         - `first_ns[target]` is when the target gets its first copy. Later copies have no effect.
         """
+        self._channel.parcel = None  # it only names a message
         clock, until_ns = self._clock, self._all_up_until_ns
         if size_bytes >= self._idle_below_bytes:
             idle, due_ns = 0, self._send_few(source, targets, size_bytes, now_ns)

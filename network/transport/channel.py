@@ -87,7 +87,9 @@ class TransportChannel(Channel):
         own_ns_per_byte, rates = self.rates.of(source, now_ns)
         wait_ns, copy_ns = 0.0, own_ns_per_byte * size_bytes
         if copy_ns:
-            wait_ns = self._reserve(source, len(targets), size_bytes, copy_ns, now_ns)
+            wait_ns = self._uplinks.reserve(
+                source, size_bytes * len(targets), copy_ns * len(targets), now_ns, small=not large
+            )
         # Copies that fit in one packet leave one after another; larger ones share the sender's link equally.
         shared_ns_per_byte = own_ns_per_byte * len(targets)
         turn_ns, until_ns = 0.0 if large else copy_ns, self._shortcuts_until_ns(source, large, now_ns)
@@ -115,15 +117,10 @@ class TransportChannel(Channel):
                 connection.delivered_ns = arrival_ns
             held = is_behind and connections.joins_backlog(source, target, ideal_ns[index], connection.delivered_ns)
             found.append(self._due_ns(large, now_ns, connection.delivered_ns, one_way_ns + takes_ns, held))
+        if large and copy_ns:
+            arriving = sum(0 <= due_ns <= paths.end_ns for due_ns in found)
+            self._uplinks.count_waits(source, self.parcel, arriving, wait_ns + copy_ns * len(targets))
         return found
-
-    def _reserve(self, source: int, copies: int, size_bytes: int, copy_ns: float, now_ns: int) -> float:
-        """Reserve the sender's link for the copies of a message, and return how long they wait before they start."""
-        small, takes_ns = size_bytes <= self._segment_bytes, copy_ns * copies
-        wait_ns = self._uplinks.reserve(source, size_bytes * copies, takes_ns, now_ns, small=small)
-        if not small and now_ns + wait_ns + takes_ns <= self._paths.end_ns:
-            self._uplinks.count_waits(source, copies, wait_ns + takes_ns)
-        return wait_ns
 
     def _shortcuts_until_ns(self, source: int, large: bool, now_ns: int) -> float:
         """Return until when the messages of `source` need no `Path`, because nothing disturbs its connections.
@@ -149,13 +146,15 @@ class TransportChannel(Channel):
         if loss.any():
             return None
         own_ns_per_byte, rates = self.rates.of(source, now_ns)
-        self._reserve(source, len(targets), size_bytes, own_ns_per_byte * size_bytes, now_ns)
+        takes_ns = own_ns_per_byte * size_bytes * len(targets)
+        wait_ns = self._uplinks.reserve(source, size_bytes * len(targets), takes_ns, now_ns, small=False)
         one_way_ns, ns_per_byte = ideal_ns - now_ns, rates.take(targets)
         slower_ns = np.maximum(ns_per_byte, own_ns_per_byte * len(targets))
         sent = WarmBroadcast(targets, size_bytes, now_ns, start_ns, one_way_ns, round_trip_ns, slower_ns)
         arrival_ns, idle_ns = self._warm.send(source, sent), one_way_ns + size_bytes * ns_per_byte
         delay_ns, counted = np.maximum(arrival_ns - now_ns, idle_ns), arrival_ns <= paths.end_ns
         self._connections.counters.count_large(delay_ns[counted], idle_ns[counted])
+        self._uplinks.count_waits(source, self.parcel, int(counted.sum()), wait_ns + takes_ns)
         rounded_ns = np.where(counted, np.rint(delay_ns), np.ceil(np.minimum(delay_ns, AFTER_ANY_RUN_NS)))
         return rounded_ns.astype(np.int64) + now_ns
 
@@ -200,9 +199,13 @@ class TransportChannel(Channel):
             connections.counters.take_counts(connection)
         if connection.stalls:
             connections.take_stalls(source, target, connection)
+        if connection.unsent_bytes:
+            self._uplinks.count_unsent(source, min(size_bytes, connection.unsent_bytes))
         if arrival_ns == math.inf:
+            self._uplinks.count_unsent(source, size_bytes)
             return int(connections.why_lost(source, target, now_ns))
         if crashes and self._is_reset(source, target, now_ns, arrival_ns, path):
+            self._uplinks.count_unsent(source, size_bytes)
             return int(Drop.RESET)
         held = connections.joins_backlog(source, target, ideal_ns, arrival_ns)
         return self._due_ns(large, now_ns, arrival_ns, idle_ns, held)
@@ -241,7 +244,7 @@ class TransportChannel(Channel):
         own_ns_per_byte, ns_per_byte = self.rates.of(source, now_ns)
         ns_per_byte = ns_per_byte.take(targets)
         copy_ns = own_ns_per_byte * size_bytes
-        wait_ns = self._reserve(source, len(targets), size_bytes, copy_ns, now_ns)
+        wait_ns = self._uplinks.reserve(source, size_bytes * len(targets), copy_ns * len(targets), now_ns, small=True)
         waits_ns = wait_ns + np.arange(len(targets)) * copy_ns
         paths.count_affected(source, targets, now_ns)
         added_ns, round_trip_ns, loss = paths.to_many(source, targets, now_ns)

@@ -47,8 +47,10 @@ class SharedUplinks(Uplinks):
     - An uplink with flows has an alarm, which is due no later than the first of them is done.
     """
 
-    def __init__(self, members: int, clock: VirtualClock) -> None:
-        super().__init__(members)
+    def __init__(
+        self, members: int, clock: VirtualClock, is_block: Callable[[object], bool] = lambda parcel: True
+    ) -> None:
+        super().__init__(members, is_block)
         self._clock = clock
         self._uplinks = [_Uplink() for _ in range(members)]
         self._serials = count()

@@ -207,7 +207,8 @@ class StreamTransport(Forwarding):
             # A later route may be shorter, but the lower bounds know only the route at the time of sending.
             message.due_ns = max(message.due_ns, message.handed_ns + message.idle_ns)
             if message.size_bytes > connection.rules.segment_bytes:
-                self._connections.uplinks.count_waits(stream.source, 1, stream.uplink_ns - message.earlier_uplink_ns)
+                wait_ns = stream.uplink_ns - message.earlier_uplink_ns
+                self._connections.uplinks.count_waits(stream.source, message.parcel, 1, wait_ns)
         if message.left_ns > now_ns:
             self._clock.at(whole_ns(message.left_ns), self._leave_later, (stream, message))
         else:

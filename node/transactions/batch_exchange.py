@@ -14,7 +14,7 @@ Rules of this file:
 - A missing batch is requested at once. Its holders take turns as `consensus/fetcher.py` says.
 - A timeout is no sign of a loss, because the answers may still wait for the holder's uplink. So a holder cuts its
   answer to a repeated request short. The rest is requested only if that answer brings a batch that is still missing.
-- Unlike in that program, an author with a shared uplink queues no second copy behind one that is on its way. The
+- Unlike in that program, an author with a shared uplink sends no second copy of a batch that is on its way. The
   lagging connection gets only an equal share, so it would fall further behind, and cause ever more requests.
 - An author reminds peers that have not acknowledged a batch within the timeout, so the last batch is not lost either.
 - A crash loses the messages that wait for batches. Transactions and stored batches are durable.
@@ -177,7 +177,7 @@ class BatchExchange(Intake):
         rng: random.Random,
         connections: Connections | None = None,
     ) -> None:
-        """Pass `connections` if an author's answers queue behind its batches, at a shared uplink."""
+        """Pass `connections` if authors send their batches directly to each peer, through shared uplinks."""
         super().__init__(lanes, hosts, clock, trace, share_interval_ns=None, retry_timeout_ns=timeout_ns)
         self._connections = connections
         if connections is not None:

@@ -255,9 +255,9 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     busiest_uplink: BusyUplink | None = None
     """The host of `uplink_utilisation`."""
     uplink_wait_ms: Annotated[UplinkWait | None, Unit("ms")] = None
-    """Time for which a copy of a block, or of another message of several packets, waited for its sender's uplink or
-    was being sent by it. It covers all hosts that have one, so it also shows senders that take turns. Waits for TCP's
-    window do not count, nor do copies that had not left at the end."""
+    """Time for which a copy of a block or batch of several packets waited for its sender's uplink, or was being sent by
+    it. It covers all hosts whose uplink is no faster than their dish, so it also shows senders that take
+    turns. Waits for TCP's window do not count, nor do copies that had not left at the end."""
     busiest_lasers_share: Annotated[float | None, AtMost(1.0)] = None
     """Share of all bytes on inter-satellite links that the busiest 10 % of these links carried; 0.1 for an even load.
     Each direction counts as a link, and idle links are included. Only if such links carried traffic."""
@@ -366,6 +366,8 @@ def with_uplink_load(
         return network
     shares = {host: use.sent_bytes[host] * 8e-9 / seconds / rates_gbps[host] for host in hosts}
     busiest = max(shares, key=shares.__getitem__)
+    # A host that was busy for longer than its share has waited for a slower dish or route.
+    hosts = [host for host in hosts if use.busy_ns[host] <= 1.001e9 * seconds * shares[host]]
     waits = None
     if copies := sum(use.copies[host] for host in hosts):
         mean_ns = sum_in_order([use.waited_ns[host] for host in hosts]) / copies

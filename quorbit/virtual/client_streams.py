@@ -46,8 +46,7 @@ def build_intake(
     rules, config = setup.submissions, setup.config
     assert rules is not None, "lanes exist only with clients or batches"
     if isinstance(lanes, BatchedLanes) and rules.batches is not None:
-        messaging, has_one_lane = setup.messaging, setup.scenario.network.transport.lanes == "one"
-        answers_follow_batches = messaging.shares_uplinks and has_one_lane and not messaging.dissemination.relayed
+        is_sent_directly = not setup.messaging.dissemination.relayed
         exchange = BatchExchange(
             lanes,
             hosts,
@@ -57,7 +56,7 @@ def build_intake(
             committee=setup.committee,
             timeout_ns=rules.patience_ns,
             rng=python_random(config.seed, "batches"),
-            connections=connections if answers_follow_batches else None,
+            connections=connections if setup.messaging.shares_uplinks and is_sent_directly else None,
         )
         if rate := config.transactions_per_s:
             source = config.mempool(setup.facts)

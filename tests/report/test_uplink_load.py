@@ -66,9 +66,37 @@ def test_a_slow_laser_does_not_make_the_uplink_busy(model):
     if model == "full":
         assert "uplink" not in summary_of(result)
         assert not has_link_bars(result)
+    else:
+        assert result.network.uplink_wait_ms is None
 
 
 @pytest.mark.validate
 def test_a_run_without_uplinks_has_none_of_the_keys():
     result = run('committee=[{on="orbit", count=4}]', "network.terrestrial_rate_of=connection")
     assert not [key for key in result.to_dict()["network"] if "uplink" in key]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("model", ["full", "latency"])
+def test_large_certificates_are_no_blocks(model):
+    simplex = 'consensus={protocol="simplex", delta_ms=5000}', "committee.0.uplink_mbps=40", "committee.0.count=31"
+    network = run(*simplex, "duration_s=2", f"network.model={model}").network
+    assert sum(kind.bytes / kind.messages > 1448 for kind in network.by_kind.values()) > 1
+    assert network.uplink_wait_ms.mean == pytest.approx(30 * 200 / 5, rel=0.05)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("model", ["full", "latency"])
+@pytest.mark.parametrize(
+    "setting",
+    [
+        'fault=[{kind="partition", target="replica/1", window_s=[0.5]}]',
+        'fault=[{kind="crash", target="replica/1", window_s=[1.02]}]',
+        "network.transport.buffer_mb=0.004",
+    ],
+    ids=["cut", "crash", "window"],
+)
+def test_what_never_leaves_is_no_load(model, setting):
+    network = run(setting, "duration_s=2", f"network.model={model}").network
+    assert network.uplink_utilisation < 0.15, "the whole block would be 0.3"
+    assert network.uplink_wait_ms is None
