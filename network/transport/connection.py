@@ -401,11 +401,12 @@ class Connection:
         full = min(self.control.window, self.rules.buffer_segments) - self._in_flight < 1
         return self._flights[0] if full else None
 
-    def step(self) -> Flight | None:
+    def step(self, *, merged: bool = False) -> Flight | None:
         """Send the next group of segments of the current message, and return that group.
 
         Returns None if the sender must wait because the window is full or the path is down. The connection's own time,
-        `self.clock_ns`, then advances to the end of the wait.
+        `self.clock_ns`, then advances to the end of the wait. With `merged`, the message's remaining flights become one,
+        if the connection is in a slow start without loss or pacing.
         """
         control, rules, start_ns = self.control, self.rules, self.clock_ns
         if control.measures_rate:
@@ -423,8 +424,11 @@ class Connection:
         if path.loss >= 1:
             self._time_out(min(self.unsent_bytes, room * rules.segment_bytes))
             return None
-        segments = min(room, -(-self.unsent_bytes // rules.segment_bytes))
-        segments, pacing_ns = control.pace(segments, path.round_trip_ns, start_ns > self._busy_from_ns)
+        segments = -(-self.unsent_bytes // rules.segment_bytes)
+        if merged and self._slow_start_carries(segments):
+            pacing_ns = (math.ceil(segments / room).bit_length() - 1) * path.round_trip_ns  # while the window doubles
+        else:
+            segments, pacing_ns = control.pace(min(room, segments), path.round_trip_ns, start_ns > self._busy_from_ns)
         size_bytes = min(self.unsent_bytes, segments * rules.segment_bytes)
         self.unsent_bytes -= size_bytes
         self.clock_ns = end_ns = start_ns + max(size_bytes * path.ns_per_byte, pacing_ns)
@@ -449,6 +453,11 @@ class Connection:
         if path.loss:
             self._lose(flight)
         return flight
+
+    def _slow_start_carries(self, segments: int) -> bool:
+        """Return True if the window would double for each flight of these segments, and the send buffer holds them."""
+        is_undisturbed = self.rules.sends_at_once and self.control.threshold == math.inf and not self.path.loss
+        return is_undisturbed and not self._in_flight and segments <= self.rules.buffer_segments
 
     def postpone(self, flight: Flight | None, left_ns: int) -> None:
         """Note that the latest `flight`, or a message that needed none, has left a shared uplink only at `left_ns`."""

@@ -175,6 +175,7 @@ class Departures:
             end_ns, repaired_ns, path = float(now_ns), 0.0, message.path
         else:
             end_ns, repaired_ns, path = flight.end_ns, flight.repaired_ns, connection.path
+            message.is_held_by_uplink = departure.on_piece is None and now_ns >= flight.first_ack_ns
         # Every flight comes through here, and comparisons are several times faster than `max`.
         if end_ns > stream.left_ns:
             stream.left_ns = end_ns

@@ -188,7 +188,7 @@ class StreamTransport(Forwarding):
                 self._begin(stream, message)
             elif stream.unconfirmed and connection.awaited in stream.unconfirmed:
                 return
-            elif (flight := connection.step()) is not None:
+            elif (flight := connection.step(merged=message.is_held_by_uplink)) is not None:
                 self._enter_data(stream, message, flight)
             if connection.retransmitted_bytes or connection.restarted_messages:
                 self._connections.counters.take_counts(connection)

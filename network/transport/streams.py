@@ -28,6 +28,8 @@ class Copy:
     takes_share: bool = False
     links_ns: float | None = None
     """What the links add to the delay of a light message, which crosses them in one step; None for one in bursts."""
+    is_held_by_uplink: bool = False
+    """True if a light message's last flight took over a round trip to leave. Larger ones would follow without a gap."""
     filling_bytes: int = 0
     """The bytes that have filled up the previous packet, and that the first flight takes through the uplink."""
     earlier_uplink_ns: int = 0
