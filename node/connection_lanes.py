@@ -35,7 +35,7 @@ def carries_block(parcel: object) -> bool:
     """Return True if `parcel` is, or wraps, a block or one of the batches that blocks refer to."""
     content = _content_of(parcel)
     if isinstance(content, Envelope):
-        return bool(content.message.payload_bytes) or content.message.proposes() is not None
+        return content.message.proposes() is not None or bool(content.message.payload_bytes)
     return content is not None
 
 

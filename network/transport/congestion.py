@@ -151,7 +151,8 @@ class Reno:
     def _slow_start(self, segments: int) -> None:
         # A window that no data waited for stops at twice what was in flight (Linux, tcp_is_cwnd_limited).
         most = math.inf if self._limited else 2 * self._peak
-        self.window = max(self.window, min(self.window + segments, most, self.threshold))
+        if self.window < most:
+            self.window = max(self.window, min(self.window + segments, most, self.threshold))
 
     def _avoid_congestion(self, flight: Flight, round_trip_ns: float) -> None:
         self.window += flight.segments / self.window

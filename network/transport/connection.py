@@ -398,15 +398,15 @@ class Connection:
 
         None if the sender can send now, because the congestion window and the send buffer both have room.
         """
-        full = min(self.control.window, self.rules.buffer_segments) - self._in_flight < 1
+        full = self.control.window - self._in_flight < 1 or self.rules.buffer_segments - self._in_flight < 1
         return self._flights[0] if full else None
 
     def step(self, *, merged: bool = False) -> Flight | None:
         """Send the next group of segments of the current message, and return that group.
 
         Returns None if the sender must wait because the window is full or the path is down. The connection's own time,
-        `self.clock_ns`, then advances to the end of the wait. With `merged`, the message's remaining flights become one,
-        if the connection is in a slow start without loss or pacing.
+        `self.clock_ns`, then advances to the end of the wait. With `merged`, the message's remaining flights become
+        one, if the connection is in a slow start without loss or pacing.
         """
         control, rules, start_ns = self.control, self.rules, self.clock_ns
         if control.measures_rate:
@@ -429,9 +429,12 @@ class Connection:
             pacing_ns = (math.ceil(segments / room).bit_length() - 1) * path.round_trip_ns  # while the window doubles
         else:
             segments, pacing_ns = control.pace(min(room, segments), path.round_trip_ns, start_ns > self._busy_from_ns)
-        size_bytes = min(self.unsent_bytes, segments * rules.segment_bytes)
+        size_bytes = segments * rules.segment_bytes
+        if size_bytes > self.unsent_bytes:
+            size_bytes = self.unsent_bytes
         self.unsent_bytes -= size_bytes
-        self.clock_ns = end_ns = start_ns + max(size_bytes * path.ns_per_byte, pacing_ns)
+        sending_ns = size_bytes * path.ns_per_byte
+        self.clock_ns = end_ns = start_ns + (pacing_ns if pacing_ns > sending_ns else sending_ns)
         if self._ack_clock_ns > start_ns:  # acknowledgements clock the sending of segments
             share = 1 if self.unsent_bytes else min(1, segments / control.window)
             end_ns = max(end_ns, start_ns + (self._ack_clock_ns - start_ns) * share)

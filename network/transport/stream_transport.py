@@ -89,6 +89,7 @@ class StreamTransport(Forwarding):
         own_ns_per_byte, rates = self._rates.of(source, now_ns)
         uplink_ns_per_byte = 0.0 if self._departures is None else own_ns_per_byte
         delays_ns = self._delays_ns(source, targets, size_bytes, now_ns)
+        accepted_ns = now_ns if now_ns > self._clock.now_ns else self._clock.now_ns
         for index, target in enumerate(targets):
             path = self._paths.between(source, target, now_ns, rates.item(target), delays_ns[index])
             message = Copy(source, parcel, actions[target], size_bytes, now_ns, path, uplink_ns_per_byte)
@@ -98,7 +99,10 @@ class StreamTransport(Forwarding):
             stream = self._stream(source, target, now_ns)
             stream.unfinished += 1
             self._on_queued(stream, message)
-            self._clock.at(max(now_ns, self._clock.now_ns), self._accept, (stream, message))
+            if message.links_ns is not None and stream.unfinished == 1 and accepted_ns == self._clock.now_ns:
+                self._accept((stream, message), accepted_ns)  # nothing is ahead of it, and it claims no links
+            else:
+                self._clock.at(accepted_ns, self._accept, (stream, message))
 
     def _split(
         self,
@@ -286,7 +290,8 @@ class StreamTransport(Forwarding):
 
     def _release(self, stream: Stream, message: Copy) -> None:
         self._finish(stream, message)
-        self._clock.at(max(whole_ns(message.due_ns), self._clock.now_ns), self._deliver, (stream.target, message))
+        due_ns = whole_ns(message.due_ns) if message.due_ns > self._clock.now_ns else self._clock.now_ns
+        self._clock.at(due_ns, self._deliver, (stream.target, message))
 
     def _deliver(self, delivery: tuple[int, Copy], now_ns: int) -> None:
         (target, message), connections = delivery, self._connections

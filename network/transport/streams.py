@@ -101,7 +101,8 @@ class BorrowedConnections:
         if stream.target not in streams:
             self._channel.lend(stream.source, stream.target, now_ns)
         streams[stream.target] = stream
-        stream.delivered_ns = max(stream.delivered_ns, stream.connection.delivered_ns)
+        if stream.connection.delivered_ns > stream.delivered_ns:
+            stream.delivered_ns = stream.connection.delivered_ns
 
     def give_back(self, stream: Stream) -> bool:
         """Let the channel send on the connection again. Returns False if a new connection has replaced it."""
