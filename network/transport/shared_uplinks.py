@@ -68,7 +68,10 @@ class SharedUplinks(Uplinks):
         return self._idle_from_ns[source]
 
     def reserve(self, source: int, size_bytes: int, takes_ns: float, now_ns: int, *, small: bool) -> float:
-        self._add_work(source, takes_ns).at_ns += takes_ns
+        if now_ns > self._clock.now_ns:  # a busy replica sends ahead of the clock
+            self._clock.at(now_ns, self._pause_flows, (source, takes_ns))
+        else:
+            self._pause_flows((source, takes_ns), now_ns)
         return super().reserve(source, size_bytes, takes_ns, now_ns, small=small)
 
     def serve(
@@ -103,6 +106,10 @@ class SharedUplinks(Uplinks):
             for uplink in self._uplinks
             for done_ns, _, flow, _ in uplink.flows
         }
+
+    def _pause_flows(self, reserved: tuple[int, float], now_ns: int) -> None:
+        source, takes_ns = reserved
+        self._add_work(source, takes_ns).at_ns += takes_ns
 
     def _add_work(self, source: int, takes_ns: float) -> _Uplink:
         uplink, now_ns, idle_from_ns = self._uplinks[source], self._clock.now_ns, self._idle_from_ns[source]

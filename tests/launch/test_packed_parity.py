@@ -57,6 +57,12 @@ CASES = {
 QUICK = {"small mempools, slow hashing and a crash", "pull gossip with clients and a crash"}
 
 
+@pytest.fixture
+def fixed_shares(monkeypatch):
+    """Give virtual time the rule for uplinks that nodes in real time have."""
+    monkeypatch.setattr("quorbit.world.messaging_rules.has_own_uplinks", lambda world: False)
+
+
 def scenario(network=None, **tables):
     return make_scenario(
         {
@@ -89,7 +95,7 @@ async def test_packed_replicas_give_the_results_of_virtual_time(case):
 
 
 @pytest.mark.validate
-async def test_cardano_gives_the_results_of_virtual_time():
+async def test_cardano_gives_the_results_of_virtual_time(fixed_shares):
     made = make_scenario({"chain": "cardano", "duration_blocks": 15}, ["committee.count=6", "network.gossip.peers=3"])
     real, ideal = InstantNodes(made, GROUPS).run(), simulate(made)
     assert real.ok
@@ -99,13 +105,23 @@ async def test_cardano_gives_the_results_of_virtual_time():
 
 @pytest.mark.validate
 @pytest.mark.parametrize("kind", ["crash", "partition"])
-async def test_replaced_peers_and_their_tips_give_the_results_of_virtual_time(kind):
+async def test_replaced_peers_and_their_tips_give_the_results_of_virtual_time(kind, fixed_shares):
     fault = {"kind": kind, "target": ["replica/1", "replica/2"], "window_s": [20.5, 150.5]}
     tables = {"chain": "cardano", "duration_blocks": 20, "fault": [fault]}
     made = make_scenario(tables, ["committee.count=6", "network.gossip.peers=3"])
     real, ideal = InstantNodes(made, GROUPS).run(), simulate(made)
     assert real.network.by_kind["peertip"].messages == ideal.network.by_kind["peertip"].messages > 0
     assert (real.consensus, real.propagation) == (ideal.consensus, ideal.propagation)
+
+
+@pytest.mark.validate
+async def test_a_block_that_is_arriving_is_not_requested_again(fixed_shares):
+    slow = ["committee.count=6", "committee.uplink_mbps=0.06", "network.gossip.retry_ms=1000"]
+    made = make_scenario({"chain": "cardano", "duration_blocks": 5}, slow)
+    real, ideal = InstantNodes(made, GROUPS).run(), simulate(made)
+    assert real.propagation.pooled_ms.p50 > 4000
+    assert real.network.gossip.duplicates == 0
+    assert real.propagation == ideal.propagation
 
 
 @pytest.mark.validate
