@@ -41,11 +41,11 @@ def setup_for(*settings):
 class Run:
     """Host 0 sends each of `sends`, which are (ms, target, bytes). `left_ms` has their arrivals, less the delay."""
 
-    def __init__(self, model, sends, *settings, until_ms=30_000):
+    def __init__(self, model, sends, *settings, until_ms=30_000, shared=True):
         setup, clock = setup_for(f"network.model={model}", *settings), VirtualClock()
         conditions, delays = setup.config.conditions, setup.world.all_delays
         self.left_ms, self.due_ns, self.lost, self.meter = {}, {}, {}, Meter(4)
-        stack = channels(conditions, delays, setup.config.rng, SharedUplinks(4, clock))
+        stack = channels(conditions, delays, setup.config.rng, SharedUplinks(4, clock) if shared else None)
         direct = partial(Direct, clock, meter=self.meter)
         parts = clock, stack.channel, direct, random.Random(1), self.meter, self.note_loss, stack.connections
         delivery = setup.world.network.delivery(DeliveryParts(*parts, host_limits=conditions.host_limits))
@@ -188,3 +188,21 @@ def test_links_that_are_faster_than_the_uplink_drop_nothing():
 def test_a_loss_that_begins_during_a_flight_hits_its_rest(model):
     loss = 'fault=[{kind="loss", target="replica/1", window_s=[0.5, 9], rate=0.99}]'
     assert Run(model, [(0, 1, 1000 * KB)], loss).left_ms[0] > 9000
+
+
+@each_model
+def test_single_packets_leave_one_after_another(model):
+    run = Run(model, [(0, target, KB) for target in (1, 2, 3)])
+    assert run.left_ms == pytest.approx({0: 1, 1: 2, 2: 3}, abs=0.01)
+
+
+@each_model
+def test_a_short_copy_does_not_wait_for_all_of_a_longer_one(model):
+    assert Run(model, [(0, 1, 20 * KB), (0, 2, 3 * KB)]).left_ms == near({0: 23, 1: 6})
+
+
+@pytest.mark.parametrize("shared", [True, False], ids=["shared", "simpler rule"])
+def test_a_tiny_quic_message_stays_behind_a_block_that_the_links_delay(shared):
+    settings = "network.transport.kind=quic", "network.terrestrial_rate_gbps=1"
+    run = Run("full", [(0, 2, 100 * KB), (0, 1, 100 * KB), (1, 1, 10)], *settings, shared=shared)
+    assert list(run.left_ms)[-1] == 2
