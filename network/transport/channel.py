@@ -177,6 +177,7 @@ class TransportChannel(Channel):
         connections = self._connections
         crashes = source in connections.crashes_ns or target in connections.crashes_ns
         if crashes and connections.is_down(target, now_ns):
+            self._uplinks.count_unsent(source, size_bytes)
             due_ns = now_ns + round(path.delay_ns)
             return int(Drop.RESET) if connections.restarts_between(target, now_ns, due_ns) else due_ns
         connection = connections.between(source, target, now_ns)
@@ -205,7 +206,9 @@ class TransportChannel(Channel):
             self._uplinks.count_unsent(source, size_bytes)
             return int(connections.why_lost(source, target, now_ns))
         if crashes and self._is_reset(source, target, now_ns, arrival_ns, path):
-            self._uplinks.count_unsent(source, size_bytes)
+            crash_ns = min(connections.next_crash_ns(source, now_ns), connections.next_crash_ns(target, now_ns))
+            unsent_share = (arrival_ns - crash_ns) / max(1.0, arrival_ns - now_ns - wait_ns)
+            self._uplinks.count_unsent(source, size_bytes * min(1.0, unsent_share))
             return int(Drop.RESET)
         held = connections.joins_backlog(source, target, ideal_ns, arrival_ns)
         return self._due_ns(large, now_ns, arrival_ns, idle_ns, held)

@@ -474,12 +474,14 @@ class Connection:
             self.sent_ns = self._flight_sent_ns = flight.end_ns = left_ns
 
     def cut_short(self, flight: Flight, unsent_bytes: int, now_ns: int) -> None:
-        """Take back the last `unsent_bytes` of the latest `flight`, so that `step` sends them on a worse path."""
+        """Take back the last `unsent_bytes` of the latest `flight`, so that `step` sends them on the new path."""
         segments = max(0, flight.size_bytes - unsent_bytes) // self.rules.segment_bytes
         sent_bytes = segments * self.rules.segment_bytes
         self.unsent_bytes += flight.size_bytes - sent_bytes
         self._in_flight -= flight.segments - segments
-        flight.segments, flight.size_bytes, flight.first_lost = segments, sent_bytes, 0
+        flight.segments, flight.size_bytes = segments, sent_bytes
+        if flight.first_lost > segments:
+            flight.first_lost = 0
         flight.last_ack_ns = now_ns + self.path.round_trip_ns
         self.clock_ns = self.sent_ns = self._flight_sent_ns = flight.repaired_ns = flight.end_ns = now_ns
         if not segments:

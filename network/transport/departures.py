@@ -22,6 +22,8 @@ from quorbit.network.transport.uplinks import Rates
 
 BRIEF_SHARE: Final = 0.03
 """The order of copies hardly matters if an idle uplink sends them all within this share of their median delay."""
+IGNORED_DELAY_CHANGE: Final = 0.1
+"""A flight keeps its plan while its round trip changes by less than this share, as it does whenever satellites move."""
 
 
 @dataclass(eq=False, slots=True)
@@ -57,7 +59,7 @@ class Departures:
         meter: Meter | None,
         resume: Callable[[Stream, int], None],
     ) -> None:
-        """`resume(stream, now_ns)` is called when a departure has ended, or a cut or a crash has interrupted it."""
+        """`resume(stream, now_ns)` is called when a departure has ended, or has been interrupted."""
         self.uplinks = uplinks
         self._rates = rates
         self._clock = clock
@@ -67,7 +69,7 @@ class Departures:
         self._resume = resume
         self._current: dict[Stream, Departure] = {}
         self._checks_ns = {math.inf}
-        """The times at which `_interrupt_broken` will run."""
+        """The times at which `_check_all` will run."""
 
     def needs_share(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int, now_ns: int) -> bool:
         """Return False if a message on idle connections may reserve its time instead, so that its arrival is known."""
@@ -187,28 +189,29 @@ class Departures:
             message.due_ns = due_ns
         self._resume(stream, now_ns)
 
-    # Crashes and cuts
+    # Crashes and changes of path
 
     def _check_at(self, stream: Stream, path_ends_ns: float) -> None:
         at_ns = path_ends_ns if path_ends_ns < stream.reset_ns else stream.reset_ns
         if at_ns not in self._checks_ns:
             self._checks_ns.add(at_ns)
-            self._clock.at(max(whole_ns(at_ns), self._clock.now_ns), self._interrupt_broken, at_ns)
+            self._clock.at(max(whole_ns(at_ns), self._clock.now_ns), self._check_all, at_ns)
 
-    def _interrupt_broken(self, planned_ns: float, now_ns: int) -> None:
-        """End the departures that a crash, a cut or a new loss hits. Behind a narrow uplink, a flight lasts seconds."""
+    def _check_all(self, planned_ns: float, now_ns: int) -> None:
+        """End the departures that a crash or a change of path hits. Behind a narrow uplink, a flight lasts seconds."""
         self._checks_ns.remove(planned_ns)
         for stream, departure in list(self._current.items()):
             if now_ns >= stream.reset_ns:
                 self.cancel(stream)
                 self._resume(stream, now_ns)
             elif departure.flight is not None:
-                self._interrupt_if_lossier(departure, departure.flight, now_ns)
+                self._interrupt_if_changed(departure, departure.flight, now_ns)
 
-    def _interrupt_if_lossier(self, departure: Departure, flight: Flight, now_ns: int) -> None:
+    def _interrupt_if_changed(self, departure: Departure, flight: Flight, now_ns: int) -> None:
         connection = departure.stream.connection
         path = connection.path.at(now_ns)
-        if path.loss <= connection.path.loss:
+        is_as_long = math.isclose(path.round_trip_ns, connection.path.round_trip_ns, rel_tol=IGNORED_DELAY_CHANGE)
+        if path.loss <= connection.path.loss and is_as_long:
             self._check_at(departure.stream, path.until_ns)
             return
         self.cancel(departure.stream)

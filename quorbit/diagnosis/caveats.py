@@ -251,7 +251,7 @@ def _full_uplinks(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
             kind="full_uplinks",
             summary="uplinks are full, so a few hosts spread blocks faster than the real chain's many nodes would",
             detail=f"a block's copies for the peers of one host take {upload}",
-            remedy="expect the real chain to take up to several times as long, or use more hosts and more peers",
+            remedy="use more hosts and more peers, with which these uplinks can take several times as long",
         )
 
 

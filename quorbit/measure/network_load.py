@@ -256,8 +256,8 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     """The host of `uplink_utilisation`."""
     uplink_wait_ms: Annotated[UplinkWait | None, Unit("ms")] = None
     """Time for which a copy of a block or batch of several packets waited for its sender's uplink, or was being sent by
-    it. It covers all hosts whose uplink is no faster than their dish, so it also shows senders that take
-    turns. Waits for TCP's window do not count, nor do copies that had not left at the end."""
+    it. It covers all hosts, so it also shows senders that take turns, except those that wait for a slower dish or route
+    instead. Waits for TCP's window do not count, nor do copies that had not left at the end."""
     busiest_lasers_share: Annotated[float | None, AtMost(1.0)] = None
     """Share of all bytes on inter-satellite links that the busiest 10 % of these links carried; 0.1 for an even load.
     Each direction counts as a link, and idle links are included. Only if such links carried traffic."""

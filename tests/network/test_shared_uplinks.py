@@ -206,3 +206,12 @@ def test_a_tiny_quic_message_stays_behind_a_block_that_the_links_delay(shared):
     settings = "network.transport.kind=quic", "network.terrestrial_rate_gbps=1"
     run = Run("full", [(0, 2, 100 * KB), (0, 1, 100 * KB), (1, 1, 10)], *settings, shared=shared)
     assert list(run.left_ms)[-1] == 2
+
+
+@each_model
+@pytest.mark.parametrize("window", [10, 10_000], ids=["merged flights", "one flight"])
+def test_a_delay_that_begins_during_a_flight_hits_its_rest(model, window):
+    slow = 'fault=[{kind="slow", target="replica/1", window_s=[2], delay_ms=500}]'
+    sends, settings = [(1000, target, 600 * KB) for target in (1, 2)], f"network.transport.initial_window={window}"
+    plain, delayed = Run(model, sends, settings), Run(model, sends, settings, slow)
+    assert delayed.left_ms[0] - plain.left_ms[0] == pytest.approx(500, abs=50)

@@ -100,3 +100,13 @@ def test_what_never_leaves_is_no_load(model, setting):
     network = run(setting, "duration_s=2", f"network.model={model}").network
     assert network.uplink_utilisation < 0.15, "the whole block would be 0.3"
     assert network.uplink_wait_ms is None
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("model", ["full", "latency"])
+@pytest.mark.parametrize(("replica", "at_s", "busy_s"), [(1, 1.5, 0.5), (2, 0, 0.4)], ids=["sender", "receiver"])
+def test_what_leaves_despite_a_crash_is_load(model, replica, at_s, busy_s):
+    crash = f'fault=[{{kind="crash", target="replica/{replica}", window_s=[{at_s}]}}]'
+    assert run(crash, "duration_s=2", f"network.model={model}").network.uplink_utilisation == pytest.approx(
+        busy_s / 2, rel=0.1
+    )
