@@ -290,6 +290,7 @@ def test_fast_engines_under_faults(kind):
 @pytest.mark.validate
 @pytest.mark.seeded
 @pytest.mark.parametrize("kind", ["crash", "partition", "loss", "handovers"])
+@pytest.mark.ci_cases("partition")
 def test_batched_votes_behind_narrow_uplinks(kind):
     narrow = {"network.model": "full", "committee.0.uplink_mbps": 10, "workload.block_bytes": 10_000, "duration_s": 5}
     base = SHORTCUTS["votes in orbit"][0].changed(narrow | {"committee.0.count": 20})  # fewer get no arrays

@@ -63,6 +63,7 @@ def run(protocol, way, delta_ms=5000):
 
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("protocol", BUILT_IN)
+@pytest.mark.ci_covers("protocol", "way")
 def test_each_peer_gets_a_block_once(protocol, way):
     network, copies, _ = run(protocol, way)
     case, most = case_of(protocol, way, 5000), 1

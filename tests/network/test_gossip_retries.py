@@ -23,6 +23,8 @@ from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.transactions.client_intake import Batch
 from quorbit.world.build import build_world
 
+pytestmark = pytest.mark.validate
+
 S = 10**9
 TABLES = {
     "duration_s": 20,

@@ -18,6 +18,7 @@ from quorbit.network.model import DeliveryParts
 from quorbit.network.transport.shared_uplinks import SharedUplinks
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.world.build import build_world
+from tests.cases import validated
 
 MS, KB = 10**6, 1000
 TABLES = {
@@ -26,7 +27,7 @@ TABLES = {
     "committee": [{"on": "terrestrial", "cities": each, "uplink_mbps": 8} for each in ({"London": 1}, {"New York": 3})],
     "network": {"transport": {"kind": "tcp", "warm": True, "initial_window": 10_000}},
 }
-each_model = pytest.mark.parametrize("model", ["latency", "full", "links"])
+each_model = pytest.mark.parametrize("model", validated(["latency", "full", "links"]))
 
 
 def fault(kind, replica, window_s):
