@@ -38,7 +38,7 @@ class Departure:
     most_piece_bytes: int
     on_piece: Callable[[Departure, int], None] | None = None
     """Called when a piece begins, to put it on the links; None for a light message."""
-    left_bytes: int = 0
+    sent_bytes: int = 0
     piece_bytes: int = 0
     """The size of the piece that has a share now; 0 if the next one is not ready."""
     piece_begin_ns: int = 0
@@ -112,7 +112,7 @@ class Departures:
         for departure in self._current.values():
             if unsent_ns.get(departure, 0) > 0:
                 unsent_bytes = round(unsent_ns[departure] / departure.message.uplink_ns_per_byte)
-                self._meter_up_to(departure, departure.left_bytes + departure.piece_bytes - unsent_bytes)
+                self._meter_up_to(departure, departure.sent_bytes + departure.piece_bytes - unsent_bytes)
 
     def _begin_piece(self, departure: Departure, now_ns: int) -> None:
         stream, flight = departure.stream, departure.flight
@@ -120,11 +120,11 @@ class Departures:
         if flight is None:
             ready_ns = stream.connection.sent_ns
         else:
-            ready_ns = flight.start_ns + (flight.end_ns - flight.start_ns) * departure.left_bytes / departure.size_bytes
+            ready_ns = flight.start_ns + (flight.end_ns - flight.start_ns) * departure.sent_bytes / departure.size_bytes
         if ready_ns > now_ns:
             self._clock.at(whole_ns(ready_ns), self._go_on, departure)
             return
-        size_bytes = departure.size_bytes - departure.left_bytes
+        size_bytes = departure.size_bytes - departure.sent_bytes
         if size_bytes > departure.most_piece_bytes:
             size_bytes = departure.most_piece_bytes
         departure.piece_bytes, departure.piece_begin_ns = size_bytes, now_ns
@@ -146,7 +146,7 @@ class Departures:
         stream = departure.stream
         if self._current.get(stream) is not departure:
             return
-        if departure.left_bytes < departure.size_bytes:
+        if departure.sent_bytes < departure.size_bytes:
             self._begin_piece(departure, now_ns)
             return
         del self._current[stream]
@@ -154,16 +154,16 @@ class Departures:
         self._end(departure, now_ns)
 
     def _count_piece(self, departure: Departure, now_ns: int) -> None:
-        departure.left_bytes += departure.piece_bytes
+        departure.sent_bytes += departure.piece_bytes
         departure.piece_bytes = 0
         departure.stream.uplink_ns += now_ns - departure.piece_begin_ns
-        self._meter_up_to(departure, departure.left_bytes)
+        self._meter_up_to(departure, departure.sent_bytes)
 
-    def _meter_up_to(self, departure: Departure, left_bytes: int) -> None:
+    def _meter_up_to(self, departure: Departure, sent_bytes: int) -> None:
         if self._meter is None or departure.on_piece is not None:  # the links count bursts
             return
-        size_bytes, ns_per_byte = left_bytes - departure.metered_bytes, departure.message.uplink_ns_per_byte
-        departure.metered_bytes = left_bytes
+        size_bytes, ns_per_byte = sent_bytes - departure.metered_bytes, departure.message.uplink_ns_per_byte
+        departure.metered_bytes = sent_bytes
         departure.metered_until_ns += size_bytes * ns_per_byte
         self._meter.send_steadily(departure.stream.source, size_bytes, ns_per_byte, departure.metered_until_ns)
         self._meter.came[departure.stream.target] += size_bytes
@@ -215,5 +215,5 @@ class Departures:
             self._check_at(departure.stream, path.until_ns)
             return
         self.cancel(departure.stream)
-        connection.cut_short(flight, departure.size_bytes - departure.left_bytes, now_ns)
+        connection.cut_short(flight, departure.size_bytes - departure.sent_bytes, now_ns)
         self._end(departure, now_ns)

@@ -32,7 +32,7 @@ def host_limits_of(world: World) -> HostLimits | None:
 
 
 def own_uplinks_gbps(world: World) -> list[float]:
-    """Return the rate that each host, and then each client, has wherever it is. It is inf if there is no limit."""
+    """Return the uplink rate of each host, and then of each client, regardless of its dish; inf if unlimited."""
     scenario, network = world.scenario, world.scenario.network
     tables = [scenario.committee[group] for group in world.groups]
     own_mbps = dict(enumerate(own_values(scenario, world.hosts[: len(tables)], tables, "uplink_mbps")))
