@@ -216,3 +216,13 @@ def test_a_delay_that_begins_during_a_flight_hits_its_rest(model, window):
     sends, settings = [(1000, target, 600 * KB) for target in (1, 2)], f"network.transport.initial_window={window}"
     plain, delayed = Run(model, sends, settings), Run(model, sends, settings, slow)
     assert delayed.left_ms[0] - plain.left_ms[0] == pytest.approx(500, abs=50)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("model", ["full", "links"])
+def test_a_fault_adds_its_delay_to_the_wait_for_a_link(model):
+    """The packets' headers make a link of the uplink's rate fall behind by 108 ms."""
+    sends, narrow = [(0, 1, 3000 * KB)], "network.terrestrial_rate_gbps=0.008"
+    slow = 'fault=[{kind="slow", target="replica/1", delay_ms=500}]'
+    assert Run(model, sends, narrow).left_ms[0] == near(3108)
+    assert Run(model, sends, narrow, slow).left_ms[0] == near(3608)
