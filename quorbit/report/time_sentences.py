@@ -6,13 +6,10 @@ import math
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-import numpy as np
-
 from quorbit.consensus.pace import USUAL_NAMES
-from quorbit.measure.running_chain import final_after
-from quorbit.measure.statistics import MS, percentile
 from quorbit.report.line import Line
 from quorbit.report.number_format import counted, describe_pace, format_percent, time_text
+from quorbit.result.median_bound import median_bound_ms
 from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.scenario.quantities import in_short
@@ -168,7 +165,7 @@ def _compare_with_bound(result: Result, finality_ms: Summary) -> str:
         if finality_ms.p50 < bound.finality_ms:
             return f", below its lower bound of {time_text(bound.finality_ms)}: this cannot be right"
         return "; some blocks were faster than their lower bound: this cannot be right"
-    bound_ms = _median_bound_ms(result)
+    bound_ms = median_bound_ms(result)
     if not bound_ms:
         return ""
     ratio = finality_ms.p50 / bound_ms
@@ -182,17 +179,6 @@ def _compare_with_bound(result: Result, finality_ms: Summary) -> str:
     distance = f"{100 * (ratio - 1):.0f} % above" if ratio < 1.995 else f"{three_digits(ratio)} times"
     value = "" if time_text(bound_ms) == time_text(finality_ms.p50) else f" of {time_text(bound_ms)}"
     return f", {distance} its lower bound{value}{network}"
-
-
-def _median_bound_ms(result: Result) -> float | None:
-    """Return the median lower bound of the blocks that the median finality counts, if most of them have one."""
-    bounds_ns = result.blocks["bound_ns"].to_numpy().astype(np.float64)
-    bounds_ns = bounds_ns[final_after(result.blocks, result.counts_from_s)]
-    if np.isnan(bounds_ns).all():  # with random delays, there is one estimate for all blocks
-        return result.bound.median_ms or result.bound.finality_ms
-    # A block without a route has no bound, and counts as the slowest.
-    median_ns = percentile(np.sort(bounds_ns), 0.5)
-    return None if math.isnan(median_ns) else median_ns / MS
 
 
 def describe_timers(result: Result) -> Iterator[Line]:

@@ -23,7 +23,7 @@ from quorbit.diagnosis.caveats import as_notes
 from quorbit.diagnosis.cross_check import MEAN_DELAY, NOTABLE_RATIO, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.diagnosis.run_length import ENOUGH_BLOCKS, may_count_blocks
 from quorbit.diagnosis.timeout_advice import BlockTimes, has_short_timeouts
-from quorbit.measure.block_log import NOT_YET, BlockLog
+from quorbit.measure.block_log import BlockLog
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.result.build_result import block_metrics
@@ -33,7 +33,6 @@ from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.quantities import MAX_TIME_S
 from quorbit.virtual.reruns.cross_check_plan import (
     GIVEN_UP,
-    REPLICA_SHARES,
     TABLE_SAMPLES,
     CrossCheckPlan,
     Part,
@@ -44,13 +43,12 @@ from quorbit.virtual.reruns.cross_check_plan import (
     restarts_often,
     spent_events,
 )
-from quorbit.virtual.reruns.first_blocks import FirstBlocks, rerun_blocks
+from quorbit.virtual.reruns.first_blocks import FirstBlocks, block_times_ns, held_steady, rerun_blocks
 from quorbit.virtual.reruns.sample_blocks import sample_stale_rates
 from quorbit.world.build import World, build_world
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
-    from quorbit.scenario.models import Fault
 
 DELTA_FACTORS: Final = (1, 4, 16, 64)
 """The multiples of Δ that are tried, one after the other, while views time out under the fuller model."""
@@ -268,7 +266,7 @@ class _Reruns:
             proposed = len(block_log.blocks)
             if give_up(block_log) or proposed >= 4 * blocks:
                 return True
-            return proposed >= blocks and len(_block_times_ns(block_log, metric)) >= blocks
+            return proposed >= blocks and len(block_times_ns(block_log, metric)) >= blocks
 
         try:
             changed = changed_scenario(self._scenario, settings) if settings else self._scenario
@@ -280,7 +278,7 @@ class _Reruns:
         except Exception as error:  # whatever it is, it must not cost the user a finished run
             raise _SkippedError(f"the rerun failed with {type(error).__name__}") from None
         self.events_left -= run.events
-        times_ns = _block_times_ns(run.block_log, metric)
+        times_ns = block_times_ns(run.block_log, metric)
         if len(times_ns) >= blocks:
             return _Sample(settings, run, times_ns[blocks // 2 : blocks])
         if self.events_left < 0:
@@ -291,24 +289,7 @@ class _Reruns:
         """Apply the shortcuts, and give the scenario enough time for its blocks."""
         plan = self._plan
         block_s = 3 / blocks_per_s(plan.numbers) + SLOWEST * plan.numbers[plan.block_metric] / 1e3 / plan.width
-        duration_s = min(plan.blocks * block_s, MAX_TIME_S)
-        still = {"update_interval_s": math.inf, "reconfiguration_interval_s": math.inf}
-        return scenario.model_copy(
-            update={
-                "duration_s": duration_s,
-                "duration_blocks": None,
-                "network": scenario.network.model_copy(update=still),
-                "fault": tuple(self._steady(fault, duration_s) for fault in scenario.fault),
-            }
-        )
-
-    def _steady(self, fault: Fault, duration_s: float) -> Fault:
-        """Move a fault to the start of the rerun, or behind its end. It keeps its number, which seeds its draws."""
-        if fault.every_s is not None:
-            return fault
-        run_s = self._scenario.duration_s
-        covers_most = min(fault.end_s or run_s, run_s) - fault.begin_s > run_s / 2
-        return fault.model_copy(update={"window_s": (0.0,) if covers_most else (2 * duration_s,)})
+        return held_steady(scenario, min(plan.blocks * block_s, MAX_TIME_S), run_s=self._scenario.duration_s)
 
     def _longer_duration(self, other: _Sample) -> Iterator[str]:
         """Yield a setting if a slower chain would make so few blocks that its first ones decide the median."""
@@ -323,16 +304,3 @@ class _Reruns:
         else:
             step_s = 10 ** math.floor(math.log10(needed_s))
             yield f"duration_s={step_s * math.ceil(needed_s / step_s):.10g}"
-
-
-def _block_times_ns(block_log: BlockLog, metric: str) -> FloatArray:
-    """Return the finality or propagation time of each block that has one so far, in the order of their proposals."""
-    share, is_final = REPLICA_SHARES[metric]
-    times_ns = block_log.committed_ns if is_final else block_log.held_ns
-    done = times_ns != NOT_YET
-    live = 2 * done.sum(axis=0) >= done.sum(axis=0).max(initial=1)  # a miner that is cut off still has its own blocks
-    if not live.any():
-        return np.empty(0)
-    taken_ns = np.where(done, times_ns - block_log.proposed_ns[:, None], np.inf)[:, live]
-    reached_ns: FloatArray = np.sort(taken_ns)[:, math.ceil(share * live.sum()) - 1]
-    return reached_ns[np.isfinite(reached_ns)]

@@ -109,7 +109,7 @@ class CrossCheckPlan(msgspec.Struct, frozen=True, kw_only=True):
         return CrossCheck(skipped=self.skipped, too_costly=self.too_costly)
 
 
-class _Costs(NamedTuple):
+class RerunCosts(NamedTuple):
     start: float
     """The cost of building the network."""
     own_block: float
@@ -187,7 +187,7 @@ def plan_cross_check(
     if any(client.trace for client in scenario.client) or scenario.network.bookings:
         return CrossCheckPlan(skipped="a few blocks cannot stand for a trace of transactions or of passes")
     width = 1 if forks else max(1, round(numbers[metric] / 1e3 * blocks_per_s(numbers) / _PIPELINE))
-    costs = _estimate_costs(scenario, numbers, suspect=suspect)
+    costs = estimate_costs(scenario, numbers, suspect=suspect)
     choices = ([each for each in parts if each not in left_out] for left_out in ((), ("tuned",), ("tuned", "full")))
     affordable = next((each for each in choices if costs.total(width * LENGTHS[-1], each) <= allowed), [])
     wanted = TABLE_SAMPLES * _count_predicted_tables(scenario, numbers)
@@ -253,7 +253,7 @@ def _hosts(scenario: Scenario) -> int:
     return sum(table.count or len(scenario.ground_station) for table in scenario.committee)
 
 
-def _estimate_costs(scenario: Scenario, numbers: Mapping[str, float], *, suspect: bool) -> _Costs:
+def estimate_costs(scenario: Scenario, numbers: Mapping[str, float], *, suspect: bool) -> RerunCosts:
     """Estimate what reruns cost. A run that is not `suspect` must not get slow, so no message counts as light there."""
     satellites = sum(map(Places(scenario).satellites, scenario.shell))
     delivery = _DELIVERY if command_of(scenario.consensus.protocol) is None else _PROGRAM_DELIVERY
@@ -272,4 +272,4 @@ def _estimate_costs(scenario: Scenario, numbers: Mapping[str, float], *, suspect
         full = bursts + _LIGHT_MESSAGE * deliveries / blocks
     own = full if has_shortcuts(scenario) else exact if has_queues(scenario) else handlers
     full_parts: list[Part] = ["full", "tuned"] if scenario.network.transport.kind == "none" else ["full"]
-    return _Costs(satellites * (_SATELLITE + _ROUTE_PER_SATELLITE * _hosts(scenario)), own, full, full_parts)
+    return RerunCosts(satellites * (_SATELLITE + _ROUTE_PER_SATELLITE * _hosts(scenario)), own, full, full_parts)

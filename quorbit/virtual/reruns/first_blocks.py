@@ -4,18 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from math import inf
+from math import ceil, inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import numpy as np
+
+from quorbit.measure.block_log import NOT_YET
+from quorbit.network.arrays import FloatArray
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.event_loop import result_of, run_events
 from quorbit.virtual.leader_search import find_leaders
+from quorbit.virtual.reruns.cross_check_plan import REPLICA_SHARES
 
 if TYPE_CHECKING:
     from quorbit.measure.block_log import BlockLog
     from quorbit.result.build_result import EngineReport
     from quorbit.result.model import Result
+    from quorbit.scenario.models import Fault, Scenario
     from quorbit.world.build import World
 
 EVENTS_PER_CHECK: Final = 250
@@ -53,3 +59,40 @@ def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: 
         return machine.clock.scheduled > most_events or enough(machine.watch.block_log)
 
     return FirstBlocks(machine, run_events(machine, None, is_over, HANDLER_TIMEOUT_S, None, EVENTS_PER_CHECK))
+
+
+def held_steady(scenario: Scenario, duration_s: float, *, run_s: float) -> Scenario:
+    """Return a scenario of `duration_s` whose satellites stand still, and whose faults neither begin nor end.
+
+    Only faults that repeat, or that cover most of the first `run_s`, are active.
+    """
+    still = {"update_interval_s": inf, "reconfiguration_interval_s": inf}
+    return scenario.model_copy(
+        update={
+            "duration_s": duration_s,
+            "duration_blocks": None,
+            "network": scenario.network.model_copy(update=still),
+            "fault": tuple(_steady(fault, duration_s, run_s) for fault in scenario.fault),
+        }
+    )
+
+
+def _steady(fault: Fault, duration_s: float, run_s: float) -> Fault:
+    """Move a fault to the start of the rerun, or behind its end. It keeps its number, which seeds its draws."""
+    if fault.every_s is not None:
+        return fault
+    covers_most = min(fault.end_s or run_s, run_s) - fault.begin_s > run_s / 2
+    return fault.model_copy(update={"window_s": (0.0,) if covers_most else (2 * duration_s,)})
+
+
+def block_times_ns(block_log: BlockLog, metric: str) -> FloatArray:
+    """Return the finality or propagation time of each block that has one so far, in the order of their proposals."""
+    share, is_final = REPLICA_SHARES[metric]
+    times_ns = block_log.committed_ns if is_final else block_log.held_ns
+    done = times_ns != NOT_YET
+    live = 2 * done.sum(axis=0) >= done.sum(axis=0).max(initial=1)  # a miner that is cut off still has its own blocks
+    if not live.any():
+        return np.empty(0)
+    taken_ns = np.where(done, times_ns - block_log.proposed_ns[:, None], np.inf)[:, live]
+    reached_ns: FloatArray = np.sort(taken_ns)[:, ceil(share * live.sum()) - 1]
+    return reached_ns[np.isfinite(reached_ns)]
