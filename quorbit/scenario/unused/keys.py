@@ -54,6 +54,13 @@ def unused_keys(scenario: Scenario, *, to_run: bool = True) -> dict[KeyPath, str
     return found
 
 
+def idle_keys(scenario: Scenario) -> set[KeyPath]:
+    """Return all keys of the scenario's tables that cannot act, whether the user wrote them or not."""
+    used = UsedParts(scenario, to_run=True)
+    keys = _keys_in(scenario, _Key((), is_default=False, conditions=()), lambda _: True)
+    return {key.path for key in keys if _failed_need(key, used) is not None}
+
+
 def unused_key_warnings(scenario: Scenario, *, to_run: bool = True) -> list[str]:
     """Return one warning for each reason why written keys have no effect."""
     by_reason: dict[str, list[KeyPath]] = {}

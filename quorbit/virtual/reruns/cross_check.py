@@ -34,6 +34,7 @@ from quorbit.scenario.quantities import MAX_TIME_S
 from quorbit.virtual.reruns.cross_check_plan import (
     GIVEN_UP,
     TABLE_SAMPLES,
+    TYPICAL_RATIO,
     CrossCheckPlan,
     Part,
     allowed_events,
@@ -44,6 +45,7 @@ from quorbit.virtual.reruns.cross_check_plan import (
     spent_events,
 )
 from quorbit.virtual.reruns.first_blocks import FirstBlocks, block_times_ns, held_steady, rerun_blocks
+from quorbit.virtual.reruns.limit_search import search_limit
 from quorbit.virtual.reruns.sample_blocks import sample_stale_rates
 from quorbit.world.build import World, build_world
 
@@ -52,8 +54,6 @@ if TYPE_CHECKING:
 
 DELTA_FACTORS: Final = (1, 4, 16, 64)
 """The multiples of Δ that are tried, one after the other, while views time out under the fuller model."""
-TYPICAL_RATIO: Final = 2.0
-"""The first blocks stand for a run only if their median is within this factor of the run's."""
 FEWEST_TYPICAL: Final = 3
 """A ratio of medians rests on at least this many blocks."""
 SLOWEST: Final = 100
@@ -97,7 +97,14 @@ class _Sample(NamedTuple):
 
 
 def with_cross_check(result: Result, *, forced: bool) -> Result:
-    """Return `result` with its cross-check, whose caveats replace the guessed ones. `forced` ignores the cost."""
+    """Return `result` with the effects of its simplifications, and with its limit. `forced` ignores the cost."""
+    limit = search_limit(result, forced=forced)
+    checked = _with_simplifications(result, forced=forced)
+    return checked if limit is None else msgspec.structs.replace(checked, limit=limit)
+
+
+def _with_simplifications(result: Result, *, forced: bool) -> Result:
+    """Return `result` with the reruns under fuller models, whose caveats replace the guessed ones."""
     numbers, engine = dict(flat_numbers(result.to_dict())), result.engine
     spent = spent_events(engine.deliveries, batched=engine.is_batched)
     is_sound = result.ok and not (result.partial or result.invalid or result.outcome.is_interrupted)

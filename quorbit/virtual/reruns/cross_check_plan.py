@@ -61,6 +61,8 @@ it takes a third of the copies of every second block."""
 LOSSY: Final = 0.1
 """From this many randomly lost segments per restarted message, loss limits the windows. Tuning then changes little, and
 the ratio of a few blocks is mostly noise."""
+TYPICAL_RATIO: Final = 2.0
+"""The first blocks stand for a run only if their median is within this factor of the run's."""
 GIVEN_UP: Final = "the reruns cost far more than estimated, and were given up; --cross-check finishes them"
 REPLICA_SHARES: Final = {FINALITY: (0.5, True), PROPAGATION_TO_50: (0.5, False), PROPAGATION_TO_90: (0.9, False)}
 """For each time of a block, the share of the replicas that it waits for, and whether they must have committed it."""
@@ -166,6 +168,12 @@ def too_costly(events: float) -> CrossCheckPlan:
     return CrossCheckPlan(skipped=reason, too_costly=True, events=events)
 
 
+def why_no_reruns(scenario: Scenario) -> str | None:
+    if any(client.trace for client in scenario.client) or scenario.network.bookings:
+        return "a few blocks cannot stand for a trace of transactions or of passes"
+    return None
+
+
 def blocks_per_s(numbers: Mapping[str, float]) -> float:
     return numbers["consensus.proposed_blocks"] / counted_s(numbers)
 
@@ -184,8 +192,8 @@ def plan_cross_check(
     forks, metric = load_scenario_protocol(scenario).facts.forks, block_metric_of(scenario)
     if not numbers.get(metric):
         return CrossCheckPlan(skipped="the run has no steady time to compare")
-    if any(client.trace for client in scenario.client) or scenario.network.bookings:
-        return CrossCheckPlan(skipped="a few blocks cannot stand for a trace of transactions or of passes")
+    if reason := why_no_reruns(scenario):
+        return CrossCheckPlan(skipped=reason)
     width = 1 if forks else max(1, round(numbers[metric] / 1e3 * blocks_per_s(numbers) / _PIPELINE))
     costs = estimate_costs(scenario, numbers, suspect=suspect)
     choices = ([each for each in parts if each not in left_out] for left_out in ((), ("tuned",), ("tuned", "full")))

@@ -1,0 +1,97 @@
+"""Repeats a run's first blocks without some of its limits, within a budget, and with the cross-check's shortcuts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import redirect_stdout
+from io import StringIO
+from math import inf
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import numpy as np
+
+from quorbit.consensus.pace import blocks_in_flight
+from quorbit.consensus.replica import Dag
+from quorbit.measure.statistics import MS
+from quorbit.scenario.limits import Changes, with_changes
+from quorbit.virtual.reruns.cross_check_plan import OVERRUN, SHORT_EVENTS, block_metric_of, estimate_costs, spent_events
+from quorbit.virtual.reruns.first_blocks import block_times_ns, held_steady, rerun_blocks
+from quorbit.world.build import build_world
+from quorbit.world.run_settings import Setup, protocol_parameters
+
+if TYPE_CHECKING:
+    from quorbit.measure.block_log import BlockLog
+    from quorbit.result.model import Result
+
+FEW_SECONDS: Final = 3 * SHORT_EVENTS
+"""The events that the reruns may cost after a cheaper run."""
+FEWEST_ROUNDS, MOST_ROUNDS = 4, 24
+"""The length of a rerun. A round is a block, or those that are made side by side, as in a DAG."""
+PATIENCE: Final = 2
+"""A rerun ends when it has proposed this multiple of the blocks that it should need."""
+
+
+class OverBudgetError(Exception):
+    """The budget does not allow a rerun."""
+
+
+class LiftedBlocks(NamedTuple):
+    finished: int
+    """The number of blocks that finished, up to the wanted one."""
+    median_ms: float
+
+
+class LiftedReruns:
+    """Reruns of equal length. Costs are estimated in events, so that the outcome is the same on every machine."""
+
+    def __init__(self, result: Result, setup: Setup, numbers: Mapping[str, float], count: int, *, forced: bool) -> None:
+        """Choose the length with which `count` reruns fit into the budget. `forced` lets them exceed it."""
+        self._result, self._world, self._forks = result, setup.world, setup.facts.forks
+        self.metric = block_metric_of(result.scenario)
+        self._costs = costs = estimate_costs(result.scenario, numbers, suspect=True)
+        budget = max(FEW_SECONDS, self._cost_of_run())
+        self._left = inf if forced else budget
+        self._events_left = OVERRUN * self._left
+        width = blocks_in_flight(setup.protocol, protocol_parameters(result.scenario, setup.protocol))
+        if isinstance(setup.facts.shape, Dag):
+            width = setup.committee.n
+        later = 0 if self._forks else setup.pace.finality_blocks - 1
+        affordable = (budget / count - costs.start) / max(1.0, width * costs.own_block) - later
+        rounds = int(np.clip(affordable, FEWEST_ROUNDS, MOST_ROUNDS))
+        self.blocks = width * rounds
+        self._proposals = width * (rounds + later)
+        self.cost_of_each = costs.start + min(self._proposals, len(result.blocks)) * costs.own_block
+
+    def _cost_of_run(self) -> float:
+        engine = self._result.engine
+        if self._forks and engine.is_batched:  # a rerun cannot use that engine
+            return self._costs.start + spent_events(engine.deliveries, batched=True)
+        return self._costs.start + len(self._result.blocks) * self._costs.own_block
+
+    def can_afford(self, count: int) -> bool:
+        """Return True if the last of `count` more reruns would begin within the budget."""
+        return (count - 1) * self.cost_of_each <= self._left and self._events_left > 0
+
+    def measure(self, changes: Changes) -> LiftedBlocks:
+        """Rerun the first blocks with `changes`. Raises `OverBudgetError`, and what `simulate` raises."""
+        if not self.can_afford(1):
+            raise OverBudgetError
+        run_s = self._result.engine.virtual_s
+        scenario = held_steady(with_changes(self._result.scenario, changes), run_s, run_s=run_s)
+        self._world = build_world(scenario, before=self._world, to_run=False, warn=False)
+        with redirect_stdout(StringIO()):  # the run itself has shown what a protocol prints
+            run = rerun_blocks(self._world, self._is_over, self._events_left)
+        self._left -= self.cost_of_each
+        self._events_left -= run.events
+        if self._events_left < 0:
+            raise OverBudgetError
+        times_ns = block_times_ns(run.block_log, self.metric)[: self.blocks]
+        # The first blocks of a BFT chain have no load yet, and meet idle links and processors.
+        counted_ns = times_ns if self._forks else times_ns[len(times_ns) // 2 :]
+        return LiftedBlocks(len(times_ns), float(np.median(counted_ns)) / MS if len(times_ns) else inf)
+
+    def _is_over(self, block_log: BlockLog) -> bool:
+        proposed = len(block_log.blocks)
+        if proposed > PATIENCE * self._proposals:
+            return True
+        return proposed >= self.blocks and len(block_times_ns(block_log, self.metric)) >= self.blocks

@@ -1,0 +1,73 @@
+"""Ranks a run's limits by what it has recorded. The ranking only saves reruns, and never names a limit."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from math import inf
+from typing import TYPE_CHECKING, Final
+
+from quorbit.measure.lead_in import counted_s
+from quorbit.network.transport.rules import TransportRules
+from quorbit.scenario import limits
+from quorbit.scenario.limits import Changes, find_lifts, list_values
+
+if TYPE_CHECKING:
+    from quorbit.scenario import Scenario
+    from quorbit.world.run_settings import Setup
+
+NEGLIGIBLE: Final = 0.03
+"""A limit is not tried below this suspicion. To be named, it must make a fifth of a block's time."""
+UNRECORDED: Final = 0.4
+"""The suspicion of a limit whose cost no counter shows."""
+
+
+def list_limits(setup: Setup) -> dict[str, Changes]:
+    """Return the changes that lift each limit on a block's time. Pacing is one only if later blocks make it final."""
+    lifts = find_lifts(setup.scenario, setup.protocol)
+    if setup.facts.forks or setup.pace.finality_blocks == 1:
+        lifts.pop(limits.PACING.name, None)
+    return lifts
+
+
+def rank_limits(setup: Setup, numbers: Mapping[str, float], time_ms: float) -> dict[str, Changes]:
+    """Return the limits that are worth a rerun, the likeliest first, for a run whose blocks took `time_ms`."""
+    lifts = list_limits(setup)
+    suspicions = _suspicions(setup, lifts, numbers, time_ms / 1e3)
+    ranked = sorted(lifts, key=lambda name: -suspicions[name])
+    return {name: lifts[name] for name in ranked if suspicions[name] >= NEGLIGIBLE}
+
+
+def _suspicions(
+    setup: Setup, lifts: Mapping[str, Changes], numbers: Mapping[str, float], time_s: float
+) -> dict[str, float]:
+    """Return a rough share of a block's time for each limit."""
+    network, blocks = setup.scenario.network, numbers["consensus.proposed_blocks"]
+    copies = blocks * max(1, setup.committee.n - 1)
+    # Between rare blocks all is idle, so a mean utilisation understates that during a block.
+    concentration = max(1.0, counted_s(numbers) / blocks / time_s)
+    in_series = 1 if setup.facts.forks else setup.pace.finality_blocks
+    hops = network.delays_per_broadcast
+
+    def get(key: str) -> float:
+        return numbers.get(key, 0.0)
+
+    uplink_wait = in_series * hops * get("network.uplink_wait_ms.mean") / 1e3 / time_s
+    sending_s = in_series * 8 * get("network.bytes") / blocks / _slowest_link_bps(setup.scenario, lifts)
+    link_use = concentration * get("network.most_utilised_link.utilisation")
+    lost = get("network.transport.retransmitted_bytes") / TransportRules().segment_bytes + get("network.drops.loss")
+    restarted = min(1.0, get("network.transport.restarted_messages") / copies)
+    return {
+        limits.LOSS.name: min(1.0, 3 * lost / copies),
+        limits.UPLINKS.name: max(uplink_wait, concentration * get("network.uplink_utilisation")),
+        limits.LINK_RATES.name: max(link_use, min(UNRECORDED, sending_s / time_s + network.isl_busy)),
+        limits.PROCESSORS.name: hops
+        * (concentration * get("compute.utilisation.max") + network.validation_us / 1e6 / time_s),
+        limits.SLOW_START.name: max(0.6 * restarted, 0.0 if network.transport.warm else UNRECORDED),
+        limits.RELAYING.name: UNRECORDED,
+        limits.PACING.name: (in_series - 1) * setup.pace.interval_s / time_s,
+    }
+
+
+def _slowest_link_bps(scenario: Scenario, lifts: Mapping[str, Changes]) -> float:
+    values, paths = list_values(scenario), lifts.get(limits.LINK_RATES.name, {})
+    return min((values[path] * (1e9 if str(path[-1]).endswith("_gbps") else 1e6) for path in paths), default=inf)
