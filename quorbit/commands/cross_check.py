@@ -25,9 +25,15 @@ def cross_checked(result: "Result", wanted: bool | None) -> "Result":
     except KeyboardInterrupt:  # the run itself is complete, and must not be lost
         print("the cross-check was stopped by Ctrl-C", file=sys.stderr)
         return result
-    if wanted and checked.cross_check is None:
-        adds = "adds TCP, queues or one antenna to satellite links without them"
-        warn([f"--cross-check has no effect: it only {adds}, and tunes TCP where slow start after idle may matter"])
-    elif wanted and checked.cross_check is not None and checked.cross_check.skipped:
-        warn([f"--cross-check: {checked.cross_check.skipped}"])
+    if wanted:
+        warn(_list_omissions(checked))
     return checked
+
+
+def _list_omissions(result: "Result") -> list[str]:
+    if parts := [each for each in (result.cross_check, result.limit) if each is not None]:
+        return [f"--cross-check: {reason}" for reason in dict.fromkeys(each.skipped for each in parts) if reason]
+    return [
+        "--cross-check has no effect: it only adds TCP, queues or one antenna to satellite links without them, tunes"
+        " TCP where slow start after idle may matter, and finds the limit of a run that is far above its lower bound"
+    ]

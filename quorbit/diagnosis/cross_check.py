@@ -77,7 +77,7 @@ class ScaledTime(ReportPart, frozen=True, kw_only=True):
     @property
     def prospect(self) -> str:
         """A clause such as "median finality would be about 1.1 s"."""
-        return f"{_MEDIANS.get(self.metric, self.metric)} would be about {self.estimate}"
+        return describe_prospect(self.metric, self.estimate_ms)
 
 
 class ScaledLoss(ReportPart, frozen=True, kw_only=True):
@@ -272,6 +272,10 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
         elif self.untested:
             remedy += f"; the cross-check found similar times, but could not compare {self.untested}"
         return msgspec.structs.replace(guess, remedy=remedy)
+
+
+def describe_prospect(metric: str, estimate_ms: float) -> str:
+    return f"{_MEDIANS.get(metric, metric)} would be about {_rounded(estimate_ms)}"
 
 
 def is_notable(ratio: float) -> bool:

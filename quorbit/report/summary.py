@@ -93,7 +93,7 @@ def summary_table(result: Result) -> Table:
 
 def _measurements(result: Result) -> Iterator[tuple[str, str]]:
     consensus = result.consensus
-    share, spread_ms = _shown_propagation(result)
+    share, spread_ms = shown_propagation(result)
     describe = _median_and_tail if result.scenario.real_chain is None else _median
     if result.running.finality_ms is not None:
         yield "Finality", describe(result.running.finality_ms) + describe_depth(result)
@@ -121,7 +121,7 @@ def _measurements(result: Result) -> Iterator[tuple[str, str]]:
     yield from value_rows(result)
 
 
-def _shown_propagation(result: Result) -> tuple[int, Summary | None]:
+def shown_propagation(result: Result) -> tuple[int, Summary | None]:
     """Return a percentage of the replicas, and the time to reach it. A preset's tail is too short to quote."""
     return (90, result.propagation.t90_ms) if result.scenario.real_chain is None else (50, result.propagation.t50_ms)
 

@@ -7,10 +7,12 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from quorbit.consensus.pace import USUAL_NAMES
+from quorbit.report.limit_sentences import named_limits
 from quorbit.report.line import Line
 from quorbit.report.number_format import counted, describe_pace, format_percent, time_text
 from quorbit.result.median_bound import median_bound_ms
 from quorbit.scenario.checks.timeline import needs_timeline
+from quorbit.scenario.limits import PACING
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.scenario.quantities import in_short
 from quorbit.scenario.shared_parameters import waits_for_transactions
@@ -183,6 +185,8 @@ def _compare_with_bound(result: Result, finality_ms: Summary) -> str:
 
 def describe_timers(result: Result) -> Iterator[Line]:
     """Say so if timers make most of a block's time to finality, or of a client's wait."""
+    if PACING in named_limits(result) and not result.consensus.view_changes:  # the limit's line says it
+        return
     if result.timers is not None:
         yield Line(f"Timers, not the network, make most of a block's time: {result.timers.cause}.")
         paces = [key for key in USUAL_NAMES if result.scenario.consensus.parameters.get(key)]

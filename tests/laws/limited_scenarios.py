@@ -35,7 +35,8 @@ def draw(number):
     else:
         del group["select"]
         group.update(on="terrestrial", cities=dict.fromkeys(rng.sample(CITIES, 7), 1))
-        if protocol != MINERS and limit != "slow_start" and not is_large:
+        needs_full_blocks = limit == "slow_start" or (limit == "uplinks" and protocol in DAGS)
+        if protocol != MINERS and not (needs_full_blocks or is_large):
             tables["workload"] = {"transaction_bytes": size // 10, "block_max_bytes": size}
             tables["client"] = [{"at": f"net/{city}", "transactions_per_s": 20} for city in ("berlin", "seoul")]
     add_limit(limit, tables, size, rng)
@@ -66,7 +67,9 @@ def add_limit(limit, tables, size, rng):
         case "link_rates":
             network["isl_rate_gbps"] = mbps / 3e3
         case "processors":
-            tables["compute"]["verify_us"] = round(1e6 * added_s / (3 if protocol in (MINERS, "raft") else group["count"]))
+            tables["compute"]["verify_us"] = round(
+                1e6 * added_s / (3 if protocol in (MINERS, "raft") else group["count"])
+            )
         case "slow_start":
             del network["transport"]
         case "relaying":

@@ -20,7 +20,6 @@ from quorbit.report.page.run_page import report_page
 from quorbit.report.stall_sentences import has_stalled
 from quorbit.report.summary import render_summary
 from quorbit.result.model import LatenessPercentiles
-from quorbit.virtual.reruns.finality_breakdown import FinalityParts
 from tests.few_satellites import HOUR_MS, five_satellites
 from tests.laboratory import constant, run_matrix
 from tests.report.finality import finality_parts
@@ -82,7 +81,7 @@ def test_nothing_is_the_least_if_blocks_were_faster_than_possible() -> None:
         wrong = replace(result, bound=replace(result.bound, ok=False, finality_ms=bound_ms))
         assert told in answer(wrong).text
         assert answer(wrong).headline.endswith(": this cannot be right.")
-        assert finality_parts(wrong) is None
+        assert not finality_parts(wrong)
 
 
 def test_what_broke_comes_first() -> None:
@@ -371,39 +370,36 @@ def test_one_view_change_is_told_in_the_singular() -> None:
 
 def test_light_is_all_where_nothing_else_takes_time() -> None:
     found = finality_parts(run_matrix("pbft", constant(4, 10), 1.0))
-    assert found == FinalityParts(light=30.0, transmission=0.0, queues=0.0, processors=0.0, timeouts=0.0)
+    assert found == {"light": 30.0, "timeouts": 0.0, "others": 0.0}
 
 
 @pytest.mark.parametrize(
     ("settings", "part"),
     [
         (["compute.verify_us=5000"], "processors"),
-        (["network.isl_rate_gbps=0.00002", "workload.transactions_per_s=0"], "transmission"),
+        (["network.isl_rate_gbps=0.00002", "workload.transactions_per_s=0"], "link_rates"),
     ],
 )
 def test_what_was_made_slow_is_found(settings: list[str], part: str) -> None:
     """The parts add up to the median, and most of what is above the bound is what was made slow."""
     result = simulate(load_scenario("smoke", settings))
     found = finality_parts(result)
-    assert found is not None
     assert result.consensus.finality_ms is not None
-    assert sum(found) == pytest.approx(result.consensus.finality_ms.p50)
-    assert getattr(found, part) > 0.8 * (sum(found) - found.light) > 1
+    assert found.total() == pytest.approx(result.consensus.finality_ms.p50)
+    assert found[part] > 0.8 * (found.total() - found["light"]) > 1
 
 
 @pytest.mark.validate
 def test_the_timers_of_gossip_are_not_called_transmission():
     found = finality_parts(simulate(load_scenario("cosmos_hub", ["committee.0.count=12", "duration_s=20"])))
-    assert found.gossip > 5 * (found.transmission + found.others)
+    assert found["relaying"] > 5 * (found["link_rates"] + found["others"])
 
 
 def test_a_cause_that_no_rerun_removes_gets_no_name():
-    gossip = {"dissemination": "gossip", "gossip": {"push": 0}}
-    found = finality_parts(
-        run_matrix("pbft", constant(4, 10), 0.5, network={"model": "fixed", "delay_ms": 10} | gossip)
-    )
-    assert found.others == pytest.approx(sum(found) - found.light)
-    assert found.others > 10
+    compact = ["network.compact={enabled=true,misses=1}", "workload.block_bytes=5000"]
+    found = finality_parts(simulate(load_scenario("smoke", [*compact, "duration_s=2"])))
+    assert found["others"] == pytest.approx(found.total() - found["light"], rel=0.05)
+    assert found["others"] > 10
 
 
 @pytest.mark.validate
@@ -411,15 +407,13 @@ def test_all_is_processors_where_no_message_takes_time() -> None:
     """Without their time, a replica alone would make blocks without end."""
     result = simulate(load_scenario("smoke", ["committee.0.count=1", "duration_s=0.01"]))
     found = finality_parts(result)
-    assert found is not None
-    assert found.processors == sum(found) > 0
+    assert found["processors"] == found.total() > 0
 
 
 def test_timeouts_are_told_apart() -> None:
     down = {"kind": "crash", "target": "replica/2", "window_s": [0]}
     found = finality_parts(run_matrix("hotstuff", constant(5, 10), 3.0, fault=[down], consensus={"delta_ms": 20}))
-    assert found is not None
-    assert found.timeouts > 10 > found.processors
+    assert found["timeouts"] > 10 > found["processors"]
 
 
 @pytest.mark.validate
@@ -431,17 +425,15 @@ def test_what_a_partition_costs_is_not_put_down_to_processors() -> None:
     found = finality_parts(
         run_matrix("alpenglow", constant(6, 10), 3.0, fault=[away], consensus=consensus, compute=costs)
     )
-    assert found is not None
-    assert found.timeouts > 2 > found.processors > 0
+    assert found["timeouts"] > 2 > found["processors"] > 0
 
 
 @pytest.mark.validate
 def test_what_a_fault_costs_that_lasts_all_the_time_is_not_said_of_links() -> None:
     away = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [0]}
     found = finality_parts(run_matrix("alpenglow", constant(6, 10), 2.0, fault=[away], consensus={"delta_ms": 20}))
-    assert found is not None
-    assert found.transmission == found.queues == 0
-    assert found.timeouts > 5
+    assert found["link_rates"] == 0
+    assert found["timeouts"] > 5
 
 
 @pytest.mark.validate
@@ -449,9 +441,8 @@ def test_hours_of_an_outage_are_not_put_down_to_links() -> None:
     """The outage begins and ends within the life of a block, whose contacts are known, and what is out is not."""
     out = {"kind": "outage", "target": "gs/svalbard", "window_s": [3600, 25_200]}
     found = finality_parts(simulate(five_satellites(["svalbard"], duration_s=43_200, fault=[out])))
-    assert found is not None
-    assert found.transmission == found.queues == 0
-    assert found.timeouts > 3 * HOUR_MS
+    assert found["link_rates"] == 0
+    assert found["timeouts"] > 3 * HOUR_MS
 
 
 @pytest.mark.validate

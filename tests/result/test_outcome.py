@@ -14,7 +14,8 @@ from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.measure.stale_shares import BlockCounts, find_losers
 from quorbit.report.answer import answer
-from quorbit.report.page.run_page import _finality_parts, report_page
+from quorbit.report.page.run_page import report_page
+from quorbit.report.page.time_bars import finality_bar
 from quorbit.report.summary import render_summary
 from quorbit.study.analysis import analyse
 from quorbit.study.output.tables import as_markdown
@@ -296,7 +297,7 @@ def test_timeouts_and_the_wait_for_a_paced_block_are_timers_too():
 
 
 def test_the_page_does_not_count_a_timer_as_propagation_delay():
-    parts = _finality_parts(run("streamlet", 2, consensus__delta_ms=200))
+    parts = finality_bar(run("streamlet", 2, consensus__delta_ms=200))
     assert {each["called"]: round(each["ms"]) for each in parts if each["ms"] > 1} == {
         "propagation delay": 40,
         "timers": 400,

@@ -53,11 +53,11 @@ def test_loads_and_drops_are_reported_and_waits_are_absent(tmp_path):
 
 
 @pytest.mark.validate
-def test_the_page_gives_the_time_of_queues_together_with_the_transport(tmp_path):
+def test_the_page_gives_the_time_of_queues_together_with_the_link_rates(tmp_path):
     result = run(FULL, "duration_s=3")
     parts, page = finality_parts(result), report_page(result, tmp_path)
-    assert min(parts.transport, parts.transmission) > 0
-    assert "transport and queues" in page
+    assert parts["link_rates"] > 0
+    assert "link rates</dt>" in page
     assert "busy; messages wait" not in page
 
 

@@ -167,14 +167,14 @@ def test_the_transport_takes_its_share_of_finality_and_the_bound_stays_that_of_l
     result = run(block_bytes=10**6, kind="tcp")
     parts = finality_parts(result)
     assert result.ok
-    assert parts.light == pytest.approx(240)
-    assert parts.transport == pytest.approx(result.consensus.finality_ms.p50 - 240)
-    assert parts.transport > 600
+    assert parts["light"] == pytest.approx(240)
+    assert parts["slow_start"] + parts["transport"] == pytest.approx(result.consensus.finality_ms.p50 - 240)
+    assert parts["slow_start"] > 600
 
 
 @pytest.mark.validate
 def test_the_page_shows_the_share_of_the_transport(tmp_path):
-    assert '<i class="transport"' in report_page(run(block_bytes=10**6, kind="tcp"), tmp_path)
+    assert '<i class="slow_start"' in report_page(run(block_bytes=10**6, kind="tcp"), tmp_path)
 
 
 @pytest.mark.quick_cases(1)

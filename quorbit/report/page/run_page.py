@@ -24,12 +24,13 @@ from quorbit.report.globe.scene import why_no_globe
 from quorbit.report.line import OPTION_LABEL
 from quorbit.report.number_format import number, time_text
 from quorbit.report.page.glossary import Glossary
+from quorbit.report.page.time_bars import finality_bar, propagation_bar
 from quorbit.report.race_tables import RIVAL_COLUMNS, rival_rows
 from quorbit.report.races import Races
 from quorbit.report.run_tables import cells, facts_table, head, times_table
 from quorbit.report.stall_sentences import find_stall, has_stalled, is_long_pause
-from quorbit.report.stored_report_parts import failure_excerpt, finality_parts_ms
-from quorbit.report.summary import count_checks, describe_setup, untold_invalidity
+from quorbit.report.stored_report_parts import failure_excerpt
+from quorbit.report.summary import count_checks, describe_setup, shown_propagation, untold_invalidity
 from quorbit.report.time_sentences import client_wait_parts, describe_lost_transactions
 from quorbit.result.outcome import SPLIT, UNEVEN
 from quorbit.scenario import Scenario, ScenarioError
@@ -49,34 +50,6 @@ _MOST_RACES: Final = 100
 """Maximum number of races that the page lists."""
 _PHONE_IN: Final = 4.0
 
-_PARTS: Final = {
-    "light": ("propagation delay", "The lower bound, which the lengths of the routes set."),
-    "transmission": ("transmission", "The time saved when the first blocks are repeated with infinitely fast links."),
-    "transport": (
-        "transport",
-        "The time saved when the first blocks are repeated without TCP or QUIC: handshakes, slow start, retransmissions"
-        " and the sender's shared link.",
-    ),
-    "gossip": ("gossip's timers", "The time saved when the first blocks are repeated without sleeps and flushes."),
-    "queues": ("queues", "The part of the links' time that messages waited for each other."),
-    "processors": (
-        "processors",
-        "The time saved when the first blocks are repeated with infinitely fast processors.",
-    ),
-    "others": ("everything else", "Its causes were not measured."),
-}
-"""The label and the explanation of each part of finality on the page."""
-_TRANSPORT_WITH_QUEUES: Final = (
-    "transport and queues",
-    "The time saved when the first blocks are repeated without TCP or QUIC, and without queues at links.",
-)
-_STORE_AND_FORWARD_PARTS: Final = {
-    "light": ("contacts", "The lower bound, which the times of the contacts set."),
-    "others": ("everything else", "Its causes were not measured; messages may have missed contacts."),
-    "timeouts": ("faults and timeouts", ""),
-}
-"""Overrides of `_PARTS` for store-and-forward networks, where a slightly late message may wait hours for a contact."""
-
 
 def report_page(result: Result, folder: Path, progress: Callable[[Progress], None] | None = None) -> str:
     """Return the HTML report of the run stored in `folder`.
@@ -87,7 +60,9 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
     names = [name for name in figures_of(result) if FIGURES[name].is_informative(result)]
     figures = [_build_if_possible(partial(_figure, result, name), lacking) for name in names]
     shown = {
-        "limits": _build_if_possible(lambda: _finality_parts(result), lacking),
+        "limits": _build_if_possible(lambda: finality_bar(result), lacking),
+        "spread": _build_if_possible(lambda: propagation_bar(result), lacking),
+        "spread_percent": shown_propagation(result)[0],
         "waits": [{"name": name, "called": label, "ms": ms} for name, label, ms in client_wait_parts(result)],
         "story": _build_if_possible(lambda: failure_excerpt(result, progress), lacking),
         "globe": _build_if_possible(lambda: "" if why_no_globe(result.scenario) else globe_page(result), lacking),
@@ -205,39 +180,6 @@ def _verdict(result: Result) -> str:
     if has_reversals(result):
         return "Final blocks were reversed"
     return "No safety violation, but long waits" if is_long_pause(result) else "No safety violation"
-
-
-def _finality_parts(result: Result) -> list[dict[str, Any]]:
-    """Return the causes of a run's finality time, such as propagation or queueing, for the report page.
-
-    Each entry has a label, an explanation and a time in ms. Negligible causes are omitted.
-    """
-    parts = finality_parts_ms(result)
-    words = _PARTS | {"timeouts": (_name_disturbances(result), "")}
-    if result.network.storage is not None:
-        words = words | _STORE_AND_FORWARD_PARTS
-    if result.network.most_utilised_link is not None and result.network.delays_ms is None:
-        words = words | {"transport": _TRANSPORT_WITH_QUEUES}
-    if result.timers is not None and 2 * (bound_ms := parts.get("light", 0.0)) > sum(parts.values()):
-        # Timers and the lower bound each make over half of the time, so the bound includes the timers.
-        wait_ms = min(result.timers.wait_ms, bound_ms)
-        parts = {**parts, "light": bound_ms - wait_ms, "timeouts": parts.get("timeouts", 0.0) + wait_ms}
-        words = words | {"light": (words["light"][0], ""), "timeouts": ("timers", "")}
-    return [
-        {"name": name, "called": words[name][0], "meaning": words[name][1], "ms": ms}
-        for name, ms in sorted(parts.items(), key=lambda part: part[0] == "others")
-        if name in words and ms >= max(0.05, 1e-3 * sum(parts.values()))
-    ]
-
-
-def _name_disturbances(result: Result) -> str:
-    """Name what has raised the median above that of the undisturbed blocks, among what the run recorded."""
-    recorded = {
-        "timeouts": result.consensus.view_changes,
-        "faults": result.active_faults,
-        "lost messages": result.network.drops and result.scenario.network.loss,
-    }
-    return " and ".join(name for name, count in recorded.items() if count) or "fetching of blocks"
 
 
 def _figure(result: Result, name: str) -> dict[str, Any]:

@@ -34,12 +34,12 @@ from quorbit.scenario.quantities import MAX_TIME_S
 from quorbit.virtual.reruns.cross_check_plan import (
     GIVEN_UP,
     TABLE_SAMPLES,
-    TYPICAL_RATIO,
     CrossCheckPlan,
     Part,
     allowed_events,
     blocks_per_s,
     is_suspect,
+    is_typical,
     plan_cross_check,
     restarts_often,
     spent_events,
@@ -188,8 +188,8 @@ class _Reruns:
         self._plan = plan
         self.events_left = plan.most_events
         self._world: World | None = None
-        own, run_ns = self._sample(()), 1e6 * plan.numbers[plan.block_metric]
-        if own is None or not run_ns / TYPICAL_RATIO <= np.median(own.times_ns) <= run_ns * TYPICAL_RATIO:
+        own = self._sample(())
+        if own is None or not is_typical(float(np.median(own.times_ns)) / 1e6, plan.numbers[plan.block_metric]):
             raise _SkippedError("the first blocks are not typical of the run")
         self._own = own
         self._own_client_ms = own.number(plan.client_metric) if plan.client_metric else None

@@ -168,8 +168,12 @@ def too_costly(events: float) -> CrossCheckPlan:
     return CrossCheckPlan(skipped=reason, too_costly=True, events=events)
 
 
+def is_typical(first_blocks_ms: float, run_ms: float) -> bool:
+    return run_ms / TYPICAL_RATIO <= first_blocks_ms <= run_ms * TYPICAL_RATIO
+
+
 def why_no_reruns(scenario: Scenario) -> str | None:
-    if any(client.trace for client in scenario.client) or scenario.network.bookings:
+    if any(client.trace for client in scenario.client) or scenario.network.bookings or not has_connections(scenario):
         return "a few blocks cannot stand for a trace of transactions or of passes"
     return None
 

@@ -1,30 +1,33 @@
-"""Splits a run's median finality into its causes: propagation delay, CPU, transport, links, timers, timeouts.
+"""Splits a run's median finality, or its miners' propagation time, into its causes.
 
-Each block's lower bound is taken as its propagation delay. The other causes are removed one after the other, and the
-first blocks are rerun each time. What remains gets no name.
+Each block's lower bound is taken as its propagation delay. The limits are lifted one after the other, and the first
+blocks are rerun each time. What remains gets no name.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import replace
-from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Final
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from quorbit.bounds.ignored_faults import bound_ignores
+from quorbit.measure.result_structs import flat_numbers
 from quorbit.measure.statistics import MS, around_median
 from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.scenario.features import Feature
+from quorbit.scenario.limits import LIMITS, Changes, with_changes
 from quorbit.scenario.quantities import seconds
 from quorbit.scenario.transport_keys import TransportTable
+from quorbit.virtual.reruns.cross_check_plan import block_metric_of, is_typical, why_no_reruns
 from quorbit.virtual.reruns.first_blocks import rerun_blocks
+from quorbit.virtual.reruns.lifted_reruns import LiftedReruns, OverBudgetError
+from quorbit.virtual.reruns.limit_suspects import list_limits, rank_limits
 from quorbit.world.build import build_world
-from quorbit.world.run_settings import Setup, cpu_of
+from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
@@ -37,62 +40,80 @@ NEGLIGIBLE: Final = 1e-3
 """No further cause is looked for once the rest is this share of the finality."""
 
 
-class FinalityParts(NamedTuple):
-    """The parts of the median time from a block's proposal to its commit by the median replica, in ms."""
+def split_finality(result: Result, setup: Setup | None) -> dict[str, float]:
+    """Split a run's median finality into parts in ms: those of its `LIMITS`, and the following.
 
-    light: float
-    """The lower bound, which the propagation delays set."""
-    transmission: float
-    queues: float
-    processors: float
-    timeouts: float
-    """Time added by view changes, faults and the fetching of missing ancestors."""
-    others: float = 0.0
-    """Time whose cause no rerun has shown."""
-    transport: float = 0.0
-    """Time added by connections: handshakes, congestion windows, retransmissions, and sharing the sender's link. In
-    the `full` model, it includes the queues."""
-    gossip: float = 0.0
-    """Time added by the sleeps and flushes of gossip."""
+    - light: the lower bound.
+    - transport: what connections add beyond the limits, such as for socket buffers.
+    - timeouts: view changes, faults and the fetching of missing ancestors.
+    - others: time whose cause no rerun has shown.
 
-
-def split_finality(result: Result, setup: Setup | None) -> FinalityParts | None:
-    """Split a run's median finality into its causes, such as propagation delay, queueing and CPU time.
-
-    Without the run's `setup`, nothing is rerun. Returns None if no block has a valid lower bound, or if any block was
-    faster than its lower bound.
+    Without the run's `setup`, nothing is rerun. Returns no parts if no block has a valid lower bound, or if any block
+    was faster than its lower bound.
     """
     if result.bound.ok is False or result.consensus.finality_ms is None:
-        return None
+        return {}
     finality_ns, bound_ns = _blocks_with_valid_bounds(result, apart_from_faults=True)
     if not len(finality_ns):
-        return None
+        return {}
     # The undisturbed blocks give the proportions. Timeouts and faults account for how far they raise the median.
     near, median_ns = around_median(finality_ns, len(finality_ns)), result.consensus.finality_ms.p50 * MS
     calm_ns = min(median_ns, float(np.quantile(finality_ns, 0.5, method="inverted_cdf")))
     light_ns = calm_ns * min(1.0, float(bound_ns[near].sum() / (finality_ns[near].sum() or 1)))
     above_ns, lost_ns = calm_ns - light_ns, median_ns - calm_ns
     if setup is None:
-        return FinalityParts(light_ns / MS, 0.0, 0.0, 0.0, lost_ns / MS, above_ns / MS)
-    saved_ns = dict.fromkeys(("processors", "transport", "gossip", "links"), 0.0)
-    rest_ns, causes = above_ns, _without_causes(setup)
+        return {"light": light_ns / MS, "timeouts": lost_ns / MS, "others": above_ns / MS}
+    saved_ns: dict[str, float] = {}
+    rest_ns, causes = above_ns, _without_causes(result, setup)
     while rest_ns > NEGLIGIBLE * median_ns and (found := next(causes, None)):
         cause, world = found
         saved_ns[cause] = max(0.0, rest_ns - above_ns * (1 - _share_saved(result, world)))
         rest_ns -= saved_ns[cause]
     if _under_faults(result, result.blocks.filter(result.blocks["finality_ns"].is_valid())).all():
         rest_ns, lost_ns = 0.0, lost_ns + rest_ns  # the lower bounds know nothing of these faults
-    queues_ns = saved_ns["links"] * _share_of_queues(result)
-    return FinalityParts(
-        light=light_ns / MS,
-        transmission=(saved_ns["links"] - queues_ns) / MS,
-        queues=queues_ns / MS,
-        processors=saved_ns["processors"] / MS,
-        timeouts=lost_ns / MS,
-        others=rest_ns / MS,
-        transport=saved_ns["transport"] / MS,
-        gossip=saved_ns["gossip"] / MS,
-    )
+    parts_ns = {"light": light_ns, **saved_ns, "timeouts": lost_ns, "others": rest_ns}
+    return {name: each_ns / MS for name, each_ns in parts_ns.items()}
+
+
+def split_propagation(result: Result, setup: Setup) -> dict[str, float]:
+    """Split the median propagation time of a forking chain into parts in ms: its `LIMITS`, and `routes` for the rest.
+
+    Returns no parts if the reruns would cost far more than the run, or if the first blocks are not typical of it.
+    """
+    if not setup.facts.forks or why_no_reruns(result.scenario):
+        return {}
+    numbers = dict(flat_numbers(result.to_dict()))
+    if not (median_ms := numbers.get(block_metric_of(result.scenario))):
+        return {}
+    steps = dict(_lifted_in_turn(result, rank_limits(setup, numbers, median_ms)))
+    if not steps:
+        return {"routes": median_ms}
+    reruns = LiftedReruns(result, setup, numbers, 1 + len(steps), forced=False)
+    if not reruns.can_afford(1 + len(steps)):
+        return {}
+    try:
+        own_ms = reruns.measure({}).median_ms
+        if not is_typical(own_ms, median_ms):
+            return {}
+        shares = [reruns.measure(changes).median_ms / own_ms for changes in steps.values()]
+    except OverBudgetError:
+        return {}
+    left_ms = median_ms * np.minimum.accumulate([1.0, *shares])
+    saved_ms = left_ms[:-1] - left_ms[1:]
+    return {"routes": float(left_ms[-1]), **dict(zip(steps, saved_ms.tolist(), strict=True))}
+
+
+def _lifted_in_turn(result: Result, lifts: Mapping[str, Changes]) -> Iterator[tuple[str, Changes]]:
+    """Yield each limit, with the changes that lift it and those before it.
+
+    Where limits overlap, the order decides their parts. So the one that the answer names comes first.
+    """
+    named = () if result.limit is None else result.limit.names
+    changes: Changes = {}
+    for name in dict.fromkeys((*named, *LIMITS)):
+        if name in lifts:
+            changes = changes | lifts[name]
+            yield name, changes
 
 
 def _blocks_with_valid_bounds(result: Result, apart_from_faults: bool = False) -> tuple[FloatArray, FloatArray]:
@@ -123,22 +144,14 @@ def _under_faults(result: Result, blocks: pa.Table) -> BoolArray:
     return hit
 
 
-def _without_causes(setup: Setup) -> Iterator[tuple[str, World]]:
+def _without_causes(result: Result, setup: Setup) -> Iterator[tuple[str, World]]:
     """Yield each cause that the run has, with a world that lacks it and those before it."""
-    world, scenario = setup.world, setup.world.scenario
-    if any(cpu_of(scenario, group).takes_time for group in range(len(scenario.committee))):
-        scenario = _without_processors(scenario)
-        yield "processors", replace(world, scenario=scenario)
+    world = setup.world
+    for name, changes in _lifted_in_turn(result, list_limits(setup)):
+        world = _rebuilt(world, with_changes(setup.world.scenario, changes))
+        yield name, world
     if Feature.TRANSPORT in setup.features:
-        scenario = _without_transport(scenario)
-        if Feature.FULL_NETWORK in setup.features:
-            world = _rebuilt(world, scenario)
-        yield "transport", replace(world, scenario=scenario)
-    if Feature.GOSSIP_TIMERS in setup.features:
-        scenario = _without_gossip_timers(scenario)
-        yield "gossip", replace(world, scenario=scenario)
-    if not scenario.network.laboratory and world.network.contacts is None:
-        yield "links", _rebuilt(world, _without_rates(scenario))
+        yield "transport", _rebuilt(world, _without_transport(world.scenario))
 
 
 def _rebuilt(world: World, scenario: Scenario) -> World:
@@ -147,42 +160,10 @@ def _rebuilt(world: World, scenario: Scenario) -> World:
     return rebuilt.with_leaders(world.leaders) if world.leaders else rebuilt
 
 
-def _without_processors(scenario: Scenario) -> Scenario:
-    no_time = {key: 0.0 for key, value in scenario.compute if isinstance(value, float)}  # messages keep their sizes
-    compute = scenario.compute.model_copy(update={"signatures": "modelled", **no_time})
-    committee = tuple(table.model_copy(update={"compute": None}) for table in scenario.committee)
-    return scenario.model_copy(update={"compute": compute, "committee": committee})
-
-
 def _without_transport(scenario: Scenario) -> Scenario:
-    """Return a copy of the scenario without TCP or QUIC.
-
-    Random packet loss is turned off too, because lost packets would no longer be retransmitted. The `full` model
-    loses its queues as well: it has no times at links by which to tell them from transmission.
-    """
     model = {"model": "latency"} if scenario.network.has_own_transport else {}
-    network = scenario.network.model_copy(update={**model, "transport": TransportTable(), "loss": 0.0})
+    network = scenario.network.model_copy(update={**model, "transport": TransportTable()})
     return scenario.model_copy(update={"network": network})
-
-
-def _without_gossip_timers(scenario: Scenario) -> Scenario:
-    gossip = dict(scenario.network)["gossip"].model_copy(update={"sleep_ms": 0.0, "flush_ms": 0.0})
-    return scenario.model_copy(update={"network": scenario.network.model_copy(update={"gossip": gossip})})
-
-
-def _without_rates(scenario: Scenario) -> Scenario:
-    """Return a copy of the scenario whose links are infinitely fast."""
-    ground = scenario.network.gsl_rate_mbps.model_copy(update={"up": inf, "down": inf})
-    rates = {"isl_rate_gbps": inf, "terrestrial_rate_gbps": inf, "gsl_rate_mbps": ground}
-    return scenario.model_copy(
-        update={
-            "network": scenario.network.model_copy(update=rates),
-            "shell": tuple(each.model_copy(update={"isl_rate_gbps": None}) for each in scenario.shell),
-            "ground_station": tuple(
-                each.model_copy(update={"gsl_rate_mbps": None}) for each in scenario.ground_station
-            ),
-        }
-    )
 
 
 def _share_saved(result: Result, free: World) -> float:
@@ -197,11 +178,3 @@ def _share_saved(result: Result, free: World) -> float:
     rerun_ns, least_ns = rerun_ns[: len(finality_ns)], least_ns[: len(finality_ns)]
     measured_ns = float((finality_ns - bound_ns).sum())
     return float(np.clip(1 - (rerun_ns - least_ns).sum() / measured_ns, 0.0, 1.0)) if measured_ns > 0 else 0.0
-
-
-def _share_of_queues(result: Result) -> float:
-    """Return queueing time / (queueing time + transmission time) for a run's messages, or 0 if nothing was queued."""
-    delays = result.network.delays_ms
-    if delays is None or not delays.queueing:
-        return 0.0
-    return delays.queueing / (delays.queueing + (delays.transmission or 0.0))

@@ -18,7 +18,13 @@ from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.limits import PACING, Changes, as_settings
 from quorbit.scenario.load import changed_scenario
-from quorbit.virtual.reruns.cross_check_plan import TYPICAL_RATIO, block_metric_of, too_costly, why_no_reruns
+from quorbit.virtual.reruns.cross_check_plan import (
+    TYPICAL_RATIO,
+    block_metric_of,
+    is_typical,
+    too_costly,
+    why_no_reruns,
+)
 from quorbit.virtual.reruns.lifted_reruns import LiftedBlocks, LiftedReruns, OverBudgetError
 from quorbit.virtual.reruns.limit_suspects import rank_limits
 from quorbit.world.run_settings import Setup
@@ -93,7 +99,7 @@ class _Search:
             raise OverBudgetError
         own_ms = self._try(())
         # In a calm run, only a growing queue sets the later blocks apart, and it ends with the limit.
-        if _is_disturbed(self._result) and not 1 / TYPICAL_RATIO <= own_ms / self._time_ms <= TYPICAL_RATIO:
+        if _is_disturbed(self._result) and not is_typical(own_ms, self._time_ms):
             return "the first blocks are not typical of the run"
         for name in self._lifts:
             if self._try((name,)) <= NOTABLE_RATIO * self._bound_ms and self._find_best():
@@ -139,7 +145,8 @@ class _Search:
 
 def _is_disturbed(result: Result) -> bool:
     """Return True if something that the reruns leave out may have slowed the run's blocks."""
-    return bool(result.active_faults or result.network.drops.keys() - {"loss", "buffer_full"} or result.network.storage)
+    lost_routes = result.network.drops.keys() - {"loss", "buffer_full"}
+    return bool(result.active_faults or lost_routes)
 
 
 def _settings_for(scenario: Scenario, names: Sequence[str], changes: Changes) -> list[str]:

@@ -26,6 +26,8 @@ def list_limits(setup: Setup) -> dict[str, Changes]:
     lifts = find_lifts(setup.scenario, setup.protocol)
     if setup.facts.forks or setup.pace.finality_blocks == 1:
         lifts.pop(limits.PACING.name, None)
+    if setup.scenario.network.store_and_forward:  # its rates belong to the contacts
+        lifts.pop(limits.LINK_RATES.name, None)
     return lifts
 
 

@@ -1,0 +1,45 @@
+"""The line of an answer on what limits a run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from quorbit.diagnosis.cross_check import describe_prospect
+from quorbit.escaping import command_line
+from quorbit.measure.result_structs import flat_numbers
+from quorbit.report.line import Line
+from quorbit.report.number_format import time_text
+from quorbit.scenario.limits import LIMITS, Limit
+
+if TYPE_CHECKING:
+    from quorbit.result.model import Result
+
+
+def named_limits(result: Result) -> list[Limit]:
+    return [] if result.limit is None else [LIMITS[name] for name in result.limit.names if name in LIMITS]
+
+
+def describe_limit(result: Result) -> Iterator[Line]:
+    search, limits = result.limit, named_limits(result)
+    if search is None or search.estimate_ms is None or not limits:
+        return
+    subjects = " together with ".join(each.subject for each in limits)
+    lifted = " and ".join(each.lifted for each in limits)
+    prospect = describe_prospect(search.metric, search.estimate_ms)
+    own_ms = dict(flat_numbers(result.to_dict())).get(search.metric)
+    if own_ms is not None and not result.outcome.is_interrupted:
+        prospect += f" instead of {time_text(own_ms)}"
+    option = command_line("--set", *search.settings) if search.settings else ""
+    yield Line("The limit is ", subjects, f": with {lifted}, {prospect}.", option=option)
+
+
+def summarise_search(result: Result) -> Iterator[str]:
+    """Yield a clause on all that the search for the limit has measured, and one on why it left something out."""
+    if (search := result.limit) is None:
+        return
+    if search.tried_ms:
+        times = (f"{name.replace('_', ' ')} {time_text(time_ms)}" for name, time_ms in search.tried_ms.items())
+        yield f"the first blocks, by the limit that was lifted: {', '.join(times)}"
+    if search.skipped:
+        yield f"the search for the limit was not finished: {search.skipped}"

@@ -1,0 +1,168 @@
+"""The search for a run's limit: when it runs, what it costs, and how the answer and the page give it."""
+
+import sys
+from functools import cache
+
+import msgspec
+import pytest
+
+from quorbit import Result, make_scenario, simulate
+from quorbit.cli import main
+from quorbit.report.answer import answer
+from quorbit.report.cross_check_sentences import other_warnings
+from quorbit.report.page.run_page import report_page
+from quorbit.report.page.time_bars import finality_bar, propagation_bar
+from quorbit.scenario.checks.protocol import load_scenario_protocol
+from quorbit.scenario.limits import as_settings, find_lifts
+from quorbit.scenario.load import changed_scenario
+from quorbit.virtual.reruns import lifted_reruns
+from quorbit.virtual.reruns.cross_check import with_cross_check
+from quorbit.virtual.reruns.limit_search import search_limit
+
+slow = pytest.mark.validate
+BASE = {
+    "duration_blocks": 12,
+    "ground_stations": ["London", "New York", "Tokyo", "Sydney"],
+    "committee": [{"on": "terrestrial"}],
+    "consensus": {"protocol": "pbft"},
+    "network": {"model": "full"},
+    "compute": {"signatures": "modelled"},
+}
+TUNED = "network.transport.restart_after_idle=false"
+LARGE = "workload.block_bytes=200000"
+NARROW = "committee.0.uplink_mbps=4"
+MINERS = ("consensus.protocol=longest_chain", "consensus.parameters.block_interval_s=30", "duration_blocks=20")
+OVERLOAD = (NARROW, "duration_s=30", "workload.transaction_bytes=1000")
+CASES = {
+    "uplinks": (LARGE, NARROW, TUNED),
+    "link_rates": (LARGE, "network.terrestrial_rate_gbps=0.001", TUNED),
+    "loss": ("workload.block_bytes=100000", "network.loss=0.03", "consensus.delta_ms=5000"),
+    "processors": ("workload.block_bytes=1000", "compute.verify_us=200000"),
+    "slow_start": (LARGE, "consensus.protocol=hotstuff"),
+    "relaying": ("workload.block_bytes=1000", "network.dissemination=gossip", "network.gossip.push=0"),
+    "pacing": (
+        "workload.block_bytes=1000",
+        "consensus.protocol=jolteon",
+        "consensus.parameters.block_interval_ms=1000",
+    ),
+}
+
+
+@cache
+def plain(*settings):
+    return simulate(make_scenario(BASE, settings))
+
+
+@cache
+def checked(*settings):
+    return with_cross_check(plain(*settings), forced=False)
+
+
+def test_a_limit_has_the_keys_of_its_roles_that_can_act():
+    settings = ["committee.0.uplink_mbps=[1,2,3,4]", "committee.0.compute.execute_us=5", "network.transport.kind=quic"]
+    scenario = make_scenario(BASE, settings)
+    lifts = find_lifts(scenario, load_scenario_protocol(scenario))
+    assert {name: set(as_settings(scenario, changes)) for name, changes in lifts.items()} == {
+        "uplinks": {"committee.0.uplink_mbps=inf"},
+        "link_rates": {"network.terrestrial_rate_gbps=inf"},
+        "processors": {"committee.0.compute.execute_us=0", "compute.sign_us=0", "compute.verify_us=0"},
+    }
+
+
+def test_a_run_near_its_bound_is_not_searched():
+    assert search_limit(plain("workload.block_bytes=1000"), forced=True) is None
+
+
+@slow
+@pytest.mark.parametrize("name", CASES)
+def test_the_answer_has_one_line_on_the_limit_and_the_bar_agrees(name):
+    result = checked(*CASES[name])
+    (line,) = answer(result).others
+    assert result.limit.names == (name,)
+    assert line.text.startswith("The limit is ")
+    assert line.option == f"--set {' '.join(result.limit.settings)}"
+    assert list(result.limit.tried_ms)[:2] == ["none", name], "the likeliest limit is tried first"
+    assert not any("slow start" in each for each in other_warnings(result))
+    parts = {part["name"]: part["ms"] for part in finality_bar(result)}
+    assert parts[name] > 0.8 * (sum(parts.values()) - parts["light"])
+
+
+@slow
+def test_the_search_adds_one_key_which_is_stored(tmp_path):
+    before, after = plain(*CASES["uplinks"]), checked(*CASES["uplinks"])
+    assert msgspec.structs.replace(after, limit=None).to_dict() == before.to_dict()
+    after.write(tmp_path)
+    assert answer(Result.read(tmp_path)) == answer(after)
+
+
+@slow
+def test_miners_get_a_line_and_a_bar_for_propagation(tmp_path):
+    result = checked(*MINERS, *CASES["uplinks"])
+    assert "with unlimited uplinks, median propagation time to 90 %" in answer(result).text
+    parts = {part["name"]: part["ms"] for part in propagation_bar(result)}
+    assert sum(parts.values()) == pytest.approx(result.propagation.t90_ms.p50)
+    assert parts["uplinks"] == pytest.approx(3 * 200_000 * 8 / 4e3, rel=0.1)
+    assert "uplinks</dt>" in report_page(result, tmp_path)
+
+
+@slow
+def test_two_limits_that_hide_each_other_are_named_together():
+    result = checked(*CASES["uplinks"], "network.terrestrial_rate_gbps=0.00133")
+    assert set(result.limit.names) == {"uplinks", "link_rates"}
+    assert " together with " in answer(result).text
+
+
+@slow
+@pytest.mark.parametrize("window_s", ["[0]", "[5]", "[2,17]"])
+def test_what_a_fault_costs_is_not_put_down_to_a_limit(window_s):
+    fault = f'fault=[{{kind="slow",target="all",delay_ms=300,window_s={window_s}}}]'
+    result = checked("duration_s=20", "workload.block_bytes=20000", "committee.0.uplink_mbps=6", TUNED, fault)
+    assert result.limit is None or not result.limit.names
+    assert result.running.finality_ms.max > 1000
+
+
+@slow
+@pytest.mark.cross_check
+def test_under_an_overload_the_limit_comes_before_the_advice_on_timeouts(tmp_path, capsys, monkeypatch):
+    (tmp_path / "a.toml").write_text(make_scenario(BASE, OVERLOAD).toml())
+    monkeypatch.setattr("sys.stderr", sys.stdout)
+    assert main(["run", str(tmp_path / "a.toml"), "--out", str(tmp_path / "run")]) == 0
+    text = capsys.readouterr().out
+    assert text.index("The limit is the hosts' uplinks") < text.index("timeout") < text.index("--set consensus.delta")
+
+
+@slow
+def test_a_chain_whose_blocks_outlast_all_timeouts_gets_its_limit():
+    result = checked("consensus.protocol=simplex", "duration_s=30", LARGE, "committee.0.uplink_mbps=1", TUNED)
+    assert result.running.finality_ms is None
+    assert "The limit is the hosts' uplinks" in answer(result).text
+    whole = simulate(changed_scenario(result.scenario, result.limit.settings))
+    assert whole.running.finality_ms.p50 == pytest.approx(result.limit.estimate_ms, rel=0.2)
+
+
+@slow
+def test_uplinks_from_a_file_of_stations_are_named_without_an_option(tmp_path):
+    rows = "".join(f"site{number},0,{40 * number},4\n" for number in range(4))
+    (tmp_path / "sites.csv").write_text(f"name,latitude_deg,longitude_deg,uplink_mbps\n{rows}")
+    scenario = make_scenario(BASE | {"ground_stations": "sites.csv"}, [LARGE, TUNED], folder=tmp_path)
+    search = simulate(scenario, cross_check=True).limit
+    assert (search.names, search.settings) == (("uplinks",), [])
+
+
+@slow
+def test_a_search_that_costs_far_more_than_its_run_is_skipped_unless_it_is_forced(monkeypatch):
+    monkeypatch.setattr(lifted_reruns, "FEW_SECONDS", 0)
+    monkeypatch.setattr(lifted_reruns.LiftedReruns, "_cost_of_run", lambda _: 1)
+    result = plain(*CASES["uplinks"])
+    search = search_limit(result, forced=False)
+    assert not search.tried_ms
+    assert "--cross-check" in search.skipped
+    assert search_limit(result, forced=True).names == ("uplinks",)
+
+
+@slow
+def test_a_rerun_that_fails_does_not_lose_the_run(monkeypatch):
+    monkeypatch.setattr(lifted_reruns, "rerun_blocks", lambda *_: 1 / 0)
+    result = with_cross_check(plain(*CASES["uplinks"]), forced=False)
+    assert result.ok
+    assert "ZeroDivisionError" in result.limit.skipped
