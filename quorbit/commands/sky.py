@@ -214,8 +214,8 @@ def _show_network(
         if found and world.delays.endpoints and world.network.contacts is not None:
             longest_wait_s(world, line.begin)
             found["contacts"] = _contacts(world)
-        if found and world.contact_nodes:
-            found["nodes"] = [{"endpoint": endpoint, "node": name} for endpoint, name in world.contact_nodes.items()]
+        if found and (nodes := _names_in_file(world)):
+            found["nodes"] = [{"endpoint": endpoint, "node": name} for endpoint, name in nodes.items()]
         if between:
             found["between"] = _histories(routed, until_s, line)
             if world.over(routed).network.contacts is not None:
@@ -236,6 +236,15 @@ def _show_network(
         from quorbit.commands.sky_tables import route_tables, sky_tables
 
         print_table(route_tables(found) if between else sky_tables(found))
+
+
+def _names_in_file(world: "World") -> dict[str, str]:
+    """Return the name that a contact plan or a table of delays has for each endpoint, such as lab/4."""
+    network = world.scenario.network
+    if network.delay_file is None:
+        return world.contact_nodes
+    matrix = network.matrix_reader(network.delay_file)
+    return {f"lab/{number}": name for number, name in enumerate(matrix.labels)} if matrix.labelled else {}
 
 
 def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:

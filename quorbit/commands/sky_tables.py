@@ -25,7 +25,7 @@ _UNITS: Final = ("s", "ms", "km", "deg")
 MOST_STATIONS: Final = 20
 """Greatest number of stations that a table lists."""
 MOST_NODES: Final = 40
-"""Greatest number of a contact plan's nodes that a table lists."""
+"""Greatest number of the nodes of `network.file` that a table lists."""
 _IN_VIEW: Final = """\
 A satellite is in view while a link to it is possible: above the station's elevation mask or, with gsl_max_range_km,
 within that range and above the horizon. A pass is the time for which one satellite is in view, and counts when it

@@ -1,10 +1,13 @@
 """Tables of delays that spread, and tables as clouds publish them."""
 
+import json
+from itertools import combinations
 from math import log
 from pathlib import Path
 
 import pytest
 
+from quorbit.cli import main
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.scenario.files.data_files import read_delays, read_rtts
 from quorbit.virtual.simulation import simulate
@@ -100,3 +103,57 @@ def test_a_run_over_a_matrix_draws_what_the_matrix_says(tmp_path: Path) -> None:
     assert result["bound"]["finality_ms"] == 18
     assert result["bound"]["ratio_min"] > 1
     assert 25 < result["consensus"]["finality_ms"]["mean"] < 35
+
+
+def list_of(folder, pairs):
+    return write(folder, "source,target,rtt_ms\n" + "".join(f"{pair},10\n" for pair in pairs.split()))
+
+
+def on_file(file, **group):
+    return make_scenario(
+        {
+            "duration_blocks": 5,
+            "consensus": {"protocol": "pbft"},
+            "network": {"model": "matrix", "file": str(file)},
+            "committee": [{"on": "laboratory", **group}],
+        }
+    )
+
+
+@pytest.mark.parametrize(
+    ("pairs", "order"),
+    [
+        ("1,0 2,0", "0 1 2"),
+        ("0,1 2,3 0,2", "0 1 2 3"),
+        ("01,00 02,00", "00 01 02"),
+        ("\uff11,\uff10 \uff12,\uff10", "\uff10 \uff11 \uff12"),  # full-width digits
+        ("1.0,0.0 2.0,0.0", "0.0 1.0 2.0"),
+        ("lab/1,lab/0 lab/2,lab/0", "lab/0 lab/1 lab/2"),
+        (" ".join(f"{host},0" for host in range(1, 12)), " ".join(map(str, range(12)))),
+        ("2,0 0,1", "2 0 1"),  # the order of their first appearance
+        ("2,1 3,1", "2 3 1"),
+        ("1,0 3,0", "1 3 0"),
+        ("1,0 01,0", "1 01 0"),
+        ("1,0 x,0", "1 x 0"),
+        ("b,a c,a", "b c a"),
+    ],
+)
+def test_the_order_of_the_hosts_of_a_list(tmp_path, pairs, order):
+    assert read_delays(list_of(tmp_path, pairs)).labels == tuple(order.split())
+
+
+@pytest.mark.parametrize("row", ["{0},{1},{2}\n", "{1},{0},{2}\n"], ids=["upper", "lower"])
+def test_stakes_land_on_the_numbered_hosts_in_either_triangle(tmp_path, row):
+    rows = "".join(row.format(low, high, 10 if high < 3 else 200) for low, high in combinations(range(5), 2))
+    scenario = on_file(write(tmp_path, f"source,target,rtt_ms\n{rows}"), count=5, weight=[30, 25, 25, 10, 10])
+    assert simulate(scenario).consensus.finality_ms.p50 == pytest.approx(3 * 5, abs=1)
+
+
+def test_sky_lists_the_hosts_of_a_table_of_delays(tmp_path, capsys):
+    file = tmp_path / "s.toml"
+    file.write_text(on_file(list_of(tmp_path, "b,a c,a c,b"), count=3).toml())
+    assert main(["sky", str(file), "--json"]) == 0
+    nodes = json.loads(capsys.readouterr().out)["nodes"]
+    assert nodes == [{"endpoint": f"lab/{number}", "node": name} for number, name in enumerate("bca")]
+    assert main(["sky", str(file)]) == 0
+    assert "lab/0 b lab/1 c lab/2 a" in " ".join(capsys.readouterr().out.split())

@@ -50,6 +50,8 @@ _WINDOW: Final = re.compile(r"(start|begin|end|stop|until)(time)?(m?s)?")
 """Matches the normalised name of a column with the start or end time of a link."""
 _PING_LAYOUT: Final = Layout(("source", "target", "timestamp", "min", "avg", "max", "mdev"), words=("timestamp",))
 """The columns of WonderNetwork's data set of hourly pings between servers."""
+_HOST_NUMBER: Final = re.compile(r"(?:lab/)?(\d{1,9})(?:[.,]0+)?")
+"""Matches a host's number, also as spreadsheets and `quorbit sky --delays` write it: 3, 03, 3.0 and lab/3."""
 NS_PER_MS = 1_000_000
 MAX_DELAY_MS: Final = MAX_TIME_S * 1000
 
@@ -64,7 +66,7 @@ Pairs: TypeAlias = dict[tuple[str, str], tuple[int, int]]
 
 @dataclass(frozen=True)
 class TabledDelays:
-    """The delays parsed from a table, together with the names of its locations in file order.
+    """The delays parsed from a table, together with the names of its locations in the order of their endpoints.
 
     If the table does not name its locations, they are called "0", "1", and so on.
     """
@@ -167,11 +169,26 @@ def _merge_spellings(table: TableFile, found: dict[tuple[str, str, str], _Measur
         before.add(each.count, each.least_ns, each.jitter_ns)
     pairs = {pair: each.mean() for pair, each in united[0].items() if each.count}
     changes = {at_ns: {pair: each.mean() for pair, each in same.items()} for at_ns, same in united.items() if at_ns}
-    places = list(dict.fromkeys(spelled.values()))
+    places = _order_places([(spelled[source], spelled[target]) for _, source, target in found])
     table.warnings += _typo_warnings(
         table, places, {pair: each for same in united.values() for pair, each in same.items()}
     )
     return TabledDelays(places, pairs, changes=changes)
+
+
+def _order_places(rows: Sequence[tuple[str, str]]) -> list[str]:
+    """Order the locations of (source, target) rows as lab/0, lab/1 and so on: the sources, and then the other targets.
+
+    Hosts 0 to n - 1 keep their numbers instead, because stakes and faults refer to them. The exception is a file that
+    also first mentions them in the former order, since scenarios may rely on the order in which a file lists its hosts.
+    """
+    sources, targets = zip(*rows, strict=True)
+    places = list(dict.fromkeys(sources + targets))
+    by_appearance = list(dict.fromkeys(chain.from_iterable(rows)))
+    by_number = {int(found[1]): place for place in places if (found := _HOST_NUMBER.fullmatch(place))}
+    if places == by_appearance or by_number.keys() != set(range(len(places))):
+        return places
+    return [by_number[number] for number in range(len(places))]
 
 
 def _typo_warnings(table: TableFile, places: list[str], united: Mapping[tuple[str, str], _Measured]) -> Iterator[str]:
