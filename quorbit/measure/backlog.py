@@ -8,14 +8,16 @@ Below capacity they are stationary: their steps cancel, and the test errs on the
 from __future__ import annotations
 
 import math
+from bisect import bisect_left, bisect_right
 from dataclasses import dataclass, replace
 from itertools import compress
-from typing import Final
+from typing import Final, Protocol
 
 import numpy as np
 
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import Pool
 
 SEGMENTS: Final = 10
@@ -26,6 +28,31 @@ STUDENT: Final = dict(enumerate((4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306
 """Half the width of a 95 % interval in standard errors, by the number of segments. scipy would be slow to import."""
 STALL: Final = 2
 """A pause is a stall if it is more than this many times as long as the longest pause that recurs."""
+CUT_OFF_SHARE: Final = 0.1
+"""A client is cut off if nothing from it arrived in this last share of a run. A link that is merely full still
+delivers. A shorter silence spans at most two segments, which make no growth significant."""
+
+
+class _Arrivals(Protocol):
+    """The part of a `Pool` from which the backlog is read."""
+
+    def arrived(self, now_ns: int) -> int: ...
+
+    def lost(self, now_ns: int) -> int: ...
+
+
+@dataclass(frozen=True)
+class _WithoutStranded:
+    """A pool without the transactions that were sent at the ascending times `stranded_ns`."""
+
+    pool: Pool
+    stranded_ns: list[int]
+
+    def arrived(self, now_ns: int) -> int:
+        return self.pool.arrived(now_ns) - bisect_right(self.stranded_ns, now_ns)
+
+    def lost(self, now_ns: int) -> int:
+        return self.pool.lost(now_ns)
 
 
 @dataclass(frozen=True)
@@ -39,7 +66,7 @@ class Growth:
     """True if the growth is not statistically significant; None if the run is inconclusive."""
 
 
-def estimate_backlog_growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> Growth | None:
+def estimate_backlog_growth(metrics: BlockMetrics, pool: _Arrivals, reached_ns: int) -> Growth | None:
     """Estimate how fast the backlog of transactions grew in the run's second half, and whether that is significant.
 
     Return None if no transaction was submitted.
@@ -52,7 +79,24 @@ def estimate_backlog_growth(metrics: BlockMetrics, pool: Pool, reached_ns: int) 
     return _growth_with_full_blocks(metrics, pool) or growth
 
 
-def _growth_with_full_blocks(metrics: BlockMetrics, pool: Pool) -> Growth | None:
+def grows_only_at_cut_off_clients(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> bool:
+    """Return True if a growing backlog does not grow without the transactions that wait at cut-off clients."""
+    if not isinstance(pool, Lanes):
+        return False
+    silent_from_ns = reached_ns - round(CUT_OFF_SHARE * (reached_ns - metrics.since_ns))
+    heard: set[int] = set()
+    for lane in pool.lanes.values():
+        heard.update(lane.clients[bisect_left(lane.entered_ns, silent_from_ns) :])
+    stranded_ns: list[int] = []
+    for client, record in pool.clients.items():
+        waiting_ns = record.submitted_ns[record.arrived + record.lost.total() :]
+        if client not in heard and waiting_ns and waiting_ns[0] < silent_from_ns:
+            stranded_ns += waiting_ns
+    growth = estimate_backlog_growth(metrics, _WithoutStranded(pool, sorted(stranded_ns)), reached_ns)
+    return growth is None or growth.stable is not False
+
+
+def _growth_with_full_blocks(metrics: BlockMetrics, pool: _Arrivals) -> Growth | None:
     """Return the growth over a counted run if it shows an overload that the segments have missed.
 
     They can miss one if a crashed leader's timeouts divide the commits into a few bursts. But a stable chain has a
@@ -73,7 +117,7 @@ def _growth_with_full_blocks(metrics: BlockMetrics, pool: Pool) -> Growth | None
     return Growth(per_s, se, SEGMENTS, stable=False)
 
 
-def _growth_in_second_half(metrics: BlockMetrics, pool: Pool, since_ns: int, reached_ns: int) -> Growth | None:
+def _growth_in_second_half(metrics: BlockMetrics, pool: _Arrivals, since_ns: int, reached_ns: int) -> Growth | None:
     length_ns = reached_ns - since_ns
     edges_ns = np.array([since_ns + length_ns // 2 + length_ns * k // (2 * SEGMENTS) for k in range(SEGMENTS + 1)])
     if not pool.arrived(int(edges_ns[-1])) or not np.diff(edges_ns).all():
@@ -119,7 +163,7 @@ def _recurring_pause_ns(commits_ns: IntArray, begin_ns: int) -> int:
     return int(min(second_longest_ns, pauses_ns[commits_ns[1:] > begin_ns].max(initial=0)))
 
 
-def _growth_between(metrics: BlockMetrics, pool: Pool, times_ns: IntArray) -> Growth:
+def _growth_between(metrics: BlockMetrics, pool: _Arrivals, times_ns: IntArray) -> Growth:
     """Estimate the growth from readings of the backlog at `times_ns`."""
     arrived = np.array([pool.arrived(at_ns) for at_ns in times_ns.tolist()], dtype=np.float64)
     lost = np.array([pool.lost(at_ns) for at_ns in times_ns.tolist()], dtype=np.float64)
@@ -147,11 +191,11 @@ def _final_by(metrics: BlockMetrics, times_ns: IntArray) -> FloatArray:
     return final[np.searchsorted(final_ns[order], times_ns, side="right")]
 
 
-def _offered_per_s(pool: Pool, times_ns: IntArray) -> float:
+def _offered_per_s(pool: _Arrivals, times_ns: IntArray) -> float:
     return (pool.arrived(int(times_ns[-1])) - pool.arrived(int(times_ns[0]))) / float((np.diff(times_ns) / 1e9).sum())
 
 
-def _growth_when_mined(metrics: BlockMetrics, pool: Pool, edges_ns: IntArray) -> Growth:
+def _growth_when_mined(metrics: BlockMetrics, pool: _Arrivals, edges_ns: IntArray) -> Growth:
     """Estimate the growth at the fixed times `edges_ns`, and leave out the part that random block times explain.
 
     Mined blocks have no rhythm, and the backlog after a commit varies with the block's wait for confirmations.
@@ -185,7 +229,7 @@ def _rise_between_commits(final_ns: IntArray, begin_ns: int, end_ns: int, finish
     return math.ceil(finished * longer_ns / max(1.0, end_ns - begin_ns - longer_ns))
 
 
-def _blocks_have_room(metrics: BlockMetrics, pool: Pool) -> bool:
+def _blocks_have_room(metrics: BlockMetrics, pool: _Arrivals) -> bool:
     """Return True if the last final block left fewer transactions waiting than an average block holds."""
     proposed_ns = int(metrics.block_log.proposed_ns[metrics.final_ns[0][-1]])
     left = pool.arrived(proposed_ns) - pool.lost(proposed_ns) - metrics.final_counts.sum()

@@ -11,6 +11,7 @@ from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.result_structs import LESS, MORE, AtMost, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import BoolArray, IntArray
+from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import Pool
 
 
@@ -37,14 +38,28 @@ def censorship(metrics: BlockMetrics, pool: Pool, censored: Mapping[int, str]) -
         return None
     waits_ns, of_them = _waits_ns(metrics, pool, censored)
     entered = sum(map(pool.taken_in, censored))
-    if metrics.since_ns:  # those in the blocks of a lead-in do not count
-        entered -= int(_waits_ns(metrics.whole, pool, censored)[1].sum() - of_them.sum())
+    if metrics.since_ns and isinstance(pool, Lanes):
+        entered -= _count_of_lead_in(metrics, pool, censored)
     return Censorship(
         at=list(dict.fromkeys(censored.values())),
         latency_ms=_summary_ms(waits_ns, of_them),
         others_ms=_summary_ms(waits_ns, ~of_them),
         final_share=int(of_them.sum()) / entered if entered else None,
     )
+
+
+def _count_of_lead_in(metrics: BlockMetrics, pool: Lanes, censored: Mapping[int, str]) -> int:
+    """Count the censored clients' transactions that were sent in the lead-in, and are in no measured block."""
+    is_early = {
+        number: np.array(lane.submitted_ns) < metrics.since_ns
+        for number, lane in pool.lanes.items()
+        if number // metrics.block_log.n in censored
+    }
+    for block, _, _ in metrics.blocks(*metrics.final_ns):
+        for number, first, count in block.payload.lanes:
+            if number in is_early:
+                is_early[number][first : first + count] = False
+    return sum(int(each.sum()) for each in is_early.values())
 
 
 def _waits_ns(metrics: BlockMetrics, pool: Pool, censored: Mapping[int, str]) -> tuple[IntArray, BoolArray]:

@@ -13,7 +13,7 @@ from typing import Annotated
 import numpy as np
 
 from quorbit.consensus.float_sums import sum_in_order
-from quorbit.measure.backlog import SEGMENTS, STUDENT, estimate_backlog_growth
+from quorbit.measure.backlog import SEGMENTS, STUDENT, estimate_backlog_growth, grows_only_at_cut_off_clients
 from quorbit.measure.censorship import Censorship
 from quorbit.measure.confirmation import LatencyParts
 from quorbit.measure.metrics import BlockMetrics
@@ -46,7 +46,7 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
 
     submitted: Annotated[int, NEITHER]
     """Number of transactions that were submitted, dropped ones included. With `workload.block_bytes` it is the
-    number of final ones."""
+    number of final ones. One from a lead-in counts only if it is in `final` or `dropped`."""
     submitted_per_s: Annotated[float | None, Unit("1/s"), NEITHER]
     """Number of transactions submitted per second of virtual time: the offered load."""
     dropped: Annotated[Mapping[str, int], LESS]
@@ -70,7 +70,7 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     """Bytes of transactions on the final chain divided by all bytes that replicas and clients sent (over MQTT: by
     `network.bytes`). It exceeds 1 if compact blocks refer to transactions that were never sent."""
     backlog: Annotated[int, LESS]
-    """Number of transactions that are neither dropped nor final when the run ends."""
+    """Number of transactions that are neither dropped nor final when the run ends, also of those from a lead-in."""
     backlog_growth_per_s: Annotated[float | None, Unit("1/s"), LITTLE61, LESS, SIGNED]
     """Growth of the number of transactions that are neither lost nor final, including transactions that full mempools
     refused, over the run's second half. It is read just after commits; in a stall, with too few commits, or if blocks
@@ -84,6 +84,9 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     backlog_growth_segments: Annotated[int | None, LAW_KELTON, NEITHER] = None
     """Number of segments between the readings of the backlog, from three to ten. `backlog_growth_se` has one degree of
     freedom less."""
+    backlog_at_clients: Annotated[bool | None, NEITHER] = None
+    """True if the backlog grows only by the transactions of clients that are cut off from the replicas, which is no
+    overload of the chain. Only if `stable` is false."""
     steady_transactions_per_s: Annotated[float | None, Unit("1/s"), MORE] = None
     """Throughput after a warm-up: transactions that became final per second, from the first commit after a third of
     the run. A stall at the end of the run counts. In a run that counts blocks, the warm-up is its lead-in."""
@@ -111,18 +114,18 @@ def workload_metrics(
 ) -> WorkloadMetrics:
     """Compute the `workload` part of a result: the counts, latencies, goodput and backlog of transactions.
 
-    `dropped_before` has the drops of a lead-in. They and the transactions of its blocks do not count as submitted.
+    `dropped_before` has the drops of a lead-in, which do not count.
     """
     span = metrics.rate_span
-    final, all_final = (int(each.final_counts.sum()) for each in (metrics, metrics.whole))
+    final = int(metrics.final_counts.sum())
     dropped = Counter(pool.drops)
     dropped.subtract(dropped_before or {})
-    arrived = all_final if isinstance(pool, FullBlocks) else pool.arrived(reached_ns)
-    submitted = arrived - (all_final - final) - sum((dropped_before or {}).values())
+    submitted = _count_submitted(metrics, pool, reached_ns, dropped.total())
     offered = pool.arrived(span.end_ns) - (span.begin_ns and pool.arrived(span.begin_ns))
     if isinstance(pool, FullBlocks):
         offered = int(metrics.whole.final_counts[np.isin(metrics.whole.final_ns[0], span.rows)].sum())
     growth = estimate_backlog_growth(metrics, pool, reached_ns)
+    grows = growth is not None and growth.stable is False
     to_replica, in_mempool, in_consensus = _split_latencies_ms(metrics, pool)
     steady_per_s, steady_ms = _steady_state(metrics, reached_ns, (to_replica, in_mempool, in_consensus))
     return WorkloadMetrics(
@@ -143,7 +146,24 @@ def workload_metrics(
         backlog_growth_se=None if growth is None else growth.se,
         backlog_growth_segments=None if growth is None else growth.segments,
         stable=None if growth is None else growth.stable,
+        backlog_at_clients=grows_only_at_cut_off_clients(metrics, pool, reached_ns) if grows else None,
     )
+
+
+def _count_submitted(metrics: BlockMetrics, pool: Pool, reached_ns: int, dropped: int) -> int:
+    """Count the transactions of the measured blocks, and the unfinished ones that were sent after any lead-in.
+
+    The lead-in's final transactions do not count, so its unfinished ones would overstate the share that is pending.
+    """
+    final, whole = int(metrics.final_counts.sum()), metrics.whole
+    if isinstance(pool, FullBlocks):
+        return final
+    if not metrics.since_ns:
+        return pool.arrived(reached_ns)
+    unfinished = pool.arrived(reached_ns) - pool.arrived(metrics.since_ns - 1)
+    for block, _, _ in whole.blocks(*whole.final_ns):
+        unfinished -= int(np.count_nonzero(np.array(pool.arrivals_ns(block.payload)) >= metrics.since_ns))
+    return final + max(unfinished, dropped)  # a drop counts when it happens, even if the transaction is older
 
 
 def count_backlog(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> int:

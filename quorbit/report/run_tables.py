@@ -166,8 +166,9 @@ def times_table(result: Result) -> Table:
 
 
 def is_overloaded(result: Result) -> bool:
-    """Return True if the backlog of transactions grew although the chain went on."""
-    return result.workload.stable is False and not result.outcome.ends_in_pause
+    """Return True if the backlog of transactions grew although the chain went on, and clients could reach it."""
+    workload = result.workload
+    return workload.stable is False and not workload.backlog_at_clients and not result.outcome.ends_in_pause
 
 
 def describe_pending(result: Result) -> str:

@@ -107,7 +107,8 @@ def describe_unfinished(result: Result, *, also_in_flight: bool = False) -> Iter
     if latency_ms is None:
         yield Line(f"No transaction became final, of {workload.submitted:,} that were submitted.")
         return
-    pending = workload.backlog / workload.submitted
+    # Not the backlog, which also has the transactions of a lead-in.
+    pending = (workload.submitted - workload.final - sum(workload.dropped.values())) / workload.submitted
     # A normal backlog is at most the transactions submitted within the longest latency, plus three standard deviations.
     usual = (workload.submitted_per_s or 0.0) * latency_ms.max / 1e3
     overdue = workload.stable is False or workload.backlog > usual + 3 * math.sqrt(usual) + 1
