@@ -1,4 +1,4 @@
-"""Finds the stake and the uplink of each host, which come from its table or its station."""
+"""Finds the stake, the uplink and the kinds of links of each host, which come from its table or its station."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from quorbit.node.random_streams import numpy_random, python_random, sample_indices
+from quorbit.scenario.epoch_keys import Follower
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
@@ -92,3 +93,44 @@ def select_indices(seed: int, stream: str, block: CommitteeTable, count: int, to
     if block.select == "random":
         return sample_indices(seed, stream, count, total)
     return list(range(count))
+
+
+class HostLinks(NamedTuple):
+    antenna: bool
+    fibre: bool
+
+
+def links_by_endpoint(scenario: Scenario) -> dict[str, HostLinks]:
+    """Return the links that a host or a client can use at each endpoint on the ground.
+
+    `committee.on` does not tell: under `network.hybrid`, gs/NAME and net/NAME are one place with all of its links.
+    """
+    hybrid = scenario.network.hybrid
+    has_satellites = any(shell.ground_links for shell in scenario.shell)
+    found = {}
+    for station in scenario.ground_station:
+        antenna = station.has_antenna and has_satellites
+        found[f"gs/{station.name}"] = HostLinks(antenna, station.fibre and hybrid)
+        found[f"net/{station.name}"] = HostLinks(antenna and hybrid, station.fibre)
+    return found
+
+
+def endpoints_with_antenna(scenario: Scenario) -> set[str]:
+    return {endpoint for endpoint, links in links_by_endpoint(scenario).items() if links.antenna}
+
+
+def station_endpoints(scenario: Scenario, group: CommitteeTable | Follower) -> list[str]:
+    """Return the endpoints on the ground that a group names, or selects from. A study draws anew in each repetition."""
+    if group.on not in (GROUND, TERRESTRIAL):
+        return []
+    if not isinstance(group.select, str):
+        return list(group.select)
+    kind = "gs" if group.on == GROUND else "net"
+    return [f"{kind}/{station.name}" for station in scenario.ground_station if station.has_antenna]
+
+
+def links_of_group(scenario: Scenario, group: CommitteeTable | Follower) -> HostLinks:
+    """Return the links that some host of a group may have; neither kind unless it is on the ground."""
+    endpoints = set(station_endpoints(scenario, group))
+    hosts = [links for endpoint, links in links_by_endpoint(scenario).items() if endpoint in endpoints]
+    return HostLinks(any(host.antenna for host in hosts), any(host.fibre for host in hosts))

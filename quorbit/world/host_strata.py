@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.network.arrays import IntArray
+from quorbit.scenario.host_values import endpoints_with_antenna
 from quorbit.world.host_rates import uplinks_gbps
 
 if TYPE_CHECKING:
@@ -26,8 +27,9 @@ FEWEST_BLOCKS: Final = 8
 def stratify(setup: Setup, *, by_group: bool) -> IntArray:
     """Return each host's stratum. With `by_group`, the hosts of a stratum also belong to one host group."""
     world, hosts = setup.world, len(setup.world.groups)
-    down_mbps = {f"gs/{each.name}": getattr(each.gsl_rate_mbps, "down", None) for each in world.scenario.ground_station}
-    downlinks_mbps = [down_mbps.get(host) or math.inf for host in world.hosts]
+    down_mbps = {each.name: getattr(each.gsl_rate_mbps, "down", None) for each in world.scenario.ground_station}
+    by_endpoint = {each: down_mbps[each.partition("/")[2]] for each in endpoints_with_antenna(world.scenario)}
+    downlinks_mbps = [by_endpoint.get(host) or math.inf for host in world.hosts]
     rates = np.array([uplinks_gbps(world)[:hosts], downlinks_mbps[:hosts]])
     numbers: dict[Cpu, int] = {}
     processors = [numbers.setdefault(setup.config.cpu_of(host), len(numbers)) for host in range(hosts)]

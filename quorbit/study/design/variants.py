@@ -11,9 +11,10 @@ from itertools import product
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
+from quorbit.scenario.host_values import HostLinks, links_of_group
 from quorbit.scenario.labels import Label
 from quorbit.scenario.models import Scenario, label_of
-from quorbit.scenario.name_lookup import table_number
+from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, table_number
 from quorbit.scenario.overrides import Setting, parse_value
 from quorbit.scenario.value_lists import values_of
 from quorbit.study.design.factors import Design, Factor, Level, name_value
@@ -31,6 +32,11 @@ _TABLE_NOUNS: Final = {
     "client": "client",
     "shell": "shell",
     "fault": "fault",
+}
+_ROUTES: Final = {
+    HostLinks(antenna=True, fibre=False): "via satellites",
+    HostLinks(antenna=False, fibre=True): "over fibre",
+    HostLinks(antenna=True, fibre=True): "over fibre and satellites",
 }
 
 
@@ -91,7 +97,7 @@ def design_of(
     """Build the `Design` that records which settings `variants` vary, and which values each variant uses.
 
     All variants must vary the same settings. `labels` maps scenario keys to custom display names. The variants'
-    `scenarios` tell what a fault's `count` counts.
+    `scenarios` tell what a fault's `count` counts, and which links the hosts on the ground have.
     """
     chosen = [variant.levels or variant.values for variant in variants]
     if not chosen[0]:
@@ -126,7 +132,20 @@ def _label_key(key: str, own_label: str | None, scenarios: Collection[Scenario])
         label = Label(f"Faulty {things}", counts=f"faulty {things}")
     if key == "network.loss" and (kinds := {scenario.network.transport.kind for scenario in scenarios}) - {"none"}:
         label = replace(label, text="Message or packet loss" if "none" in kinds else "Packet loss")
+    if scenarios and (found := re.fullmatch(r"committee(?:[.\[]([^.\]]+)]?)?\.on", key)):
+        label = replace(label, values=_name_locations(found[1], scenarios))
     return replace(label, text=own_label) if own_label else label
+
+
+def _name_locations(group: str | None, scenarios: Collection[Scenario]) -> dict[str, str]:
+    """Name the locations of a host group by its links there. `group` is its name or number, or None for all groups."""
+    links: dict[str, set[HostLinks]] = {GROUND: set(), TERRESTRIAL: set()}
+    for scenario in scenarios:
+        for index, table in enumerate(scenario.committee):
+            if table.on in links and group in (None, table.name, str(table_number(scenario, index))):
+                links[str(table.on)].add(links_of_group(scenario, table))
+    # A location whose links differ between the variants keeps its plain name.
+    return {place: name for place in links for each, name in _ROUTES.items() if links[place] == {each}}
 
 
 def _name_table(key: str, scenarios: Collection[Scenario]) -> str:

@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping
 from quorbit.network.tables.text_files import describe_files
 from quorbit.scenario import CommitteeTable, Scenario, Walker
 from quorbit.scenario.assumptions import list_assumptions
-from quorbit.scenario.name_lookup import GROUND, LABORATORY, TERRESTRIAL, Places, shells_of
+from quorbit.scenario.assumptions.alternatives import has_hosts_on_stations, is_in_orbit
+from quorbit.scenario.host_values import links_of_group
+from quorbit.scenario.name_lookup import LABORATORY, Places, shells_of
 from quorbit.study.design.factors import MOST_NAMED, Design, join_words
 from quorbit.study.design.names import as_note
-
-_HOSTS = {GROUND: "at stations linked by satellites", TERRESTRIAL: "on the ground", LABORATORY: "in a laboratory"}
 
 
 def describe_assumptions(scenarios: Mapping[str, Scenario], design: Design) -> dict[str, list[str]]:
@@ -28,14 +28,19 @@ def describe_assumptions(scenarios: Mapping[str, Scenario], design: Design) -> d
     return described
 
 
-def _describe_place(group: CommitteeTable) -> str:
-    return "on satellites" if shells_of(group) else _HOSTS[str(group.on)]
+def _describe_place(scenario: Scenario, group: CommitteeTable) -> str:
+    if shells_of(group):
+        return "on satellites"
+    links = links_of_group(scenario, group)
+    if links.antenna:
+        return f"at stations linked by {'fibre and satellites' if links.fibre else 'satellites'}"
+    return "in a laboratory" if group.on == LABORATORY else "on the ground"
 
 
 def _describe_committee(scenario: Scenario) -> Iterator[tuple[str, str]]:
-    hosts = dict.fromkeys(map(_describe_place, scenario.committee))
+    hosts = dict.fromkeys(_describe_place(scenario, group) for group in scenario.committee)
     yield "Replicas", f"{Places(scenario).replicas:,} {join_words(list(hosts))}."
-    if any(each.on not in (TERRESTRIAL, LABORATORY) for each in scenario.committee):
+    if is_in_orbit(scenario) or has_hosts_on_stations(scenario):
         shells = []
         for shell in scenario.shell:
             if isinstance(shell, Walker):

@@ -8,6 +8,7 @@ from typing import Final
 
 from quorbit.scenario import Scenario
 from quorbit.scenario.assumptions.alternatives import has_access_delay, uses_ground_links
+from quorbit.scenario.host_values import HostLinks, links_of_group
 from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.study.design.factors import Design, join_words
@@ -111,6 +112,8 @@ def _describe_ground_links(moved: Mapping[str, Scenario], design: Design) -> Ite
         lacks = ["unlimited antennas"] * is_unlimited + ["no access delay"] * (not has_access_delay(scenario))
         if lacks:
             variants.setdefault(f"stations have {join_words(lacks)}, which favours the satellites", []).append(name)
+        if HostLinks(antenna=True, fibre=True) in (links_of_group(scenario, each) for each in scenario.committee):
+            variants.setdefault("hosts also use their stations' fibre, because of network.hybrid", []).append(name)
     return (as_line(design, clause, names) for clause, names in variants.items())
 
 

@@ -9,8 +9,9 @@ from typing import Final, NamedTuple
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.scenario import CommitteeTable, Scenario
 from quorbit.scenario.assumptions.alternatives import has_queues
+from quorbit.scenario.host_values import HostLinks, links_of_group
 from quorbit.scenario.labels import Label
-from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, Places
+from quorbit.scenario.name_lookup import Places
 from quorbit.study.design.factors import Design
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.defaults import PROPAGATION
@@ -72,21 +73,27 @@ def _fastest_gbps(scenarios: Mapping[str, Scenario], *, on_fibre: bool) -> dict[
     """Return the highest rate of the hosts on fibre, or of those that use satellites, for variants that have some."""
     found = {}
     for name, scenario in scenarios.items():
-        tables = [table for table in scenario.committee if (table.on == TERRESTRIAL) == on_fibre]
+        tables = [table for table in scenario.committee if _has_only_fibre(scenario, table) == on_fibre]
         if tables and (on_fibre or scenario.shell):
             found[name] = max(_sending_gbps(scenario, table) for table in tables)
     return found
 
 
+def _has_only_fibre(scenario: Scenario, table: CommitteeTable) -> bool:
+    return links_of_group(scenario, table) == HostLinks(antenna=False, fibre=True)
+
+
 def _count_hosts_on_fibre(scenario: Scenario) -> int:
-    return sum(scenario.committee[seat.table].on == TERRESTRIAL for seat in seats_of(scenario))
+    on_fibre = [_has_only_fibre(scenario, table) for table in scenario.committee]
+    return sum(on_fibre[seat.table] for seat in seats_of(scenario))
 
 
 def _sending_gbps(scenario: Scenario, table: CommitteeTable) -> float:
     """Return the rate at which a table's hosts send: that of their links, unless they have a lower one of their own."""
     network = scenario.network
-    rates = [network.terrestrial_rate_gbps] if table.on == TERRESTRIAL else [*map(network.isl_rate_of, scenario.shell)]
-    if table.on == GROUND:
+    on_fibre = _has_only_fibre(scenario, table)
+    rates = [network.terrestrial_rate_gbps] if on_fibre else [*map(network.isl_rate_of, scenario.shell)]
+    if links_of_group(scenario, table).antenna:
         rates.append(network.gsl_rate_mbps.up / 1e3)
     if network.limits_hosts:
         own = [table.uplink_mbps] if isinstance(table.uplink_mbps, int | float) else table.uplink_mbps or []
