@@ -131,10 +131,10 @@ def test_the_scenarios_of_the_manual_load(tmp_path):
     names = ("real-chains.md", "adapting-presets.md", "placing-hosts.md")
     page = "".join((docs / name).read_text("utf-8") for name in names)
     shown = re.findall(r"^```toml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
-    assert len(shown) == 5
+    assert len(shown) == 6
     for text in shown:
         (tmp_path / "shown.toml").write_text(text, encoding="utf-8")
-        assert load_scenario(tmp_path / "shown.toml").real_chain is not None
+        assert (load_scenario(tmp_path / "shown.toml").real_chain is not None) == ("chain = " in text)
 
 
 @pytest.mark.parametrize(
