@@ -32,3 +32,12 @@ def test_the_limit_that_decides_by_construction_is_named(number):
 @pytest.mark.parametrize("preset", ["bitcoin", "ethereum", "cosmos_hub"])
 def test_the_estimate_for_a_preset_holds(preset):
     assert check_estimate(load_scenario(preset))
+
+
+def test_no_limit_is_named_for_cardano_whose_largest_one_gains_little():
+    result = simulate(load_scenario("cardano"))
+    search = search_limit(result, forced=False)
+    tuned = simulate(load_scenario("cardano", ["network.transport.restart_after_idle=false"]))
+    assert min(search.tried_ms, key=search.tried_ms.get) == "slow_start"
+    assert result.propagation.t50_ms.p50 < 1.25 * tuned.propagation.t50_ms.p50
+    assert not search.names

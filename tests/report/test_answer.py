@@ -450,7 +450,7 @@ def test_the_page_says_what_keeps_blocks_waiting_beside_contacts() -> None:
     page = report_page(simulate(five_satellites(consensus={"protocol": "hotstuff"})), Path("here"))
     assert "everything else</dt>" in page
     assert "messages may have missed contacts" in page
-    assert "transmission</dt>" not in page
+    assert "link rates</dt>" not in page
 
 
 def test_units_are_in_the_singular_after_one() -> None:

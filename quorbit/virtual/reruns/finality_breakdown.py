@@ -85,10 +85,10 @@ def split_propagation(result: Result, setup: Setup) -> dict[str, float]:
     numbers = dict(flat_numbers(result.to_dict()))
     if not (median_ms := numbers.get(block_metric_of(result.scenario))):
         return {}
-    steps = dict(_lifted_in_turn(result, rank_limits(setup, numbers, median_ms)))
+    steps = dict(_lifted_in_turn(result, rank_limits(result, setup.protocol, numbers, median_ms)))
     if not steps:
         return {"routes": median_ms}
-    reruns = LiftedReruns(result, setup, numbers, 1 + len(steps), forced=False)
+    reruns = LiftedReruns(result, setup.protocol, numbers, 1 + len(steps), forced=False)
     if not reruns.can_afford(1 + len(steps)):
         return {}
     try:
@@ -147,7 +147,7 @@ def _under_faults(result: Result, blocks: pa.Table) -> BoolArray:
 def _without_causes(result: Result, setup: Setup) -> Iterator[tuple[str, World]]:
     """Yield each cause that the run has, with a world that lacks it and those before it."""
     world = setup.world
-    for name, changes in _lifted_in_turn(result, list_limits(setup)):
+    for name, changes in _lifted_in_turn(result, list_limits(setup.scenario, setup.protocol)):
         world = _rebuilt(world, with_changes(setup.world.scenario, changes))
         yield name, world
     if Feature.TRANSPORT in setup.features:

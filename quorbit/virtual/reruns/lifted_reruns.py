@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import numpy as np
 
 from quorbit.consensus.pace import blocks_in_flight
-from quorbit.consensus.replica import Dag
+from quorbit.consensus.replica import Dag, Replica
 from quorbit.measure.statistics import MS
 from quorbit.scenario.limits import Changes, with_changes
 from quorbit.virtual.reruns.cross_check_plan import OVERRUN, SHORT_EVENTS, block_metric_of, estimate_costs, spent_events
 from quorbit.virtual.reruns.first_blocks import block_times_ns, held_steady, rerun_blocks
-from quorbit.world.build import build_world
-from quorbit.world.run_settings import Setup, protocol_parameters
+from quorbit.virtual.reruns.limit_suspects import blocks_in_series
+from quorbit.world.build import World, build_world
+from quorbit.world.run_settings import protocol_parameters
 
 if TYPE_CHECKING:
     from quorbit.measure.block_log import BlockLog
@@ -44,18 +45,21 @@ class LiftedBlocks(NamedTuple):
 class LiftedReruns:
     """Reruns of equal length. Costs are estimated in events, so that the outcome is the same on every machine."""
 
-    def __init__(self, result: Result, setup: Setup, numbers: Mapping[str, float], count: int, *, forced: bool) -> None:
+    def __init__(
+        self, result: Result, protocol: type[Replica], numbers: Mapping[str, float], count: int, *, forced: bool
+    ) -> None:
         """Choose the length with which `count` reruns fit into the budget. `forced` lets them exceed it."""
-        self._result, self._world, self._forks = result, setup.world, setup.facts.forks
+        self._result, self._forks = result, protocol.facts.forks
+        self._world: World | None = None
         self.metric = block_metric_of(result.scenario)
         self._costs = costs = estimate_costs(result.scenario, numbers, suspect=True)
         budget = max(FEW_SECONDS, self._cost_of_run())
         self._left = inf if forced else budget
         self._events_left = OVERRUN * self._left
-        width = blocks_in_flight(setup.protocol, protocol_parameters(result.scenario, setup.protocol))
-        if isinstance(setup.facts.shape, Dag):
-            width = setup.committee.n
-        later = 0 if self._forks else setup.pace.finality_blocks - 1
+        width = blocks_in_flight(protocol, protocol_parameters(result.scenario, protocol))
+        if isinstance(protocol.facts.shape, Dag):
+            width = result.committee_size
+        later = blocks_in_series(result.scenario, protocol) - 1
         affordable = (budget / count - costs.start) / max(1.0, width * costs.own_block) - later
         rounds = int(np.clip(affordable, FEWEST_ROUNDS, MOST_ROUNDS))
         self.blocks = width * rounds

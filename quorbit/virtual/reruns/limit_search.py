@@ -27,7 +27,6 @@ from quorbit.virtual.reruns.cross_check_plan import (
 )
 from quorbit.virtual.reruns.lifted_reruns import LiftedBlocks, LiftedReruns, OverBudgetError
 from quorbit.virtual.reruns.limit_suspects import rank_limits
-from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
@@ -48,11 +47,11 @@ def search_limit(result: Result, *, forced: bool) -> LimitSearch | None:
     if reason := why_no_reruns(result.scenario):
         return LimitSearch(metric=metric, skipped=reason)
     try:
-        setup = Setup(result.sky, load_scenario_protocol(result.scenario))
-        lifts = rank_limits(setup, numbers, min(time_ms, 1e3 * result.engine.virtual_s))
+        protocol = load_scenario_protocol(result.scenario)
+        lifts = rank_limits(result, protocol, numbers, min(time_ms, 1e3 * result.engine.virtual_s))
         if not lifts:
             return LimitSearch(metric=metric)
-        reruns = LiftedReruns(result, setup, numbers, 1 + len(lifts), forced=forced)
+        reruns = LiftedReruns(result, protocol, numbers, 1 + len(lifts), forced=forced)
         return _Search(result, reruns, lifts, time_ms, bound_ms).run()
     except Exception as error:  # whatever it is, it must not cost the user a finished run
         return LimitSearch(metric=metric, skipped=f"a rerun failed with {type(error).__name__}")

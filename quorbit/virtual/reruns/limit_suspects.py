@@ -10,10 +10,12 @@ from quorbit.measure.lead_in import counted_s
 from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario import limits
 from quorbit.scenario.limits import Changes, find_lifts, list_values
+from quorbit.world.run_settings import scenario_pace
 
 if TYPE_CHECKING:
+    from quorbit.consensus.replica import Replica
+    from quorbit.result.model import Result
     from quorbit.scenario import Scenario
-    from quorbit.world.run_settings import Setup
 
 NEGLIGIBLE: Final = 0.03
 """A limit is not tried below this suspicion. To be named, it must make a fifth of a block's time."""
@@ -21,40 +23,48 @@ UNRECORDED: Final = 0.4
 """The suspicion of a limit whose cost no counter shows."""
 
 
-def list_limits(setup: Setup) -> dict[str, Changes]:
+def blocks_in_series(scenario: Scenario, protocol: type[Replica]) -> int:
+    """Return the number of blocks that a block's time spans. That of a chain that forks is its propagation time."""
+    return 1 if protocol.facts.forks else scenario_pace(scenario, protocol).finality_blocks
+
+
+def list_limits(scenario: Scenario, protocol: type[Replica]) -> dict[str, Changes]:
     """Return the changes that lift each limit on a block's time. Pacing is one only if later blocks make it final."""
-    lifts = find_lifts(setup.scenario, setup.protocol)
-    if setup.facts.forks or setup.pace.finality_blocks == 1:
+    lifts = find_lifts(scenario, protocol)
+    if blocks_in_series(scenario, protocol) == 1:
         lifts.pop(limits.PACING.name, None)
-    if setup.scenario.network.store_and_forward:  # its rates belong to the contacts
+    if scenario.network.store_and_forward:  # the first blocks would then meet other contacts
         lifts.pop(limits.LINK_RATES.name, None)
+        lifts.pop(limits.PACING.name, None)
     return lifts
 
 
-def rank_limits(setup: Setup, numbers: Mapping[str, float], time_ms: float) -> dict[str, Changes]:
+def rank_limits(
+    result: Result, protocol: type[Replica], numbers: Mapping[str, float], time_ms: float
+) -> dict[str, Changes]:
     """Return the limits that are worth a rerun, the likeliest first, for a run whose blocks took `time_ms`."""
-    lifts = list_limits(setup)
-    suspicions = _suspicions(setup, lifts, numbers, time_ms / 1e3)
+    lifts = list_limits(result.scenario, protocol)
+    suspicions = _suspicions(result, protocol, lifts, numbers, time_ms / 1e3)
     ranked = sorted(lifts, key=lambda name: -suspicions[name])
     return {name: lifts[name] for name in ranked if suspicions[name] >= NEGLIGIBLE}
 
 
 def _suspicions(
-    setup: Setup, lifts: Mapping[str, Changes], numbers: Mapping[str, float], time_s: float
+    result: Result, protocol: type[Replica], lifts: Mapping[str, Changes], numbers: Mapping[str, float], time_s: float
 ) -> dict[str, float]:
     """Return a rough share of a block's time for each limit."""
-    network, blocks = setup.scenario.network, numbers["consensus.proposed_blocks"]
-    copies = blocks * max(1, setup.committee.n - 1)
+    network, blocks = result.scenario.network, numbers["consensus.proposed_blocks"]
+    copies = blocks * max(1, result.committee_size - 1)
     # Between rare blocks all is idle, so a mean utilisation understates that during a block.
     concentration = max(1.0, counted_s(numbers) / blocks / time_s)
-    in_series = 1 if setup.facts.forks else setup.pace.finality_blocks
+    in_series = blocks_in_series(result.scenario, protocol)
     hops = network.delays_per_broadcast
 
     def get(key: str) -> float:
         return numbers.get(key, 0.0)
 
     uplink_wait = in_series * hops * get("network.uplink_wait_ms.mean") / 1e3 / time_s
-    sending_s = in_series * 8 * get("network.bytes") / blocks / _slowest_link_bps(setup.scenario, lifts)
+    sending_s = in_series * 8 * get("network.bytes") / blocks / _slowest_link_bps(result.scenario, lifts)
     link_use = concentration * get("network.most_utilised_link.utilisation")
     lost = get("network.transport.retransmitted_bytes") / TransportRules().segment_bytes + get("network.drops.loss")
     restarted = min(1.0, get("network.transport.restarted_messages") / copies)
@@ -66,7 +76,7 @@ def _suspicions(
         * (concentration * get("compute.utilisation.max") + network.validation_us / 1e6 / time_s),
         limits.SLOW_START.name: max(0.6 * restarted, 0.0 if network.transport.warm else UNRECORDED),
         limits.RELAYING.name: UNRECORDED,
-        limits.PACING.name: (in_series - 1) * setup.pace.interval_s / time_s,
+        limits.PACING.name: (in_series - 1) * scenario_pace(result.scenario, protocol).interval_s / time_s,
     }
 
 
