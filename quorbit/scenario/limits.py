@@ -66,7 +66,7 @@ SLOW_START: Final = Limit(
     "slow_start",
     "slow start",
     "slow start",
-    "windows that stay open",
+    "tuned connections",
     ("Transport",),
     {"restart_after_idle": False, "warm": True},
 )

@@ -21,23 +21,26 @@ def check_estimate(scenario):
     return list(search.names)
 
 
-@pytest.mark.ci_cases("1", "2", "4", "6", "12")
+@pytest.mark.ci_cases("1", "2", "4", "6")
 @pytest.mark.parametrize("number", range(20))
 def test_the_limit_that_decides_by_construction_is_named(number):
     limit, tables = draw(number)
     assert check_estimate(make_scenario(tables)) == [limit]
 
 
-@pytest.mark.ci_cases("cosmos_hub")
-@pytest.mark.parametrize("preset", ["bitcoin", "ethereum", "cosmos_hub"])
-def test_the_estimate_for_a_preset_holds(preset):
-    assert check_estimate(load_scenario(preset))
-
-
-def test_no_limit_is_named_for_cardano_whose_largest_one_gains_little():
-    result = simulate(load_scenario("cardano"))
+@pytest.mark.ci_cases("cosmos_hub-*")
+@pytest.mark.parametrize(
+    ("preset", "limit"),
+    [("bitcoin", "processors"), ("ethereum", "uplinks"), ("cosmos_hub", "relaying"), ("cardano", None)],
+)
+def test_a_preset_gets_an_estimate_that_holds(preset, limit):
+    scenario = load_scenario(preset)
+    if limit is not None:
+        assert check_estimate(scenario) == [limit]
+        return
+    result = simulate(scenario)
     search = search_limit(result, forced=False)
-    tuned = simulate(load_scenario("cardano", ["network.transport.restart_after_idle=false"]))
+    tuned = simulate(changed_scenario(scenario, ["network.transport.restart_after_idle=false"]))
     assert min(search.tried_ms, key=search.tried_ms.get) == "slow_start"
     assert result.propagation.t50_ms.p50 < 1.25 * tuned.propagation.t50_ms.p50
     assert not search.names

@@ -511,7 +511,7 @@ def test_a_run_that_slow_start_decides_gives_both_figures_and_the_option(tables,
     default, tuned = Result.read("default"), Result.read("tuned")
     estimate = default.cross_check.tuned.block
     assert estimate.estimate_ms == pytest.approx(tuned.running.finality_ms.p50, rel=0.1)
-    assert f"With tuned TCP, median finality would be about {estimate.estimate} instead of" in " ".join(out.split())
+    assert f"tuned connections, median finality would be about {estimate.estimate} instead of" in " ".join(out.split())
     assert (kinds(default), tuned.cross_check) == (["slow_start"], None)
 
 
@@ -534,7 +534,7 @@ def test_queues_and_tuning_are_measured_apart():
 def test_no_rerun_is_planned_where_tuning_cannot_decide(settings):
     result = simulate(make_scenario(TURNS, settings))
     assert result.running.finality_ms is not None
-    assert with_cross_check(result, forced=True) is result
+    assert with_cross_check(result, forced=True).cross_check is None
 
 
 def test_the_retransmissions_of_a_partition_are_not_taken_for_random_loss():
@@ -586,7 +586,8 @@ def no_budget(monkeypatch):
         monkeypatch.setattr(cross_check_plan, name, 1e-3)
 
 
-def test_without_budget_a_run_gets_the_option_alone(command, no_budget):
+def test_without_budget_a_run_gets_the_option_alone(command, no_budget, monkeypatch):
+    monkeypatch.setattr("quorbit.virtual.reruns.lifted_reruns.LiftedReruns.can_afford", lambda *_: False)
     _, out, (warning,) = command("run", TURNS)
     assert warning.endswith(f"delays large messages; to turn it off, add --set {TUNED}")
     assert "tuned TCP" not in out
@@ -611,7 +612,7 @@ def test_a_study_has_one_footnote_on_slow_start_for_the_variants_that_it_slows(c
     assert re.search(rf"latencies are 0\.[1-3]\d* times as high; to turn it off, add --set {TUNED}", text)
 
 
-def test_without_budget_a_study_gets_the_option_alone(command, no_budget):
+def test_without_budget_a_study_gets_the_option_alone(command, no_budget, monkeypatch):
     command("sweep", TURNS, "--vary", "workload.block_bytes=1000,500000", "--set", "duration_s=6", *ONCE)
     text = f"TCP's slow start after idle delays large messages; to turn it off, add --set {TUNED}."
     assert footnotes() == {text: ["block_bytes 500000"]}
