@@ -120,14 +120,24 @@ def sides_at(setup: Setup, at_ns: int, *, may_wait: bool) -> tuple[Sides, set[in
 
     With `may_wait`, a missing route divides no hosts if messages are stored until the next contact.
     """
+    passes, inactive = open_pairs_at(setup, at_ns)
+    if not may_wait or setup.world.network.contacts is None:
+        passes &= routes_at(setup, at_ns)
+    return sides_of(setup, passes), inactive
+
+
+def open_pairs_at(setup: Setup, at_ns: int) -> tuple[BoolArray, set[int]]:
+    """Return the pairs of hosts that no fault keeps apart at one moment, and the hosts that send nothing then."""
     episodes = [tuple(each for each in some if at_ns in each.window) for some in setup.world.episodes]
     passes = _among_active(setup, episodes)
     for _, open_pairs in _fault_cuts(setup, episodes, at_ns):
         passes &= open_pairs
-    if not may_wait or setup.world.network.contacts is None:
-        passes &= setup.world.all_delays.at(at_ns).reachable[: setup.hosts, : setup.hosts]
     dead = {host for host, window in setup.unplanned_down if at_ns in window}
-    return _sides(setup, passes & _pairs_without(setup, dead)), inactive_hosts(setup, episodes) | dead
+    return passes & _pairs_without(setup, dead), inactive_hosts(setup, episodes) | dead
+
+
+def routes_at(setup: Setup, at_ns: int) -> BoolArray:
+    return setup.world.all_delays.at(at_ns).reachable[: setup.hosts, : setup.hosts]
 
 
 def find_lasting_cut(
@@ -152,7 +162,7 @@ def find_lasting_cut(
     passes = _among_active(setup, episodes)
     for cut, open_pairs in cuts:
         passes &= open_pairs
-        if matters(sides := _sides(setup, passes)):
+        if matters(sides := sides_of(setup, passes)):
             return cut, sides
     if not counts_routes:
         return None
@@ -161,7 +171,7 @@ def find_lasting_cut(
         routed = np.zeros_like(passes)
         for routes in _routes_ahead(setup, outages, since_ns, end_ns):
             routed |= routes
-            if not matters(sides := _sides(setup, passes & routed)):
+            if not matters(sides := sides_of(setup, passes & routed)):
                 return None
         return sides
 
@@ -188,7 +198,7 @@ def _pairs_without(setup: Setup, hosts: set[int]) -> BoolArray:
     return others[:, None] & others
 
 
-def _sides(setup: Setup, passes: BoolArray) -> Sides:
+def sides_of(setup: Setup, passes: BoolArray) -> Sides:
     needs_both_directions = setup.config.conditions.transport is not None
     return Sides(passes & passes.T if needs_both_directions else passes)
 

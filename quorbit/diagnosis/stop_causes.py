@@ -28,6 +28,7 @@ from quorbit.diagnosis.cuts import (
 )
 from quorbit.diagnosis.run_length import advise_length
 from quorbit.diagnosis.stall_warnings import find_short_run
+from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.throughput import count_backlog
@@ -48,6 +49,8 @@ MISSED_EPOCHS: Final = 2
 """Checkpoints become final once per epoch, so a pause of this many epochs is unusual."""
 MISSED_BLOCKS: Final = 12
 """Miners find no block in this many mean intervals with a probability of exp(-12), or 6 in a million."""
+SATURATED: Final = 0.8
+"""From this utilisation on, processors are named for a chain that never committed. They idle until the first block."""
 FEWER_FAULTS: Final = "let fewer replicas fail, or end the fault with fault.window_s"
 
 
@@ -94,13 +97,11 @@ def find_stop(
     patience_ns = _patience_ns(setup, metrics, at_ns, by_ns)
     if (cause := _too_few_routes(setup, metrics)) is not None or (patience_ns is None and not before_ns):
         return Stop(at_s, cause or Cause())
-    is_busy = bool(before_ns) and busy_share > at_ns / metrics.duration_ns
-    if patience_ns is None or is_busy:
+    is_busy = busy_share > (at_ns / metrics.duration_ns if before_ns else SATURATED)
+    if patience_ns is None or (is_busy and before_ns):  # busy processors may yet finish a first block
         patience_ns = timeout_ns
     if last_ns > unusual_ns + patience_ns:
-        busy = f"the median replica's processor was busy for {100 * busy_share:.0f} % of the run"
-        remedy = "lower the load or the block size, or use faster processors"
-        return Stop(at_s, Cause(busy, remedy) if is_busy else Cause())
+        return Stop(at_s, blame_processors(busy_share) if is_busy else Cause())
     needed_s = ceil(max(at_ns + unusual_ns + patience_ns + 1, 2 * metrics.duration_ns) / 1e9)
     if (short := find_short_run(setup, metrics)) is not None:  # its warning gives the same advice
         _, needed_s = short
@@ -108,6 +109,11 @@ def find_stop(
     longer = advise_length(needed_s, needed_blocks, setup.scenario.duration_blocks)
     remedy = "repeat it, and let it run to its end" if is_cut_short else longer
     return Stop(at_s, Cause(remedy=remedy), needed_s=float(needed_s))
+
+
+def blame_processors(busy_share: float) -> Cause:
+    busy = f"the median replica's processor was busy for {100 * busy_share:.0f} % of the run"
+    return Cause(busy, "lower the load or the block size, or use faster processors")
 
 
 def is_idle(setup: Setup, metrics: BlockMetrics, pool: Pool) -> bool:
@@ -164,7 +170,7 @@ def _divided(setup: Setup, metrics: BlockMetrics, gone: Collection[int], since_n
     """Return a cause if a lasting cut leaves no side with a quorum, or with enough leaders."""
     if _has_gone_on(setup, metrics, since_ns):  # some protocols need no quorum that can answer
         return None
-    voters = _voters(setup, metrics)
+    voters = voters_at(setup, metrics)
 
     def stops(sides: Sides) -> bool:
         absent = _outside_strongest(sides, voters, _votes(setup), gone)
@@ -203,16 +209,21 @@ def _outside_strongest(
     return set(np.array(voters)[is_gone | (side_of != strongest)].tolist())
 
 
+def has_quorum(setup: Setup, voters: Sequence[int], sides: Sides, gone: Collection[int]) -> bool:
+    """Return True if the voters of some side make a quorum without those that are `gone`."""
+    return _count_votes(setup, voters, _outside_strongest(sides, voters, _votes(setup), gone)) is None
+
+
 def _absent_at_end(setup: Setup, metrics: BlockMetrics) -> set[int]:
     """Return the voters that are down, silent or outside the strongest side when the run ends, even if only briefly."""
     sides, inactive = sides_at(setup, max(0, metrics.duration_ns - 1), may_wait=not setup.facts.reverts)
-    return _outside_strongest(sides, _voters(setup, metrics), _votes(setup), inactive)
+    return _outside_strongest(sides, voters_at(setup, metrics), _votes(setup), inactive)
 
 
 def _patience_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, by_ns: int) -> float | None:
     """Return how long a correct protocol may pause from `at_ns`, or None if too few hosts are left at the end."""
     end_ns = metrics.duration_ns
-    voters, absent = _voters(setup, metrics), _absent_at_end(setup, metrics)
+    voters, absent = voters_at(setup, metrics), _absent_at_end(setup, metrics)
     weights = setup.committee.weights
     working = (seat for seat, host in enumerate(voters) if host not in absent and host in setup.honest)
     live_share = sum_in_order(weights[seat] for seat in working) / sum_in_order(weights)
@@ -256,10 +267,14 @@ def lost_quorum_warning(setup: Setup, until_ns: int = NEVER_NS) -> Iterator[str]
             return
 
 
-def _last_epoch(setup: Setup, metrics: BlockMetrics) -> int:
-    """Return the epoch whose committee has to commit the next block."""
+def _last_epoch(setup: Setup, metrics: BlockMetrics, at_ns: int = NEVER_NS) -> int:
+    """Return the epoch whose committee has to commit the next block at a time, by default when the run ends."""
     membership, rows = setup.config.membership, metrics.chain.rows
-    if membership is None or setup.scenario.consensus.epochs is None or not len(rows):
+    if membership is None or setup.scenario.consensus.epochs is None:
+        return 0
+    committed_ns = metrics.block_log.committed_ns[rows]
+    rows = rows[((committed_ns != NOT_YET) & (committed_ns <= at_ns)).any(axis=1)]
+    if not len(rows):
         return 0
     last = metrics.block_log.blocks[rows[-1]]
     return min(epoch_of(last) + membership.closes_epoch(last), len(membership.committees) - 1)
@@ -331,8 +346,9 @@ def _committees(setup: Setup) -> Sequence[Sequence[int]]:
     return [range(setup.committee.n)] if membership is None else membership.committees
 
 
-def _voters(setup: Setup, metrics: BlockMetrics) -> Sequence[int]:
-    return _committees(setup)[_last_epoch(setup, metrics)]
+def voters_at(setup: Setup, metrics: BlockMetrics, at_ns: int = NEVER_NS) -> Sequence[int]:
+    """Return the hosts that have to commit the next block at a time, by default when the run ends."""
+    return _committees(setup)[_last_epoch(setup, metrics, at_ns)]
 
 
 def _votes(setup: Setup) -> Sequence[float]:

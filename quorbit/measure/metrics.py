@@ -379,7 +379,7 @@ class BlockMetrics:
         return pauses_ns(self.block_log.committed_ns, self.honest, self.finality_ms, self.duration_ns, self.since_ns)
 
     @property
-    def _counted_pauses_ns(self) -> IntArray:
+    def counted_pauses_ns(self) -> IntArray:
         return without_lead_in(self.pauses_ns, self.duration_ns, self.since_ns)
 
     @cached_property
@@ -552,7 +552,7 @@ class BlockMetrics:
             chain_quality=chain_quality(honest_hosts[self.proposing_hosts]),
             leader_share_ratio=ratios,
             leader_share_gini=inequality,
-            longest_pause_ms=round(float(self._counted_pauses_ns.max()) / MS, 6),
+            longest_pause_ms=round(float(self.counted_pauses_ns.max()) / MS, 6),
             plane_share=plane_share(self.proposing_hosts, host_weights, endpoints),
         )
 

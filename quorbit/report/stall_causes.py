@@ -1,4 +1,4 @@
-"""Puts into words what may have held a chain up: a lost quorum, faults, lost messages and timeouts."""
+"""Puts into words what may have held a chain up: a lost quorum, missing routes, faults, lost messages and timeouts."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from typing import TYPE_CHECKING, Final
 
+from quorbit.measure.stalls import Period, total_ns
 from quorbit.network.arrays import SECOND_NS
-from quorbit.network.delivery.faults import Duplicate, Partition
+from quorbit.network.delivery.faults import Partition
 from quorbit.report.number_format import counted, format_percent, format_seconds, name_targets, named_replicas
+from quorbit.result.run_stalls import find_down, find_faults, find_timeouts_ns, list_quorum_gaps
 from quorbit.scenario.fault_kinds import FAULTS
 
 if TYPE_CHECKING:
@@ -20,24 +22,38 @@ MOST_FAULTS: Final = 2
 """Number of faults, other than crashes, that are named."""
 
 
-def list_causes(result: Result, begin_ns: int, end_ns: int, usual_ns: int) -> list[str]:
+def list_causes(result: Result, pause: Period, usual_ns: int) -> list[str]:
     """Return a clause for each possible cause of a stall, in a chain whose blocks usually take `usual_ns`."""
     # Blocks that were under way when a fault ended may still become final before the chain stalls.
-    since_ns = begin_ns - usual_ns
-    causes = [*_describe_crashes(result, since_ns, end_ns)]
-    if 2 * time_without_quorum_ns(result, since_ns, end_ns) > end_ns - begin_ns:
-        return causes
-    others = list(_describe_disturbances(result, since_ns, end_ns))
-    gaps_ns = _find_quorum_gaps_ns(result, since_ns, end_ns)
-    returned_ns = gaps_ns[-1][1] if gaps_ns else end_ns
-    timeouts_ns = _find_timeouts_ns(result, begin_ns, end_ns)
+    span = Period(pause.begin_ns - usual_ns, pause.end_ns)
+    down, unrouted = span.clip(list_quorum_gaps(result)), span.clip(_list_route_gaps(result))
+    crashes, routes = list(_describe_crashes(result, *span)), list(_describe_route_gaps(unrouted))
+    if 2 * total_ns(down) > pause.length_ns:
+        return crashes + routes
+    if 2 * total_ns(span.clip(_list_route_gaps(result, with_faults=False))) > pause.length_ns:
+        # The chain would have stalled without the faults too, except for those that take routes away.
+        outages = [each for each in find_faults(result, *span) if FAULTS[each.kind].harms in ("places", "relays")]
+        return [*(crashes if down else ()), *map(describe_fault, outages[:MOST_FAULTS]), *routes]
+    others = list(_describe_disturbances(result, *span)) + routes
+    returned_ns = down[-1].end_ns if down else pause.end_ns
+    timeouts_ns = find_timeouts_ns(result, *pause)
     later_ns = [at_ns for at_ns in timeouts_ns if at_ns > returned_ns]
     if later_ns and not others:
         waited = format_seconds((max(later_ns) - returned_ns) / SECOND_NS, 0.01)
         others.append(f"the replicas then waited {waited} for {counted(len(later_ns), 'view')} to time out")
     elif timeouts_ns:
         others.append(f"{counted(len(timeouts_ns), 'view')} timed out")
-    return causes + others
+    return crashes + others
+
+
+def _list_route_gaps(result: Result, *, with_faults: bool = True) -> list[Period]:
+    gaps = (result.stalls and result.stalls.route_gaps) or ()
+    return [Period.of_seconds(each.period_s) for each in gaps if with_faults or not each.needs_faults]
+
+
+def _describe_route_gaps(gaps: Sequence[Period]) -> Iterator[str]:
+    if gaps:
+        yield f"too few replicas had a route to each other for {format_seconds(total_ns(gaps) / SECOND_NS, 0.01)}"
 
 
 def list_lasting_causes(result: Result) -> list[str]:
@@ -75,17 +91,6 @@ def _distance_s(fault: FaultReport, at_s: float) -> float:
     return min(abs(begin_s - at_s) for begin_s, _ in fault.times_s(math.inf))
 
 
-def find_faults(result: Result, since_ns: int, end_ns: int) -> list[FaultReport]:
-    """Return the faults that were active between two times, had an effect, and can hold a block up."""
-    found = []
-    for fault in result.active_faults:
-        times_s = fault.times_s(math.inf)
-        overlaps = any(first_s * SECOND_NS < end_ns and since_ns < last_s * SECOND_NS for first_s, last_s in times_s)
-        if overlaps and fault.effect.count and fault.kind != Duplicate.name:
-            found.append(fault)
-    return found
-
-
 def describe_fault(fault: FaultReport) -> str:
     targets = "all replicas" if list(fault.target) == ["all"] else name_targets(fault.target)
     if fault.kind == Partition.name:
@@ -96,37 +101,12 @@ def describe_fault(fault: FaultReport) -> str:
 
 
 def _describe_crashes(result: Result, since_ns: int, end_ns: int) -> Iterator[str]:
-    if gaps_ns := _find_quorum_gaps_ns(result, since_ns, end_ns):
-        down = _describe_down(result, gaps_ns[0][0], gaps_ns[-1][1])
-        lacked = format_seconds(time_without_quorum_ns(result, since_ns, end_ns) / SECOND_NS, 0.01)
+    if gaps := Period(since_ns, end_ns).clip(list_quorum_gaps(result)):
+        down = _describe_down(result, gaps[0].begin_ns, gaps[-1].end_ns)
+        lacked = format_seconds(total_ns(gaps) / SECOND_NS, 0.01)
         yield f"{down}, which left no quorum for {lacked}"
-    elif replicas := _find_down(result, since_ns, end_ns):
+    elif replicas := find_down(result, since_ns, end_ns):
         yield f"{named_replicas(replicas)} {_were(len(replicas))} down"
-
-
-def time_without_quorum_ns(result: Result, since_ns: int, end_ns: int) -> int:
-    return sum(last - first for first, last in _find_quorum_gaps_ns(result, since_ns, end_ns))
-
-
-def _find_quorum_gaps_ns(result: Result, since_ns: int, end_ns: int) -> list[tuple[int, int]]:
-    """Return the parts of a period in which too few replicas were up for a quorum."""
-    downtime, found = result.consensus.downtime, []
-    for first_s, last_s in (downtime and downtime.quorum_gaps_s) or ():
-        first_ns, last_ns = max(since_ns, round(first_s * SECOND_NS)), min(end_ns, round(last_s * SECOND_NS))
-        if first_ns < last_ns:
-            found.append((first_ns, last_ns))
-    return found
-
-
-def _find_down(result: Result, since_ns: int, end_ns: int) -> set[int]:
-    """Return the replicas that were down at some time between the two."""
-    down: set[int] = set()
-    for each in result.events.select(["at_ns", "event", "replica"]).to_pylist():
-        if each["event"] == "crash" and each["at_ns"] < end_ns:
-            down.add(each["replica"])
-        elif each["event"] == "restart" and each["at_ns"] <= since_ns:
-            down.discard(each["replica"])
-    return down
 
 
 def _describe_down(result: Result, since_ns: int, end_ns: int) -> str:
@@ -140,13 +120,6 @@ def _describe_down(result: Result, since_ns: int, end_ns: int) -> str:
     counts = set(accumulate(changes[at_ns] for at_ns in sorted(changes)))
     most = max(counts, default=0)
     return f"{'up to ' if len(counts) > 1 else ''}{most:,} of {result.committee_size:,} replicas {_were(most)} down"
-
-
-def _find_timeouts_ns(result: Result, begin_ns: int, end_ns: int) -> list[int]:
-    """Return for each view that timed out between two times when the last replica left it."""
-    events = result.events.select(["at_ns", "event", "view"]).to_pylist()
-    changes = [each for each in events if each["event"] == "view change"]
-    return list({each["view"]: each["at_ns"] for each in changes if begin_ns <= each["at_ns"] < end_ns}.values())
 
 
 def _were(count: int) -> str:

@@ -34,7 +34,7 @@ from quorbit.report.run_tables import (
     times_table,
 )
 from quorbit.report.stake_rows import stake_rows
-from quorbit.report.stall_sentences import find_stall, is_long_pause
+from quorbit.report.stall_sentences import has_unusual_stall, is_long_pause
 from quorbit.report.time_sentences import client_wait_parts, describe_depth, describe_length
 from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import SPLIT
@@ -83,7 +83,7 @@ def summary_table(result: Result) -> Table:
         add_transport(table, result.network)
     for name, text in stake_rows(result):
         table.add_row(name, text)
-    if result.active_faults or result.outcome.is_interrupted or find_stall(result):  # times need the run's clock
+    if result.active_faults or result.outcome.is_interrupted or has_unusual_stall(result):  # times need the run's clock
         for name, text in lead_in_rows(result):
             table.add_row(name, text)
     add_faults(table, result)
@@ -194,7 +194,7 @@ def count_checks(result: Result) -> str:
 def _check_lines(result: Result, verbose: bool) -> Iterator[Text]:
     safety = result.safety
     if not verbose:
-        has_paused = is_long_pause(result) or find_stall(result) is not None
+        has_paused = is_long_pause(result) or has_unusual_stall(result)
         went_on = not has_paused and not result.outcome.is_interrupted and not has_reversals(result)
         style = "green" if all(check.ok for check in safety.checks) and went_on else ""
         yield Text.assemble((count_checks(result), style), (" Add --verbose for all measurements.", "dim"))

@@ -261,7 +261,8 @@ def test_a_time_without_blocks_is_named_and_no_fault_fills_it_with_colour() -> N
     axes = result.plot.blocks().axes[0]
     (shade,) = axes.patches
     assert shade.get_window_extent().height < 0.2 * axes.get_window_extent().height
-    assert any(text.get_text().startswith("no new block for 3.1") for text in axes.texts)
+    (bar,) = (each for each in axes.collections if each.get_label().startswith("stall of 3.1"))
+    assert tuple(bar.get_segments()[0][:, 0]) == (result.outcome.at_s, result.engine.virtual_s)
 
 
 def test_the_busiest_tenth_of_the_lasers_stands_out() -> None:

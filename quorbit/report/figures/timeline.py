@@ -9,6 +9,7 @@ import numpy as np
 import pyarrow.compute as pc
 from matplotlib.lines import Line2D
 
+from quorbit.measure.stalls import Stalls
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.report.figures.block_times import block_times, is_mined, times_to_reach_shares
@@ -37,6 +38,7 @@ from quorbit.report.figures.transaction_latency import (
 from quorbit.report.membership_rows import epoch_starts_s
 from quorbit.report.number_format import counted, format_seconds, format_time_range
 from quorbit.result.outcome import on_main_chain, unsent_blocks
+from quorbit.result.run_stalls import stalls_of
 from quorbit.time_units import clock_unit, format_duration, unit_of
 
 if TYPE_CHECKING:
@@ -57,8 +59,6 @@ MOST_IN_TREE: Final = 80
 
 DATA_HEIGHT_SHARE: Final = 0.82
 """Share of the axes' height used for block latencies. The strip above it shows faults and unfinished blocks."""
-LONG_PAUSE: Final = 0.25
-"""A pause without new blocks is labelled if it lasts longer than this share of the run."""
 
 
 # Every block
@@ -144,7 +144,7 @@ def _is_discarded(result: Result) -> BoolArray:
 
 
 def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: FloatArray) -> None:
-    """Annotate the plot of block latencies with events such as faults, view changes and long pauses.
+    """Annotate the plot of block latencies with events such as faults, view changes and stalls.
 
     `stale_s` and `never_s` are the proposal times of stale blocks and of unfinished blocks. These blocks have no
     latency, so they are marked along the top edge.
@@ -174,13 +174,7 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
             axes.plot(
                 times_s / unit_s, high, marker, color=colour, ms=3.8, mfc="none", mew=0.9, transform=edge, label=name
             )
-    proposed_s = np.sort(result.blocks["proposed_ns"].to_numpy()) / SECOND_NS
-    pauses_s = np.diff(proposed_s, append=result.engine.virtual_s)
-    if len(pauses_s) and (longest_s := float(pauses_s.max())) > LONG_PAUSE * result.engine.virtual_s:
-        middle = (proposed_s[pauses_s.argmax()] + longest_s / 2) / unit_s
-        axes.text(
-            middle, 0.4, f"no new block for {format_seconds(longest_s, 0.01)}", transform=edge, color=DIM, ha="center"
-        )
+    _mark_stalls(axes, stalls_of(result), unit_s)
     changed = _times_s(result, "view change")
     if len(changed):
         axes.plot(
@@ -190,6 +184,16 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
     turns = np.union1d(_times_s(result, "handover"), _times_s(result, "acquisition"))
     if 0 < len(turns) <= MOST_CHANGES:
         axes.vlines(turns / unit_s, 0, 1, color=VOTE, lw=0.9, ls=":", transform=edge, label="link change")
+
+
+def _mark_stalls(axes: Axes, stalls: Stalls, unit_s: float) -> None:
+    """Draw a bar on the time axis for each stall. The legend has the length, for which a short bar has no room."""
+    if stalls.count:
+        longest = format_seconds(stalls.longest_ms / 1e3, 0.01)
+        label = f"stall of {longest}" if stalls.count == 1 else f"stalls of up to {longest}"
+        begins, ends = np.array(stalls.periods_s).T / unit_s
+        heights, edge = np.full(stalls.count, 0.015), axes.get_xaxis_transform()
+        axes.hlines(heights, begins, ends, color=LOST, alpha=0.5, lw=3, transform=edge, label=label)
 
 
 def _mark_epochs(axes: Axes, starts_s: Sequence[float], unit_s: float) -> None:

@@ -28,7 +28,7 @@ from quorbit.report.page.time_bars import finality_bar, propagation_bar
 from quorbit.report.race_tables import RIVAL_COLUMNS, rival_rows
 from quorbit.report.races import Races
 from quorbit.report.run_tables import cells, facts_table, head, times_table
-from quorbit.report.stall_sentences import find_stall, has_stalled, is_long_pause
+from quorbit.report.stall_sentences import has_stalled, has_unusual_stall, is_long_pause
 from quorbit.report.stored_report_parts import failure_excerpt
 from quorbit.report.summary import count_checks, describe_setup, shown_propagation, untold_invalidity
 from quorbit.report.time_sentences import client_wait_parts, describe_lost_transactions
@@ -155,7 +155,7 @@ def _header_context(result: Result) -> dict[str, Any]:
         "tone": "bad" if not result.ok or result.invalid else "neutral" if is_troubled else "good",
         "verdict": _verdict(result),
         "passed": count_checks(result),
-        "long_stall": is_long_pause(result) or find_stall(result) is not None or result.outcome.is_interrupted,
+        "long_stall": is_long_pause(result) or has_unusual_stall(result) or result.outcome.is_interrupted,
         "uneven": result.outcome.kind in (SPLIT, UNEVEN)
         or has_reversals(result)
         or shows_overload(result)

@@ -21,6 +21,7 @@ from quorbit.node.handler_timeout import patience_s
 from quorbit.report.run_tables import is_overloaded
 from quorbit.result.model import Result
 from quorbit.result.outcome import UNDECIDED
+from quorbit.result.run_stalls import stalls_of
 from quorbit.result.stable_leader import leader_hits
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.fault_kinds import FAULTS
@@ -119,12 +120,20 @@ def with_cut(found: dict[str, Any]) -> dict[str, Any]:
 
 ROW: Final = StoredFormat(
     "row",
-    7,
-    {1: lambda found: {"warnings": [], **found}, 2: _with_cause, 3: unchanged, 4: unchanged, 5: unchanged, 6: with_cut},
+    8,
+    {
+        1: lambda found: {"warnings": [], **found},
+        2: _with_cause,
+        3: unchanged,
+        4: unchanged,
+        5: unchanged,
+        6: with_cut,
+        7: unchanged,
+    },
     unnamed=lambda found: 2 if "warnings" in found else 1,
 )
 """The format of a line in `runs.jsonl`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of
-0.2.0 to 1.2.0, 4 that of 1.3.0, 5 that of 1.4.0, and 6 that of 1.5.0."""
+0.2.0 to 1.2.0, 4 that of 1.3.0, 5 that of 1.4.0, 6 that of 1.5.0, and 7 that of 1.6.0."""
 
 
 class Job(msgspec.Struct, frozen=True):
@@ -247,6 +256,7 @@ def with_functions(row: Row, result: Result, functions: Sequence[MetricFunction]
 
 def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
     """Reduce a run's full `result` to the summary (`Row`) that a study stores. `key` is the run's cache key."""
+    result = msgspec.structs.replace(result, stalls=stalls_of(result))  # a stored run may lack them
     return Row(
         key=key,
         variant=variant,

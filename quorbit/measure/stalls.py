@@ -1,0 +1,213 @@
+"""Decides which pauses between commits are stalls. Answers, warnings, figures and studies read that decision."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from statistics import fmean, median
+from typing import Annotated, Final, NamedTuple
+
+from quorbit.measure.latency_windows import LatencyWindow
+from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
+from quorbit.measure.result_structs import LESS, NEITHER, ReportPart, Unit
+from quorbit.measure.statistics import MS, Summary
+from quorbit.network.arrays import SECOND_NS, IntArray
+
+NOTABLE_FACTOR: Final = 2.0
+"""The longest pause is notable if it exceeds this multiple of the median pause."""
+LONG_STALL_MS: Final = 3_600_000
+"""A pause of this length is a stall even if it is usual for the run, unless blocks are mined."""
+SIMULTANEOUS_NS: Final = MS
+"""Commits within this time count as one."""
+MINING_RISK: Final = 1e-3
+"""The probability that mining alone makes a pause that counts as a stall."""
+
+
+class Period(NamedTuple):
+    begin_ns: int
+    end_ns: int
+
+    @classmethod
+    def of_seconds(cls, times_s: Sequence[float]) -> Period:
+        return cls(round(times_s[0] * SECOND_NS), round(times_s[1] * SECOND_NS))
+
+    @property
+    def times_s(self) -> tuple[float, float]:
+        return self.begin_ns / SECOND_NS, self.end_ns / SECOND_NS
+
+    @property
+    def length_ns(self) -> int:
+        return self.end_ns - self.begin_ns
+
+    def clip(self, others: Sequence[Period]) -> list[Period]:
+        """Return the parts of `others` that lie within this period."""
+        parts = (Period(max(self.begin_ns, each.begin_ns), min(self.end_ns, each.end_ns)) for each in others)
+        return [each for each in parts if each.length_ns > 0]
+
+
+def total_ns(periods: Sequence[Period]) -> int:
+    return sum(each.length_ns for each in periods)
+
+
+def longest_of(periods: Sequence[Period]) -> Period:
+    return max(periods, key=lambda each: each.length_ns)
+
+
+class RouteGap(ReportPart, frozen=True, kw_only=True):
+    """A time in which too few replicas for a quorum had a route to each other."""
+
+    period_s: Annotated[Sequence[float], Unit("s")]
+    """Start and end of the gap."""
+    needs_faults: bool
+    """True if the routes would have sufficed without the crashes, silent replicas and partitions of that time."""
+
+
+class Stalls(ReportPart, frozen=True, kw_only=True):
+    """The pauses between commits in which the chain was held up."""
+
+    longest_ms: Annotated[float, Unit("ms"), LESS]
+    """Length of the longest stall; 0 if there was none. Unlike in `consensus.longest_pause_ms`, the ordinary wait for
+    a block and the pauses of an idle chain do not count."""
+    periods_s: Annotated[Sequence[tuple[float, float]], Unit("s")]
+    """Intervals [start, end] of the stalls, in order of time."""
+    unfinished: bool
+    """True if the last of them made the outcome stopped or undecided."""
+    unusual: bool
+    """True if the others stand out from the run's pace. False if there are none, or if timeouts or waits for contacts
+    set that pace."""
+    median_pause_ms: Annotated[float | None, Unit("ms"), NEITHER] = None
+    """Median pause between commits, without the longest. Only if the run has several."""
+    usual_ms: Annotated[float | None, Unit("ms"), NEITHER] = None
+    """Time that a block usually takes, with which pauses are compared. Only with `median_pause_ms`."""
+    notable_pause_s: Annotated[Sequence[float] | None, Unit("s")] = None
+    """Start and end of the longest pause. Only in a run without a stall, if it is over twice the median pause and the
+    chain was not idle."""
+    route_gaps: Annotated[Sequence[RouteGap] | None, NEITHER] = None
+    """When missing routes left no quorum, during the longest unusual stall and an unfinished one that the outcome does
+    not explain. Only if they did."""
+
+    @property
+    def count(self) -> int:
+        return len(self.periods_s)
+
+    @property
+    def periods(self) -> list[Period]:
+        return [Period.of_seconds(each) for each in self.periods_s]
+
+    @property
+    def finished(self) -> list[Period]:
+        return self.periods[:-1] if self.unfinished else self.periods
+
+    @property
+    def usual_ns(self) -> int:
+        return round((self.usual_ms or 0.0) * MS)
+
+
+@dataclass(frozen=True, kw_only=True)
+class StallEvidence:
+    """What a run recorded that tells a stall from another pause."""
+
+    finality_ms: Summary | None
+    mining_interval_ms: float | None
+    """None unless blocks are mined; 0 if their interval is unknown."""
+    transactions: Sequence[LatencyWindow] | None
+    """None unless leaders wait for transactions."""
+    quorum_gaps: Sequence[Period]
+    timeouts_ns: Sequence[int]
+    """When views timed out at most replicas, ascending."""
+    waits_for_contacts: bool
+    has_cause: Callable[[Period, int], bool]
+    """Tells whether anything disturbed a pause, given the usual time of a block. It may be slow."""
+
+
+def list_pauses(lengths_ns: IntArray, until_ns: int) -> list[Period]:
+    """Return the periods of pauses that follow each other until `until_ns`. The last is kept however short it is."""
+    begins_ns = until_ns - lengths_ns[::-1].cumsum()[::-1]
+    counts = lengths_ns > SIMULTANEOUS_NS
+    counts[-1] = True
+    return list(map(Period, begins_ns[counts].tolist(), (begins_ns + lengths_ns)[counts].tolist()))
+
+
+def find_stalls(pauses: Sequence[Period], unfinished: Period | None, evidence: StallEvidence) -> Stalls:
+    """Find the stalls among `pauses`. The `unfinished` pause of a chain that did not go on is one in any case."""
+    pauses = [each for each in pauses if each.length_ns > SIMULTANEOUS_NS]
+    others_ns = sorted(each.length_ns for each in pauses)[:-1]
+    usual_ns = _usual_ns(others_ns, evidence)
+    long = [] if usual_ns is None else _find_long(pauses, usual_ns, evidence)
+    is_unusual = bool(long) and _stands_out(longest_of(long), others_ns, round(usual_ns or 0), evidence)
+    found = long if is_unusual else _find_habitual(pauses, long, evidence)
+    if unfinished is not None:
+        found.append(unfinished)
+    notable = None if found else _find_notable(pauses, others_ns, evidence)
+    return Stalls(
+        longest_ms=longest_of(found).length_ns / MS if found else 0.0,
+        periods_s=[each.times_s for each in found],
+        unfinished=unfinished is not None,
+        unusual=is_unusual,
+        median_pause_ms=None if usual_ns is None else round(median(others_ns)) / MS,
+        usual_ms=None if usual_ns is None else round(usual_ns) / MS,
+        notable_pause_s=None if notable is None else list(notable.times_s),
+    )
+
+
+def _usual_ns(others_ns: Sequence[int], evidence: StallEvidence) -> float | None:
+    if not others_ns or evidence.finality_ms is None:
+        return None
+    if evidence.mining_interval_ms is None:
+        return max(median(others_ns), evidence.finality_ms.p50 * MS)
+    return max(fmean(others_ns), evidence.mining_interval_ms * MS)
+
+
+def _find_long(pauses: Sequence[Period], usual_ns: float, evidence: StallEvidence) -> list[Period]:
+    """Return the pauses that were far longer than a block usually takes, or had no quorum for longer than that."""
+    # Mined blocks have exponential gaps.
+    factor = STALL_FACTOR if evidence.mining_interval_ms is None else math.log(len(pauses) / MINING_RISK)
+    found = []
+    for pause in pauses:
+        lacked_quorum = pause.length_ns > usual_ns and total_ns(pause.clip(evidence.quorum_gaps)) > usual_ns
+        if lacked_quorum or pause.length_ns > factor * usual_ns:
+            found.append(pause)
+    return [each for each in found if not _is_idle(each, evidence)]
+
+
+def _stands_out(longest: Period, others_ns: Sequence[int], usual_ns: int, evidence: StallEvidence) -> bool:
+    """Return False for a chain that has many such pauses with nothing wrong, as when it commits in bursts."""
+    is_rare = longest.length_ns > STALL_FACTOR * usual_pause_ns(others_ns, evidence.finality_ms)
+    return is_rare or evidence.has_cause(longest, usual_ns)
+
+
+def _find_habitual(pauses: Sequence[Period], long: Sequence[Period], evidence: StallEvidence) -> list[Period]:
+    """Return the waits for a timeout or a contact, in a run in which no pause stands out.
+
+    Without these, a chain that is held up before every block would compare well with one that is held up once.
+    """
+    if evidence.mining_interval_ms is not None:
+        return []
+    found = set(long if evidence.waits_for_contacts else ())
+    for pause in pauses:
+        timeouts = bisect_left(evidence.timeouts_ns, pause.end_ns) - bisect_left(evidence.timeouts_ns, pause.begin_ns)
+        if (timeouts or pause.length_ns >= LONG_STALL_MS * MS) and not _is_idle(pause, evidence):
+            found.add(pause)
+    return sorted(found)
+
+
+def _find_notable(pauses: Sequence[Period], others_ns: Sequence[int], evidence: StallEvidence) -> Period | None:
+    if not pauses or _is_idle(longest := longest_of(pauses), evidence):
+        return None
+    return longest if not others_ns or longest.length_ns > NOTABLE_FACTOR * median(others_ns) else None
+
+
+def _is_idle(pause: Period, evidence: StallEvidence) -> bool:
+    """Return True if leaders wait for transactions, and no transaction waited for as much as half of a pause."""
+    if evidence.transactions is None:
+        return False
+    middle_ns = pause.begin_ns + pause.length_ns / 2
+    for window in evidence.transactions:
+        if pause.begin_ns < window.end_ns and window.begin_ns < middle_ns:
+            # In a window that ends later, an unfinished transaction may have come after the pause.
+            is_unfinished = window.final < window.submitted and window.end_ns <= middle_ns
+            if is_unfinished or 2 * (window.longest_ns or 0) > pause.length_ns:
+                return False
+    return True

@@ -1,0 +1,127 @@
+"""Gives `measure/stalls.py` what a result recorded, whether the run is new or an earlier release stored it."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Callable
+from functools import cache
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from quorbit.measure.block_log import NOT_YET
+from quorbit.measure.latency_windows import LatencyWindow
+from quorbit.measure.pauses import pauses_ns, without_lead_in
+from quorbit.measure.stalls import Period, RouteGap, StallEvidence, Stalls, find_stalls, list_pauses, longest_of
+from quorbit.network.arrays import SECOND_NS, IntArray
+from quorbit.network.delivery.faults import Duplicate
+from quorbit.result.outcome import UNDECIDED
+from quorbit.scenario.shared_parameters import waits_for_transactions
+
+if TYPE_CHECKING:
+    from quorbit.result.model import FaultReport, Result
+
+GapFinder = Callable[[Period, int], list[RouteGap]]
+"""Returns the gaps in the routes during a pause, given the usual time of a block in ns."""
+
+
+def stalls_of(result: Result) -> Stalls:
+    """Return a run's stalls. Those of 1.6.0 or earlier come from its tables, which do not have the routes."""
+    if result.stalls is not None:
+        return result.stalls
+    # A migration would read the largest table whenever a run is opened.
+    honest = result.replicas["honest"].to_numpy()
+    committed_ns = result.arrivals["committed_ns"].fill_null(NOT_YET).to_numpy().reshape(result.voters.shape)
+    since_ns, until_ns = Period.of_seconds((result.engine.lead_in_s or 0.0, result.engine.virtual_s))
+    found_ns = pauses_ns(committed_ns, honest[result.voters], result.consensus.finality_ms, until_ns, since_ns)
+    return measure_stalls(result, without_lead_in(found_ns, until_ns, since_ns), lambda pause, usual_ns: [])
+
+
+def measure_stalls(result: Result, lengths_ns: IntArray, find_gaps: GapFinder) -> Stalls:
+    """Find the stalls among the pauses after the lead-in, whose lengths are given in order of time."""
+    outcome, find_gaps = result.outcome, cache(find_gaps)
+    evidence = _collect_evidence(result, find_gaps)
+    pauses = list_pauses(lengths_ns, round(result.engine.virtual_s * SECOND_NS))
+    unfinished = pauses.pop() if outcome.ends_in_pause else None
+    if unfinished and outcome.kind == UNDECIDED and outcome.at_s is None and not evidence.has_cause(unfinished, 0):
+        unfinished = None  # the run was only too short for a first commit
+    stalls = find_stalls(pauses, unfinished, evidence)
+    gaps = []
+    if stalls.unusual:
+        gaps += find_gaps(longest_of(stalls.finished), stalls.usual_ns)
+    if unfinished and not outcome.detail:
+        # The search looks back by a block's time, but must not find a gap of the earlier stall again.
+        known_ns = Period.of_seconds(gaps[-1].period_s).end_ns if gaps else 0
+        gaps += find_gaps(unfinished, min(stalls.usual_ns, unfinished.begin_ns - known_ns))
+    return replace(stalls, route_gaps=gaps or None)
+
+
+def _collect_evidence(result: Result, find_gaps: GapFinder) -> StallEvidence:
+    def has_cause(pause: Period, usual_ns: int) -> bool:
+        since_ns = pause.begin_ns - usual_ns
+        return bool(
+            result.scenario.network.loss
+            or find_faults(result, since_ns, pause.end_ns)
+            or find_down(result, since_ns, pause.end_ns)
+            or find_timeouts_ns(result, *pause)
+            or find_gaps(pause, usual_ns)
+        )
+
+    consensus, is_quiet = result.consensus, waits_for_transactions(result.scenario)
+    return StallEvidence(
+        finality_ms=result.running.finality_ms,
+        mining_interval_ms=None if consensus.reversals is None else consensus.mining_interval_ms or 0.0,
+        transactions=[LatencyWindow(**each) for each in result.transactions.to_pylist()] if is_quiet else None,
+        quorum_gaps=list_quorum_gaps(result),
+        timeouts_ns=_list_common_timeouts_ns(result),
+        waits_for_contacts=result.scenario.network.store_and_forward,
+        has_cause=has_cause,
+    )
+
+
+def _list_common_timeouts_ns(result: Result) -> list[int]:
+    """Return when views had timed out at most replicas. One that is cut off times out alone, and holds up nobody."""
+    if not result.consensus.view_changes:
+        return []
+    by_view = defaultdict(list)
+    for each in result.events.select(["at_ns", "event", "view"]).to_pylist():
+        if each["event"] == "view change":
+            by_view[each["view"]].append(each["at_ns"])
+    half = result.committee_size // 2
+    return sorted(times_ns[half] for times_ns in by_view.values() if len(times_ns) > half)
+
+
+def list_quorum_gaps(result: Result) -> list[Period]:
+    """Return the periods in which too few replicas were up for a quorum."""
+    downtime = result.consensus.downtime
+    return [Period.of_seconds(each) for each in (downtime and downtime.quorum_gaps_s) or ()]
+
+
+def find_faults(result: Result, since_ns: int, end_ns: int) -> list[FaultReport]:
+    """Return the faults that were active between two times, had an effect, and can hold a block up."""
+    found = []
+    for fault in result.active_faults:
+        times_s = fault.times_s(math.inf)
+        overlaps = any(first_s * SECOND_NS < end_ns and since_ns < last_s * SECOND_NS for first_s, last_s in times_s)
+        if overlaps and fault.effect.count and fault.kind != Duplicate.name:
+            found.append(fault)
+    return found
+
+
+def find_down(result: Result, since_ns: int, end_ns: int) -> set[int]:
+    """Return the replicas that were down at some time between the two."""
+    down: set[int] = set()
+    for each in result.events.select(["at_ns", "event", "replica"]).to_pylist():
+        if each["event"] == "crash" and each["at_ns"] < end_ns:
+            down.add(each["replica"])
+        elif each["event"] == "restart" and each["at_ns"] <= since_ns:
+            down.discard(each["replica"])
+    return down
+
+
+def find_timeouts_ns(result: Result, begin_ns: int, end_ns: int) -> list[int]:
+    """Return for each view that timed out between two times when the last replica left it."""
+    events = result.events.select(["at_ns", "event", "view"]).to_pylist()
+    changes = [each for each in events if each["event"] == "view change"]
+    return list({each["view"]: each["at_ns"] for each in changes if begin_ns <= each["at_ns"] < end_ns}.values())

@@ -1,0 +1,225 @@
+"""A run stores its stalls, and names missing routes and busy processors only where they are the cause."""
+
+from itertools import combinations
+
+import numpy as np
+import pytest
+from msgspec.structs import replace
+
+from quorbit import make_scenario, simulate
+from quorbit.diagnosis import route_gaps
+from quorbit.measure.latency_windows import LatencyWindow
+from quorbit.measure.stalls import Period, StallEvidence, find_stalls
+from quorbit.measure.statistics import MS, summary
+from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.delay_map import DelayStep, MatrixDelays
+from quorbit.report.answer import answer
+from quorbit.result.model import Result
+from quorbit.result.run_stalls import stalls_of
+from quorbit.study.runs.row import row_of
+from tests.laboratory import ZERO_LOAD, constant, run_matrix, world_over
+from tests.report.test_answer import crash
+from tests.world.test_contact_plans import scenario_of
+
+ROUTES = "too few replicas had a route to each other"
+
+
+def run(away, windows_s=((0.5, 1.5),), n=4, protocol="pbft", consensus=None, **tables):
+    """Run on a network in which the replicas `away` have no routes during some windows, without any fault for that."""
+    whole, cut = constant(n, 20), constant(n, 20)
+    cut[away, :] = cut[:, away] = UNREACHABLE
+    steps = []
+    for begin_s, end_s in windows_s:
+        steps += [DelayStep(round(begin_s * 1e9), cut, None), DelayStep(round(end_s * 1e9), whole, None)]
+    defaults = {"duration_s": 3, "committee": [{"on": "laboratory", "count": n}], **ZERO_LOAD}
+    defaults["network"] = {"model": "fixed", "delay_ms": 20}
+    defaults["consensus"] = {"protocol": protocol, "delta_ms": 40, **(consensus or {})}
+    scenario = make_scenario(defaults | tables)
+    delays = MatrixDelays([f"lab/{each}" for each in range(n)], whole, later=steps)
+    return simulate(scenario, sky=world_over(delays, scenario))
+
+
+def gaps_of(result):
+    return [(*each.period_s, each.needs_faults) for each in result.stalls.route_gaps or ()]
+
+
+def staked(*weights):
+    return [{"on": "laboratory", "count": 1, "weight": each} for each in weights]
+
+
+@pytest.mark.parametrize(
+    ("away", "settings", "is_cause"),
+    [
+        ([2, 3], {}, True),
+        ([0], {}, False),
+        ([0, 1], {"n": 5}, True),
+        ([0, 1], {"n": 5, "protocol": "raft"}, False),
+        ([0, 1, 2], {"n": 5, "protocol": "raft"}, True),
+        ([3], {"protocol": "tendermint", "committee": staked(1, 1, 1, 3)}, True),
+        ([0, 1], {"protocol": "tendermint", "committee": staked(1, 1, 4, 4)}, False),
+        pytest.param(range(66, 100), {"n": 100, "protocol": "jolteon"}, True, marks=pytest.mark.validate),
+        pytest.param([14, *range(68, 100)], {"n": 100, "protocol": "jolteon"}, False, marks=pytest.mark.validate),
+    ],
+)
+def test_routes_are_named_if_they_leave_no_quorum(away, settings, is_cause):
+    result = run(away, **settings)
+    assert result.stalls.unusual
+    assert gaps_of(result) == ([(0.5, 1.5, False)] if is_cause else [])
+    assert (f"on: {ROUTES} for 1 s" in answer(result).text) == is_cause
+
+
+@pytest.mark.parametrize(
+    ("away", "fault", "gaps", "told"),
+    [
+        ([3], crash([2], 0.2), [(0.5, 1.5, True)], f"replica 2 was down, {ROUTES} for 1 s"),
+        ([3], crash([2], 0.8, 1.4), [(0.8, 1.4, True)], f"replica 2 was down, {ROUTES} for 0.6 s"),
+        ([2, 3], crash([3], 0.8, 1), [(0.5, 1.5, False)], f"{ROUTES} for 1 s."),
+        ([3], crash([1, 2], 0.5, 1.5), [], "2 of 4 replicas were down, which left no quorum for 1 s."),
+        ([0], crash([0], 0.5, 1.5), [], "replica 0 was down, and 1 view timed out."),
+        ([3], crash([2], 0.2, 2, kind="partition"), [(0.5, 1.5, True)], f"a partition cut off replica 2, {ROUTES}"),
+    ],
+    ids=["both needed", "while both last", "idle crash", "idle gap", "the same replica", "with a partition"],
+)
+def test_routes_and_faults_are_each_named_if_the_stall_needs_them(away, fault, gaps, told):
+    result = run(away, fault=[fault])
+    assert gaps_of(result) == gaps
+    assert f" on: {told}" in answer(result).headline
+
+
+def test_a_brief_gap_during_the_wait_for_a_timeout_is_no_cause():
+    result = run([2, 3], [(0.95, 1.15)], fault=[crash([0], 0.5)], consensus={"timeout_ms": 1000})
+    assert answer(result).headline.endswith(" on: replica 0 was down, and 1 view timed out.")
+
+
+def test_miners_need_no_quorum():
+    mining = {"parameters": {"block_interval_s": 0.05, "confirmations": 2}}
+    result = run([1, 2, 3], protocol="longest_chain", consensus=mining, fault=[crash(range(4), 0.5, 1.5)])
+    assert (result.stalls.count, gaps_of(result)) == (1, [])
+
+
+@pytest.mark.parametrize("begin_s", [0, 1])
+def test_routes_that_do_not_return_explain_the_last_pause(begin_s):
+    result = run([3], [(begin_s, 9)], protocol="tendermint", committee=staked(1, 1, 1, 3))
+    assert result.stalls.unfinished
+    assert result.stalls.longest_ms == pytest.approx(1e3 * (3 - begin_s), abs=100)
+    assert ROUTES in answer(result).details[0]
+
+
+def test_an_outage_is_named_with_the_routes_that_it_took():
+    tables = {"duration_s": 3, "committee": [{"on": "laboratory", "count": 4}], **ZERO_LOAD}
+    tables |= {"network": {"model": "fixed", "delay_ms": 20}, "consensus": {"protocol": "pbft", "delta_ms": 40}}
+    result = simulate(make_scenario(tables | {"fault": [crash([2, 3], 0.5, 1.5, kind="outage")]}))
+    assert answer(result).headline.endswith(f'"outage" hit replicas 2 and 3, and {ROUTES} for 1 s.')
+
+
+def run_contacts(folder, contacts, **settings):
+    lines = [";".join(map(str, (*each, 10_000, 0.2))) for each in contacts]
+    text = "\n".join(["node_a;node_b;Start (s);Stop (s);Rate (kbit/s);OWLT", *lines])
+    return simulate(scenario_of(folder, text, **{"compute.signatures": "modelled"}, **settings))
+
+
+def test_a_gap_in_a_contact_plan_is_named(tmp_path):
+    contacts = [(1, 2, 0, 100), (3, 4, 0, 100), (2, 3, 0, 20), (2, 3, 80, 100)]
+    result = run_contacts(tmp_path, contacts)
+    assert gaps_of(result) == [(20, 80, False)]
+    assert ROUTES in answer(result).headline
+
+
+def test_gaps_that_recur_are_stalls_without_any_timeout(tmp_path):
+    contacts = [(1, 2, 0, 100), (3, 4, 0, 100), (2, 3, 0, 10), (2, 3, 45, 55), (2, 3, 90, 100)]
+    result = run_contacts(tmp_path, contacts)
+    assert (result.stalls.count, result.consensus.view_changes) == (2, 0)
+    assert f"{ROUTES} for 35" in answer(result).details[0]
+
+
+@pytest.mark.validate
+def test_a_chain_that_never_needed_its_routes_at_once_does_not_blame_them(tmp_path):
+    pairs = list(combinations(range(1, 5), 2))
+    contacts = [(*pairs[at_s % 6], at_s, at_s + 0.9) for at_s in range(300)]
+    result = run_contacts(
+        tmp_path, contacts, duration_s=250, fault=[crash([0], 50)], **{"consensus.timeout_ms": 60_000}
+    )
+    assert result.stalls.unusual
+    assert not gaps_of(result)
+
+
+@pytest.mark.validate
+def test_a_gap_in_coverage_has_the_times_of_the_sky():
+    tables = {
+        "duration_s": 480,
+        "shell": [{"planes": 6, "satellites_per_plane": 10, "altitude_km": 1200, "inclination_deg": 55}],
+        "ground_stations": ["Berlin", "Tokyo", "New York", "Sydney"],
+        "consensus": {"protocol": "pbft", "parameters": {"block_interval_ms": 2000}},
+        "committee": [{"on": "ground"}],
+        "workload": {"transactions_per_s": 1},
+    }
+    result = simulate(make_scenario(tables))
+    connected = [result.sky.delays.at(at_s * 10**9).reachable.sum(axis=1).max() for at_s in (284, 285, 329, 330)]
+    assert [each >= 3 for each in connected] == [True, False, False, True]
+    assert gaps_of(result) == [(285, 330, False)]
+    assert f"on: {ROUTES} for 45" in answer(result).text
+
+
+def test_a_run_without_a_stall_looks_up_no_route(monkeypatch):
+    monkeypatch.delattr(route_gaps, "_list_changes_ns")
+    stalls = run([3]).stalls
+    assert (stalls.count, stalls.longest_ms) == (0, 0)
+
+
+@pytest.mark.validate
+def test_stalls_are_stored_and_found_again_for_an_older_run(tmp_path):
+    result = run([], fault=[crash([2, 3], 0.3, 0.8), crash([2, 3], 2)])
+    assert (result.stalls.count, result.stalls.longest_ms) == (2, result.consensus.longest_pause_ms)
+    result.write(tmp_path)
+    assert Result.read(tmp_path).stalls == result.stalls
+    older = replace(result, stalls=None)
+    assert (stalls_of(older), answer(older)) == (result.stalls, answer(result))
+    assert row_of(older, "", "", 1).numbers["stalls.longest_ms"] == result.stalls.longest_ms
+
+
+def test_timeouts_before_every_block_are_stalls_although_none_stands_out():
+    result = run([], n=5, protocol="hotstuff", fault=[crash([2], 0)], duration_s=6)
+    assert not result.stalls.unusual
+    assert result.stalls.longest_ms == result.consensus.longest_pause_ms
+    assert "The longest stall lasted" in answer(result).text
+
+
+def test_a_run_that_is_too_short_for_a_commit_has_not_stalled():
+    assert run([], duration_s=0.01).stalls.count == 0
+
+
+def test_the_idle_time_of_a_quiet_chain_is_no_stall_in_the_figure():
+    quiet = {"delta_ms": 300, "parameters": {"propose_empty": False}}
+    tables = {"duration_s": 20, "workload": {"transactions_per_s": 2}, "fault": [crash([3], 0)]}
+    result = run([], protocol="raft", consensus=quiet, **tables)
+    assert result.consensus.longest_pause_ms > 4 * result.stalls.usual_ms
+    assert result.stalls.count == 0
+    assert not any("stall" in each for each in result.plot.blocks().axes[0].get_legend_handles_labels()[1])
+
+
+@pytest.mark.parametrize(("window_end_ms", "count"), [(300, 1), (2000, 0)])
+def test_a_pending_transaction_makes_a_stall_only_if_it_came_early(window_end_ms, count):
+    evidence = StallEvidence(
+        finality_ms=summary(np.array([50.0])),
+        mining_interval_ms=None,
+        transactions=[LatencyWindow(0, window_end_ms * MS, 1, 0, None, None)],
+        quorum_gaps=[],
+        timeouts_ns=[],
+        waits_for_contacts=False,
+        has_cause=lambda *_: True,
+    )
+    assert find_stalls([Period(0, 100 * MS), Period(100 * MS, 1000 * MS)], None, evidence).count == count
+
+
+@pytest.mark.parametrize(("duration_s", "kind"), [(0.5, "undecided"), (10, "stopped")])
+def test_a_chain_that_never_commits_names_its_busy_processors(duration_s, kind):
+    compute = {"signatures": "modelled", "verify_us": 1_000_000}
+    result = run_matrix("pbft", constant(10, 10), duration_s, compute=compute, consensus={"delta_ms": 40})
+    assert (result.outcome.kind, result.outcome.at_s) == (kind, None)
+    assert answer(result).text.count("the median replica's processor was busy for") == 1
+
+
+def test_processors_that_mostly_idle_are_not_blamed():
+    result = run([], duration_s=0.03, compute={"signatures": "modelled", "verify_us": 1000})
+    assert result.compute.utilisation.p50 > 0 == result.consensus.committed_blocks
+    assert "processor" not in answer(result).text
