@@ -8,9 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from quorbit import run_study
-from quorbit.study.analysis import analyse, reanalyse
+from quorbit.study.analysis import add_judged, analyse, reanalyse
 from quorbit.study.design.variants import design_of, variants_of
-from quorbit.study.metrics.defaults import FINALITY, STALL
+from quorbit.study.metrics.defaults import FINALITY, PAUSE, STALL
 from quorbit.study.output.notable_runs import list_notable_runs
 from quorbit.study.output.tables import as_csv, as_latex, as_markdown, make_tables
 from quorbit.study.runs.row import Row
@@ -30,15 +30,48 @@ fault = [{ kind = "crash", target = "all", count = 1, window_s = [1, 3] }]
 def rows_of(stall_ms, *, has_faults=True):
     fault = {"faults.0.effect.count": 1.0} if has_faults else {}
     return [
-        Row(key="", variant=name, repetition=at, ok=True, numbers={FINALITY: 250.0 + at, STALL: ms + at, **fault})
+        Row(
+            key="",
+            variant=name,
+            repetition=at,
+            ok=True,
+            numbers={FINALITY: 250.0 + at, PAUSE: ms + at, STALL: ms + at, **fault},
+        )
         for name, ms in zip(DESIGN.variants, (250.0, stall_ms), strict=True)
         for at in range(3)
     ]
 
 
+def judge(rows, metric=FINALITY):
+    return add_judged(analyse(rows, metric, ("chance",), DESIGN), rows)
+
+
+def test_people_see_no_stall_in_idle_time_and_programs_keep_the_pause():
+    rows = [replace(row, numbers=row.numbers | {STALL: 0.0}) for row in rows_of(8000.0)]
+    study = judge(rows)
+    assert study.losses["Longest stall (ms)"].metric == PAUSE
+    assert list(words_of(study, PAUSE).values()) == ["higher"]
+    seen = study.for_people()
+    assert seen.substitutes == {PAUSE: STALL}
+    assert [each.mean for each in seen.losses["Longest stall (ms)"].variants] == [0, 0]
+    assert {each.metric for each in seen.contrasts} == {FINALITY}
+    _, (_, notable) = list_notable_runs(seen, {rows[3].variant: rows[3:]}, Path("study"))
+    assert [each.role for each in notable] == ["typical", "worst"]
+
+
+def test_older_rows_and_a_named_pause_are_judged_by_the_pause_under_that_name():
+    rows = rows_of(8000.0)
+    assert judge(rows, PAUSE).judged is None
+    del rows[0].numbers[STALL]
+    study = judge(rows).for_people()
+    assert "longest pause is higher" in study.answer
+    assert "Longest pause (ms)" in make_tables(study)[0].header
+    assert [each.metric for each in study.drawn.values()] == [FINALITY, PAUSE]
+
+
 @pytest.mark.parametrize(("stall_ms", "words"), [(8000.0, ["higher"]), (260.0, [])])
 def test_the_stall_has_a_column_and_a_panel_and_a_line_if_it_differs(stall_ms, words):
-    study = analyse(rows_of(stall_ms), FINALITY, ("chance",), DESIGN)
+    study = judge(rows_of(stall_ms)).for_people()
     assert list(words_of(study, STALL).values()) == words
     assert "Longest stall (ms)" in make_tables(study)[0].header
     assert [each.metric for each in study.drawn.values()] == [FINALITY, STALL]
@@ -47,8 +80,10 @@ def test_the_stall_has_a_column_and_a_panel_and_a_line_if_it_differs(stall_ms, w
 
 def test_a_stall_that_lacks_a_failed_run_has_its_footnote():
     rows = rows_of(250.0)
-    rows[5] = replace(rows[5], ok=False, error="progress: nothing was committed", numbers={STALL: 20_000.0})
-    lines = as_markdown(analyse(rows, FINALITY, ("chance",), DESIGN)).splitlines()
+    rows[5] = replace(
+        rows[5], ok=False, error="progress: nothing was committed", numbers={PAUSE: 20_000.0, STALL: 20_000.0}
+    )
+    lines = as_markdown(judge(rows).for_people()).splitlines()
     header, _, complete, lacking = (line.split("|") for line in lines if line.startswith("|"))
     column = header.index(" Longest stall (ms) ")
     assert "†" in lacking[column]
@@ -59,20 +94,20 @@ def test_a_stall_that_lacks_a_failed_run_has_its_footnote():
 def test_the_page_leads_to_the_run_that_stalled_although_its_finality_is_the_best():
     rows = rows_of(260.0)
     rows[3].numbers[STALL] = 900.0
-    study = analyse(rows, FINALITY, ("chance",), DESIGN)
+    study = judge(rows).for_people()
     _, (_, notable) = list_notable_runs(study, {rows[3].variant: rows[3:]}, Path("study"))
     assert {each.role: each.command[-1] for each in notable} == {"typical": "1", "worst": "2", "longest stall": "0"}
     assert notable[-1].value == "900 ms"
 
 
 def test_without_faults_there_is_no_stall():
-    study = analyse(rows_of(8000.0, has_faults=False), FINALITY, ("chance",), DESIGN)
+    study = judge(rows_of(8000.0, has_faults=False)).for_people()
     assert (study.losses, words_of(study, STALL), len(study.drawn)) == ({}, {}, 1)
 
 
 def test_a_figure_of_named_metrics_has_only_those():
     rows = rows_of(8000.0)
-    study = reanalyse(analyse(rows, FINALITY, ("chance",), DESIGN), rows, [FINALITY])
+    study = reanalyse(analyse(rows, FINALITY, ("chance",), DESIGN), rows, [FINALITY]).for_people()
     assert [each.metric for each in study.drawn.values()] == [FINALITY]
     assert words_of(study, STALL)
 
@@ -82,6 +117,8 @@ def test_tables_say_that_their_means_are_geometric():
     study = analyse(rows, FINALITY, ("chance",), DESIGN)
     assert all(said in text for text in (as_markdown(study), as_latex(study), " ".join(study.remarks())))
     assert said not in as_markdown(analyse(rows[::3], FINALITY, ("chance",), DESIGN))
+    rows[0].numbers[STALL] = 0.0
+    assert judge(rows).for_people().describe_means() == ["Means are geometric for median finality."]
     with_zero = [replace(row, numbers={FINALITY: float(row.repetition)}) for row in rows]
     assert said not in as_markdown(analyse(with_zero, FINALITY, ("chance",), DESIGN))
 

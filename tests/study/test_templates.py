@@ -17,7 +17,7 @@ from quorbit.study.runs.row import Row
 from quorbit.study.verdict.templates import NOT_COMPARED
 from tests.study.verdicts import words_of
 
-FINALITY, STALL = "consensus.finality_ms.p50", "consensus.longest_pause_ms"
+FINALITY, STALL = "consensus.finality_ms.p50", "stalls.longest_ms"
 PROTOCOLS, SIZES, FLIGHT = "consensus.protocol=pbft,raft", "committee.count=4,7,10", "at_s=0,700,1400"
 BASE, CLOSE, DOUBLE = (100, 102, 104), (101, 101, 105), (202, 202, 210)
 PERHAPS, WILD, EXACT = (126, 168, 153), (70, 110, 160), (100, 100, 100)

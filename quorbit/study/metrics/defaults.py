@@ -14,7 +14,8 @@ FINALITY: Final = "consensus.finality_ms.p50"
 RUNNING_FINALITY: Final = "running.finality_ms.p50"
 PREDICTED_STALE: Final = "consensus.stale_rate.predicted"
 COUNTED_STALE: Final = "consensus.stale_rate.value"
-STALL: Final = "consensus.longest_pause_ms"
+PAUSE: Final = "consensus.longest_pause_ms"
+STALL: Final = "stalls.longest_ms"
 WRONG_VOTES: Final = "consensus.heads.wrong_vote_share"
 
 

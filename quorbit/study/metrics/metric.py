@@ -34,6 +34,14 @@ USUAL: Final = (".p50", ".value")
 """Suffixes of the statistics that are suggested first when a user names a metric without a statistic."""
 SUCCESS: Final = "success_rate"
 """The share of repetitions that stayed safe and made progress. A single run has 1 or 0."""
+_OF_THE_STOP: Final = (
+    "consensus.longest_pause",
+    "stalls.",
+    "consensus.downtime.",
+    "outcome.",
+    "faults.",
+    "epochs.exposure.",
+)
 _UNDECLARED: Final = Definition("", float, True, True, "", "", "", False, None, None, False, ())
 _NEXT_KEY: Final = rf"\.\w+[\s)]*[-+*/%,][\s(]*(?:{'|'.join(Result.__struct_fields__)})\."
 _STATISTIC: Final = rf"\.(?:{'|'.join(ValueStatistics.__struct_fields__)})(?=\s*(?:[-+*/%),]|$))"
@@ -163,8 +171,7 @@ class Metric:
     @property
     def misses_stops(self) -> bool:
         """True if a stop could flatter the value. It cannot if more is better, or if the metric measures the stop."""
-        of_the_stop = ("consensus.longest_pause", "consensus.downtime.", "outcome.", "faults.", "epochs.exposure.")
-        is_spared = self.more_is_better or self.key.startswith(of_the_stop) or self.is_prediction
+        is_spared = self.more_is_better or self.key.startswith(_OF_THE_STOP) or self.is_prediction
         return bool(self.among) or (self.needs_finality and not is_spared)
 
     @property

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from quorbit.escaping import command_line
 from quorbit.study.design.run_labels import label_variant
 from quorbit.study.findings import Findings
-from quorbit.study.metrics.defaults import STALL
+from quorbit.study.metrics.defaults import PAUSE, STALL
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.metrics.units import DisplayUnit
 from quorbit.study.runs.row import Row
@@ -41,13 +41,14 @@ def list_notable_runs(findings: Findings, runs: RunsByVariant, folder: Path) -> 
 
 def _find_longest_stall(findings: Findings, rows: Sequence[Row], folder: Path) -> Iterator[NotableRun]:
     """Yield the run that stalled for longest, if the table has stalls. Its main metric may look ordinary."""
-    stall = Metric(STALL)
-    valued = [row for row in rows if row.value_of(stall) is not None]
     for heading, measure in findings.losses.items():
-        if measure.metric == STALL and len(valued) > 1:
-            row = max(valued, key=lambda row: row.numbers[STALL])
+        metric = Metric(measure.metric)
+        valued = [row for row in rows if row.value_of(metric) is not None]
+        if metric.key in (STALL, PAUSE) and len(valued) > 1:
+            row = max(valued, key=lambda row: row.numbers[metric.key])
             _, unit = measure.display(heading)
-            yield NotableRun("longest stall", _value(row, stall, unit), _command(folder, row))
+            if row.numbers[metric.key]:
+                yield NotableRun(metric.label.noun, _value(row, metric, unit), _command(folder, row))
 
 
 def choose_runs(rows: Sequence[Row], metric: Metric) -> dict[str, Row]:

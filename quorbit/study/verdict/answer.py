@@ -9,7 +9,7 @@ from quorbit.study.design.factors import Design, join_words
 from quorbit.study.design.names import FLIGHT, as_line, name_condition, name_key
 from quorbit.study.design.repetition import CAN_VARY
 from quorbit.study.findings import ONE_SUFFICES, Caveat, Contrast
-from quorbit.study.metrics.defaults import COUNTED_STALE, STALL, WRONG_VOTES
+from quorbit.study.metrics.defaults import COUNTED_STALE, PAUSE, WRONG_VOTES
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict import templates
@@ -110,23 +110,23 @@ def _wait_metrics(rows: Sequence[Row], metric: Metric) -> list[str]:
 
 
 def loss_metrics(rows: Sequence[Row], metric: str) -> list[str]:
-    """Return the losses that a time or a stale rate, `metric`, may hide: forks, and the longest stall under faults.
+    """Return the losses that a time or a stale rate, `metric`, may hide: forks, and the longest pause under faults.
 
     A latency covers only the blocks that were made, so a chain that stands still for half of a run may not move it.
     """
-    stall = [STALL] if any(map(_has_faults, rows)) else []
+    pause = [PAUSE] if any(map(_has_faults, rows)) else []
     if Metric(metric).label.unit != "ms":
-        return stall if Metric(metric).key.startswith("consensus.stale_rate.") else []
+        return pause if Metric(metric).key.startswith("consensus.stale_rate.") else []
     losses = []
     if any(WRONG_VOTES in row.numbers for row in rows):
         losses += [COUNTED_STALE, WRONG_VOTES]
     elif any(row.mined for row in rows):
         losses.append(COUNTED_STALE)
-    return [*losses, *stall]
+    return [*losses, *pause]
 
 
 def _has_faults(row: Row) -> bool:
-    return STALL in row.numbers and any(key.startswith("faults.") for key in row.numbers)
+    return PAUSE in row.numbers and any(key.startswith("faults.") for key in row.numbers)
 
 
 def _describe_alone(writer: Writer) -> str:

@@ -10,7 +10,7 @@ from quorbit.scenario import Scenario
 from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.study.design.names import as_line
 from quorbit.study.findings import Caveat, Findings
-from quorbit.study.metrics.defaults import COUNTED_STALE, FINALITY, PROPAGATION, RUNNING_FINALITY
+from quorbit.study.metrics.defaults import COUNTED_STALE, FINALITY, PAUSE, PROPAGATION, RUNNING_FINALITY, STALL
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row
 
@@ -66,6 +66,10 @@ def choose_substitutes(findings: Findings, rows: Sequence[Row]) -> Substitution:
         chosen.substitutes[key] = SUBSTITUTES[key]
         if is_count and key == findings.metric:
             chosen.beside.append(PROPAGATION)
+    # A pause that the user has named is no loss, and stays. The rows of 1.6.0 or earlier have no stalls.
+    has_pause = any(each.metric == PAUSE for each in findings.losses.values())
+    if has_pause and all(STALL in row.numbers for row in rows if PAUSE in row.numbers):
+        chosen.substitutes[PAUSE] = STALL
     return chosen
 
 
