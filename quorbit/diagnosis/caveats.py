@@ -20,19 +20,21 @@ from quorbit.diagnosis.slow_start import find_cold_start, find_fragile_warm_star
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.link_overload import most_overloaded_link
 from quorbit.measure.result_structs import ReportPart
-from quorbit.network.arrays import NO_PLANE, SECOND_NS, BoolArray, IntArray
+from quorbit.network.arrays import NO_PLANE, SECOND_NS, UNREACHABLE, BoolArray, FloatArray, IntArray
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.shreds import ShredRules
 from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario.access_presets import STARLINK_CROSSING_MS
 from quorbit.scenario.assumptions.alternatives import allows_full_model, has_access_delay, has_queues, uses_satellites
 from quorbit.scenario.features import Feature
+from quorbit.scenario.host_values import endpoints_with_antenna
 from quorbit.scenario.labels import Label
-from quorbit.scenario.name_lookup import GROUND, shells_of
+from quorbit.scenario.name_lookup import shells_of
 from quorbit.time_units import format_duration
 from quorbit.world.gossip_peers import with_relays
 from quorbit.world.host_rates import mesh_factor, uplinks_gbps
 from quorbit.world.missing_routes import keys_for_waiting
+from quorbit.world.network_objects import stations_of, terrestrial_delays_ns
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
@@ -352,13 +354,16 @@ def clustered_placement(world: World) -> Iterator[RunCaveat]:
 def _ideal_ground_links(world: World) -> Iterator[RunCaveat]:
     """Yield caveats if the replicas talk through satellites, and the defaults of ground links decide their delays."""
     scenario, network, waits = world.scenario, world.scenario.network, world.network.contacts is not None
-    if waits or network.hybrid or any(table.on != GROUND for table in scenario.committee):
+    if waits or not endpoints_with_antenna(scenario).issuperset(world.delays.endpoints):
         return
     delay_ns = world.delays.at(0).mean_delay_ns
     if not (delay_ns > 0).any():
         return
     one_way_ns = float(np.median(delay_ns[delay_ns > 0]))
-    added_ns = 2e6 * STARLINK_CROSSING_MS  # up and down
+    fibre_ns = _fibre_delays_ns(world)
+    # A route goes up and down, or takes the fibre if that becomes faster.
+    with_access_ns = np.minimum(delay_ns + 2e6 * STARLINK_CROSSING_MS, fibre_ns)
+    added_ns = float(np.median(with_access_ns[delay_ns > 0])) - one_way_ns
     if not has_access_delay(scenario) and added_ns > (ACCESS_FACTOR - 1) * one_way_ns:
         yield RunCaveat(
             kind="no_access_delay",
@@ -367,13 +372,24 @@ def _ideal_ground_links(world: World) -> Iterator[RunCaveat]:
             remedy='set network.access_preset = "starlink_2025", or your own network.access_delay_ms',
         )
     unlimited = network.gsl_policy == "all" and not any(station.antennas for station in scenario.ground_station)
-    if unlimited and network.ground_relay and all(shell.isl == "none" for shell in scenario.shell):
+    needs_relays = network.stations_relay and np.isinf(fibre_ns).any()
+    if unlimited and needs_relays and all(shell.isl == "none" for shell in scenario.shell):
         yield RunCaveat(
             kind="unlimited_antennas",
             summary="stations relay between satellites with unlimited antennas",
             detail="",
             remedy="without ISLs, fewer antennas may leave no routes, so set ground_station.antennas",
         )
+
+
+def _fibre_delays_ns(world: World) -> FloatArray:
+    """Return the delays over fibre between replicas with antennas; infinite where they have none."""
+    scenario, endpoints = world.scenario, world.delays.endpoints
+    if not scenario.network.hybrid:
+        return np.full((len(endpoints), len(endpoints)), np.inf)
+    stations = {station.name: station for station in stations_of(scenario)}
+    delay_ns = terrestrial_delays_ns(scenario, [stations[each.partition("/")[2]] for each in endpoints])
+    return np.where(delay_ns == UNREACHABLE, np.inf, delay_ns)
 
 
 def _unreached_replicas(setup: Setup, metrics: BlockMetrics, *, unrouted: bool) -> Iterator[RunCaveat]:

@@ -6,7 +6,6 @@ In doubt a part counts as used, because a warning that a key has no effect must 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final
 
 from quorbit.consensus.replica import Dag, ProtocolFacts
 from quorbit.node.external.command import CommandName
@@ -15,13 +14,12 @@ from quorbit.scenario.cities import find_city
 from quorbit.scenario.epoch_keys import Follower
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.files.booking_files import read_bookings
+from quorbit.scenario.host_values import links_by_endpoint, station_endpoints
 from quorbit.scenario.models import CommitteeTable, Scenario
-from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
+from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.shared_parameters import shared_parameters
-
-_STATION_KINDS: Final[dict[object, str]] = {GROUND: "gs", TERRESTRIAL: "net"}
 
 
 @dataclass(frozen=True, eq=False)
@@ -34,18 +32,14 @@ class UsedParts:
     def _station_endpoints(self, tables: Iterable[CommitteeTable | Follower]) -> Iterator[str]:
         """Yield the endpoints on the ground that `tables` name, or select from."""
         for table in tables:
-            kind = _STATION_KINDS.get(table.on)
-            if kind and isinstance(table.select, str):
-                yield from (f"{kind}/{each.name}" for each in self.scenario.ground_station if each.has_antenna)
-            elif kind:
-                yield from table.select
+            yield from station_endpoints(self.scenario, table)
 
     @cached_property
     def _endpoints(self) -> set[str]:
         """The endpoints of the clients, and those on the ground that may have a host."""
         scenario = self.scenario
         if not self.to_run:
-            return {f"{kind}/{each.name}" for kind in _STATION_KINDS.values() for each in scenario.ground_station}
+            return set(links_by_endpoint(scenario))
         hosts = self._station_endpoints((*scenario.committee, *scenario.follower))
         return {*hosts, *(client.at for client in scenario.client)}
 
