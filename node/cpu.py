@@ -20,7 +20,7 @@ Three rules are our own and from no paper:
 from __future__ import annotations
 
 from collections.abc import Set
-from typing import Literal, TypeVar
+from typing import Literal, NamedTuple, TypeVar
 
 import msgspec
 import numpy as np
@@ -36,6 +36,19 @@ _PS_PER_NS = 1000
 Size = TypeVar("Size", int, IntArray)
 Verification = Literal["single", "batch", "aggregate"]
 """Methods of verifying a message's signatures: one by one, all in one batch, or one aggregate per certificate."""
+
+
+class BlockCost(NamedTuple):
+    """The CPU time for one block, by the step of its life at which it is spent."""
+
+    sending_ns: int
+    checking_ns: int
+    """Spent by each receiver, before it relays the block."""
+    after_commit_ns: int
+
+    @property
+    def total_ns(self) -> int:
+        return sum(self)
 
 
 class Cpu(msgspec.Struct, frozen=True, kw_only=True):
@@ -93,6 +106,19 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
     def hashing_ns(self, size_bytes: Size) -> Size:
         """Return the cost of hashing `size_bytes`, to the nearest nanosecond."""
         return (self.hash_ps_per_byte * size_bytes + _PS_PER_NS // 2) // _PS_PER_NS
+
+    def executing_ns(self, transactions: int) -> int:
+        """Return the cost of executing a block with this many transactions."""
+        return self.execute_ns * transactions
+
+    def block_cost(self, size_bytes: int, transactions: int) -> BlockCost:
+        """Return the costs of a block with one signature. Estimates ask this, so that none misses a new cost."""
+        hashing_ns = self.hashing_ns(size_bytes)
+        return BlockCost(
+            sending_ns=self.sign_ns + hashing_ns,
+            checking_ns=self.verify_ns + hashing_ns,
+            after_commit_ns=self.executing_ns(transactions),
+        )
 
 
 class Work(msgspec.Struct, kw_only=True):
@@ -249,7 +275,7 @@ class Processor:
 
     def queue_execution(self, block: Block) -> None:
         """Queue a committed block for execution. The next call of `execute` spends the CPU time for it."""
-        self.owed_ns += self._cpu.execute_ns * block.payload.count
+        self.owed_ns += self._cpu.executing_ns(block.payload.count)
 
     def execute(self, now_ns: int) -> int:
         """Spend CPU time on executing all queued committed blocks, and return the time at which that ends."""

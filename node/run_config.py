@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final, Literal
@@ -53,7 +53,7 @@ from quorbit.network.clock import Clock
 from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.node.applications.execution import Executor
 from quorbit.node.applications.registry import ApplicationConfig
-from quorbit.node.cpu import Cpu
+from quorbit.node.cpu import BlockCost, Cpu
 from quorbit.node.downtimes import PeerConnections
 from quorbit.node.external.command import Command, CommandName
 from quorbit.node.keys import Ed25519, Modelled, Notary
@@ -134,6 +134,10 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     def cpu_of(self, host: int) -> Cpu:
         return self.cpus[host] if host < len(self.cpus) else self.cpu
+
+    def block_costs(self, hosts: Iterable[int], size_bytes: int, transactions: int) -> set[BlockCost]:
+        """Return the distinct costs that such a block has among `hosts`."""
+        return {cpu.block_cost(size_bytes, transactions) for cpu in set(map(self.cpu_of, hosts))}
 
     def parameters_of(self, host: int, protocol: type[Replica]) -> Any:
         """Return the parameters of one host, as the protocol's `Parameters`."""

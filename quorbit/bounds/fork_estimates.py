@@ -67,7 +67,8 @@ def estimate_forks_of_run(setup: Setup, metrics: BlockMetrics) -> ForkEstimate |
 
 def _steady_since_ns(setup: Setup, metrics: BlockMetrics) -> int:
     """Return the time from which delays are typical. Before the first commit, no block waits for an execution."""
-    if not any(setup.config.cpu_of(miner).execute_ns for miner in range(setup.committee.n)):
+    costs = setup.config.block_costs(range(setup.committee.n), setup.config.transaction_bytes, transactions=1)
+    if not any(cost.after_commit_ns for cost in costs):
         return metrics.since_ns
     committed_ns = metrics.block_log.committed_ns
     first_ns = committed_ns.min(initial=metrics.duration_ns, where=committed_ns != NOT_YET)

@@ -169,11 +169,8 @@ def _mean_delay_of_run_s(setup: Setup, metrics: BlockMetrics) -> float | None:
 
 def has_slow_cpus(setup: Setup, routes_s: float, size_bytes: int = 0, transactions: int = 0) -> bool:
     """Return True if some miner's CPU time for such a block is notable beside the mean delay `routes_s`."""
-    for cpu in {setup.config.cpu_of(miner) for miner in range(setup.committee.n)}:
-        cost_ns = cpu.sign_ns + cpu.verify_ns + 2 * cpu.hashing_ns(size_bytes) + transactions * cpu.execute_ns
-        if cost_ns > NOTABLE_CPU_SHARE * routes_s * SECOND_NS:
-            return True
-    return False
+    costs = setup.config.block_costs(range(setup.committee.n), size_bytes, transactions)
+    return max(cost.total_ns for cost in costs) > NOTABLE_CPU_SHARE * routes_s * SECOND_NS
 
 
 def _mean_fits_run(setup: Setup, metrics: BlockMetrics, interval_s: float) -> bool:

@@ -109,7 +109,7 @@ def _checked_rules(result: Result, setup: Setup) -> MiningRules:
     rules = _rules_of(setup)
     if rules is None:
         raise _NoEstimateError("the miners break ties in different ways", remedy="")
-    if waits_for_cpus(result, setup, rules):
+    if waits_for_cpus(result, setup, rules, _mean_payload(result)):
         raise _NoEstimateError("blocks queue at the miners' CPUs")
     return rules
 

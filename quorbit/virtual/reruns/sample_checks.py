@@ -11,6 +11,7 @@ from quorbit.bounds.stale_races import NEVER_S, Samples
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 
 if TYPE_CHECKING:
+    from quorbit.consensus.messages import Payload
     from quorbit.result.model import Result
     from quorbit.world.run_settings import Setup
 
@@ -22,13 +23,11 @@ MOST_CHECKING: Final = 0.5
 """The share of its time that a miner may spend on checking blocks. Beyond it, most blocks find a queue."""
 
 
-def waits_for_cpus(result: Result, setup: Setup, rules: MiningRules) -> bool:
-    """Return True if blocks spend notable time behind the checks and executions of earlier ones."""
-    transactions = np.mean(result.blocks["transactions"].to_numpy())
-    size_bytes = round(np.mean(result.blocks["payload_bytes"].to_numpy()))
-    cpus = {setup.config.cpu_of(miner) for miner in np.flatnonzero(rules.power).tolist()}
-    checking_s = max(cpu.verify_ns + cpu.hashing_ns(size_bytes) for cpu in cpus) / SECOND_NS
-    execution_s = transactions * max(cpu.execute_ns for cpu in cpus) / SECOND_NS
+def waits_for_cpus(result: Result, setup: Setup, rules: MiningRules, payload: Payload) -> bool:
+    """Return True if blocks with `payload` spend notable time behind the checks and executions of earlier ones."""
+    costs = setup.config.block_costs(np.flatnonzero(rules.power).tolist(), payload.size_bytes, payload.count)
+    checking_s = max(cost.checking_ns for cost in costs) / SECOND_NS
+    execution_s = max(cost.after_commit_ns for cost in costs) / SECOND_NS
     # A block finds a CPU busy for this share of the time, and then waits for half an execution, at either end.
     wait_s = execution_s / rules.interval_s * execution_s
     delay_s = (result.propagation.mean_weighted_ms or 0.0) / 1e3 + rules.build_s.mean()
