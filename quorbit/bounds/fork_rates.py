@@ -163,6 +163,9 @@ def _mean_delay_of_run_s(setup: Setup, metrics: BlockMetrics) -> float | None:
             return routes_s
     elif not (indirect or network.has_mean_delay(setup.committee.n, metrics.duration_ns)):
         return None
+    if setup.config.faulty:  # the run's own mean includes the attackers' blocks
+        delays_s, weights = _honest_delays_s(setup, metrics)
+        return float(np.average(delays_s, weights=weights)) if weights.any() else None
     found = metrics.propagation()
     return None if found.t100_ms is None or found.mean_weighted_ms is None else found.mean_weighted_ms / 1e3
 
@@ -175,11 +178,17 @@ def has_slow_cpus(setup: Setup, routes_s: float, size_bytes: int = 0, transactio
 
 def _mean_fits_run(setup: Setup, metrics: BlockMetrics, interval_s: float) -> bool:
     """Apply `_mean_fits` to the times at which miners received the honest blocks that reached all of them."""
+    delays_s, weights = _honest_delays_s(setup, metrics)
+    if not len(delays_s):
+        return not why_routes_defy_theory(setup, interval_s)
+    return _mean_fits(delays_s / interval_s, weights)
+
+
+def _honest_delays_s(setup: Setup, metrics: BlockMetrics) -> tuple[FloatArray, FloatArray]:
+    """Return the delays of the honest blocks that reached all miners, and their weights, indexed [block, miner]."""
     block_log, counted = metrics.block_log, metrics.base
     # An attacker withholds its blocks, which says nothing about the network.
     honest = np.isin([block.proposer for block in block_log.blocks], sorted(setup.honest))
     complete = honest & (~counted | (block_log.held_ns != NOT_YET)).all(axis=1)
-    if not complete.any():
-        return not why_routes_defy_theory(setup, interval_s)
     taken_ns = np.where(counted, block_log.held_ns - block_log.proposed_ns[:, None], 0)[complete]
-    return _mean_fits(taken_ns / SECOND_NS / interval_s, counted[complete] * np.array(setup.committee.weights))
+    return taken_ns / SECOND_NS, counted[complete] * np.array(setup.committee.weights)

@@ -6,6 +6,7 @@ import tracemalloc
 
 import pytest
 
+from quorbit import make_scenario, simulate
 from quorbit.bounds.reorg_theory import RULES, race
 from quorbit.consensus.byzantine.mining import PrivateAttack, SelfishMining
 from quorbit.measure.statistics import Rate
@@ -72,3 +73,22 @@ def test_runs_reverse_blocks_as_often_as_the_race_says(behaviour: str, share: fl
     assert smaller is not None
     assert found.reversals[0].rate.low is not None
     assert smaller.reversed[0] < found.reversals[0].rate.low
+
+
+@pytest.mark.parametrize("share", [0.2, 0.3, 0.4])
+def test_withholding_is_no_delay_of_the_network(share: float) -> None:
+    """Blocks with a size make the theory use measured delays. These are negligible against ten minutes."""
+    tables = {
+        "duration_blocks": 60,
+        "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 600}},
+        "workload": {"block_bytes": 1000},
+        "compute": {"signatures": "modelled"},
+        "fault": [{"kind": "byzantine", "behaviour": "selfish_mining", "target": "committee/pool"}],
+        "committee": [
+            {"on": "terrestrial", "cities": {"London": 1, "Tokyo": 1}},
+            {"name": "pool", "on": "terrestrial", "cities": {"Frankfurt": 1}, "weight": 2 * share / (1 - share)},
+        ],
+    }
+    found = simulate(make_scenario(tables)).consensus
+    assert found.stale_blocks
+    assert found.byzantine_revenue_total.predicted == pytest.approx(revenue(share, 0), abs=0.001)
