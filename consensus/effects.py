@@ -59,6 +59,13 @@ class SetTimer(msgspec.Struct, frozen=True):
     delay_ns: int
 
 
+class Execute(SetTimer, frozen=True):
+    """An effect that executes a block for `delay_ns`, after the blocks before it, and then fires `timer`.
+
+    Runs that execute blocks on arrival use it internally. Protocols do not need to emit it.
+    """
+
+
 class CancelTimer(msgspec.Struct, frozen=True):
     """Cancel a timer. Cancelling a timer that is not set does nothing."""
 

@@ -5,6 +5,9 @@ replica has committed it. It also hashes incoming transactions before they enter
 time, independent of the machine that runs the simulation. Messages and timers that arrive meanwhile wait, so the load
 shows in finality.
 
+Blocks that are executed on arrival have a second core with its own queue, as in real nodes, whose votes and relaying
+do not wait for an execution.
+
 Three rules are our own and from no paper:
 
 - A block is executed after all other effects of the event that committed it. The commit and the messages sent with it
@@ -44,6 +47,8 @@ class BlockCost(NamedTuple):
     sending_ns: int
     checking_ns: int
     """Spent by each receiver, before it relays the block."""
+    on_arrival_ns: int
+    """Spent by each receiver's second core, before the replica builds on the block."""
     after_commit_ns: int
 
     @property
@@ -70,7 +75,9 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
     """Cost of hashing, in picoseconds per byte. The sender and each receiver of a message hash its encoding and its
     transactions; transactions from clients, and those that replicas share, are hashed by their receivers alone."""
     execute_ns: int = 0
-    """Cost of executing one transaction of a committed block."""
+    """Cost of executing one transaction."""
+    executes_on_arrival: bool = False
+    """True if a block is executed before the replica builds on it or votes for it; False if after its commit."""
 
     @property
     def verifies(self) -> bool:
@@ -114,10 +121,12 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
     def block_cost(self, size_bytes: int, transactions: int) -> BlockCost:
         """Return the costs of a block with one signature. Estimates ask this, so that none misses a new cost."""
         hashing_ns = self.hashing_ns(size_bytes)
+        executing_ns = self.executing_ns(transactions)
         return BlockCost(
             sending_ns=self.sign_ns + hashing_ns,
             checking_ns=self.verify_ns + hashing_ns,
-            after_commit_ns=self.executing_ns(transactions),
+            on_arrival_ns=executing_ns if self.executes_on_arrival else 0,
+            after_commit_ns=0 if self.executes_on_arrival else executing_ns,
         )
 
 
@@ -130,6 +139,8 @@ class Work(msgspec.Struct, kw_only=True):
     execute_ns: int = 0
     undone_ns: int = 0
     """The part of the work that was never finished, because the replica crashed or the run ended first."""
+    second_core_ns: int = 0
+    """The part of the finished work that the second core did."""
     messages: int = 0
     """Number of messages received."""
     queued_ns: int = 0
@@ -139,7 +150,9 @@ class Work(msgspec.Struct, kw_only=True):
 
     @property
     def busy_ns(self) -> int:
-        return self.sign_ns + self.verify_ns + self.hash_ns + self.execute_ns - self.undone_ns
+        """The working time of the busier core. Their sum could exceed the length of the run."""
+        done_ns = self.sign_ns + self.verify_ns + self.hash_ns + self.execute_ns - self.undone_ns
+        return max(done_ns - self.second_core_ns, self.second_core_ns)
 
     def __add__(self, other: Work) -> Work:
         """Add two sets of CPU totals field by field; for `queued_max_ns`, take the maximum."""
@@ -159,11 +172,14 @@ class Processor:
         "_cpu",
         "_each_ns",
         "_execute_ns",
+        "_executes_commits",
         "_hash_ns",
         "_messages",
         "_new",
         "_queued_max_ns",
         "_queued_ns",
+        "_second_core_ns",
+        "_second_core_until_ns",
         "_seen",
         "_seen_before",
         "_sign_ns",
@@ -184,9 +200,11 @@ class Processor:
         """True if hashing takes any time."""
         self._cpu = cpu
         self._verifies = cpu.verifies
+        self._executes_commits = bool(cpu.executing_ns(1)) and not cpu.executes_on_arrival
         self._each_ns = cpu.verify_ns if cpu.verification == "single" else 0
         self._sign_ns = self._verify_ns = self._hash_ns = self._execute_ns = self._undone_ns = 0
         self._messages = self._queued_ns = self._queued_max_ns = 0
+        self._second_core_ns = self._second_core_until_ns = 0
         self._seen: set[bytes] = set()
         self._seen_before: set[bytes] = set()
         self._new = 0
@@ -275,7 +293,8 @@ class Processor:
 
     def queue_execution(self, block: Block) -> None:
         """Queue a committed block for execution. The next call of `execute` spends the CPU time for it."""
-        self.owed_ns += self._cpu.executing_ns(block.payload.count)
+        if self._executes_commits:
+            self.owed_ns += self._cpu.executing_ns(block.payload.count)
 
     def execute(self, now_ns: int) -> int:
         """Spend CPU time on executing all queued committed blocks, and return the time at which that ends."""
@@ -285,9 +304,25 @@ class Processor:
         self.owed_ns = 0
         return self.busy_until_ns
 
+    def execute_on_second_core(self, cost_ns: int, now_ns: int) -> int:
+        """Queue the execution of a block that has arrived, and return the time at which it ends."""
+        begin_ns = max(now_ns, self._second_core_until_ns)
+        cost_ns = min(cost_ns, max(0, AFTER_ANY_RUN_NS - begin_ns))
+        self._execute_ns += cost_ns
+        self._second_core_ns += cost_ns
+        self._second_core_until_ns = begin_ns + cost_ns
+        return self._second_core_until_ns
+
+    def _second_core_backlog_ns(self, at_ns: int) -> int:
+        # The first core may run ahead of `at_ns`, and hand over a block only later.
+        return min(self._second_core_ns, max(0, self._second_core_until_ns - at_ns))
+
     def crash(self, at_ns: int) -> None:
         """Drop the work that is unfinished at `at_ns`, and clear the cache of signatures."""
-        self._undone_ns += max(0, self.busy_until_ns - at_ns)
+        backlog_ns = self._second_core_backlog_ns(at_ns)
+        self._second_core_ns -= backlog_ns
+        self._second_core_until_ns = 0
+        self._undone_ns += backlog_ns + max(0, self.busy_until_ns - at_ns)
         self.busy_until_ns = min(self.busy_until_ns, at_ns)
         self.owed_ns = 0
         self._seen, self._seen_before, self._new = set(), set(), 0
@@ -297,12 +332,14 @@ class Processor:
 
     def work(self, by_ns: int) -> Work:
         """Return the totals of all CPU work so far. Work that is unfinished at `by_ns` is reported in `undone_ns`."""
+        backlog_ns = self._second_core_backlog_ns(by_ns)
         return Work(
             sign_ns=self._sign_ns,
             verify_ns=self._verify_ns,
             hash_ns=self._hash_ns,
             execute_ns=self._execute_ns,
-            undone_ns=self._undone_ns + max(0, self.busy_until_ns - by_ns),
+            undone_ns=self._undone_ns + backlog_ns + max(0, self.busy_until_ns - by_ns),
+            second_core_ns=self._second_core_ns - backlog_ns,
             messages=self._messages,
             queued_ns=self._queued_ns,
             queued_max_ns=self._queued_max_ns,

@@ -35,6 +35,7 @@ from quorbit.consensus.effects import (
     Committed,
     Effect,
     Entered,
+    Execute,
     Held,
     Measured,
     Multicast,
@@ -77,6 +78,16 @@ class Timer:
 
     def __init__(self, name: str) -> None:
         self.name = name
+
+
+class ExecutionTimer(Timer):
+    """A timer that fires when a block has been executed. `cause` is the event that brought the block."""
+
+    __slots__ = ("cause",)
+
+    def __init__(self, name: str, cause: Event) -> None:
+        super().__init__(name)
+        self.cause = cause
 
 
 Details = ParamSpec("Details")
@@ -481,6 +492,14 @@ class Host:
         timer = self._timers[effect.timer] = Timer(effect.timer)
         self._clock.at(self._now_ns + effect.delay_ns, self._fire, timer)
 
+    def _execute(self, effect: Execute) -> None:
+        timer = self._timers[effect.timer] = ExecutionTimer(effect.timer, self._cause())
+        self._clock.at(self.processor.execute_on_second_core(effect.delay_ns, self._now_ns), self._fire, timer)
+
+    def _cause(self) -> Event:
+        """Return the current event; after an execution, the one that began it."""
+        return self._event.cause if isinstance(self._event, ExecutionTimer) else self._event
+
     def _cancel_timer(self, effect: CancelTimer) -> None:
         self._timers.pop(effect.timer, None)
 
@@ -517,7 +536,7 @@ class Host:
     def _record_adopted(self, fact: Adopted) -> None:
         self._trace.adopted(self._now_ns, self.me, fact.block)
         if self.on_adopted is not None:
-            self.on_adopted(fact.block, self._event)
+            self.on_adopted(fact.block, self._cause())
 
     def _record_speculated(self, fact: Speculated) -> None:
         self._trace.speculated(self._now_ns, self.me, fact.block)
@@ -553,6 +572,7 @@ _EFFECT_HANDLERS: Final[dict[type[Effect], Callable[..., None]]] = {
     Broadcast: Host._broadcast,
     Multicast: Host._multicast,
     SetTimer: Host._set_timer,
+    Execute: Host._execute,
     CancelTimer: Host._cancel_timer,
     Entered: Host._record_view,
     Proposed: Host._record_proposed,

@@ -24,6 +24,7 @@ from quorbit.consensus.byzantine import (
 )
 from quorbit.consensus.epochs.messages import wire_messages
 from quorbit.consensus.epochs.participant import SyncRules
+from quorbit.consensus.execution_on_arrival import executing_on_arrival
 from quorbit.consensus.forecast import NO_FORECAST, Forecast
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.messages import Message
@@ -260,7 +261,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         # Each adversary wraps the previous one, so the call stack grows with their number.
         sys.setrecursionlimit(max(sys.getrecursionlimit(), _BASE_RECURSION_LIMIT + _FRAMES_PER_ADVERSARY * len(mine)))
         elect, connected = self.elect, self._connected(parameters, clock)
-        make = wrap_in_adversaries(protocol, protocol, mine, misbehaviours)
+        make = wrap_in_adversaries(_honest_factory(protocol, self.cpu_of(me)), protocol, mine, misbehaviours)
         member = byzantine_member_factory(mine, misbehaviours) if mine else honest_member
         scheduled, rounds, terms = self.scheduled, self.rounds(protocol), terms or self.terms(protocol)
         if scheduled is not None and rounds is not None and me not in scheduled.replicas:
@@ -298,6 +299,12 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
             return make(seat)
 
         return spawn
+
+
+def _honest_factory(protocol: type[Replica], cpu: Cpu) -> Callable[[Seat], StateMachine]:
+    if not cpu.executes_on_arrival:
+        return protocol
+    return partial(executing_on_arrival(protocol), executing_ns=cpu.executing_ns)
 
 
 def _route_rate(me: ReplicaId, route_rates: RouteRates | None, clock: Clock | None) -> RouteRate:

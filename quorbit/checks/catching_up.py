@@ -188,9 +188,19 @@ class _Judge:
         if routes.since_ns >= until_ns:
             return until_ns, "a route to a peer is missing, or takes longer than Δ"
         since_ns = begin_ns if routes.since_ns == begin_ns else self._told_ns(backlog, routes.since_ns)
-        if since_ns + _allowed_ns(setup, backlog, routes, retry_ns) + self.queued_ns < until_ns:
-            return since_ns, ""
-        return since_ns, "its links and peers may need longer than the run lasts"
+        fetched_ns = since_ns + _allowed_ns(setup, backlog, routes, retry_ns) + self.queued_ns
+        if fetched_ns >= until_ns:
+            return since_ns, "its links and peers may need longer than the run lasts"
+        if fetched_ns + self._execution_ns(backlog) >= until_ns:
+            return since_ns, "executing the blocks may take longer than the run lasts"
+        return since_ns, ""
+
+    def _execution_ns(self, backlog: _Backlog) -> int:
+        """Return the time that the host may need to execute its backlog on arrival, with rival and later blocks."""
+        cpu, log = self.setup.config.cpu_of(backlog.host), self.block_log
+        blocks = (log.blocks[row] for row in np.flatnonzero(log.proposed_ns < backlog.until_ns))
+        payloads = (block.payload for block in blocks if block.height >= backlog.blocks[0].height)
+        return sum(cpu.block_cost(each.size_bytes, each.count).on_arrival_ns for each in payloads)
 
     def _heard_since_ns(self, backlog: _Backlog) -> int:
         """Return the time from which no silence or its backlog affects the host, or peers that it does not avoid."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import numpy as np
 
+from quorbit.consensus.execution_on_arrival import can_execute_on_arrival
 from quorbit.diagnosis.gossip_splits import find_gossip_split, peers_remedy
 from quorbit.diagnosis.handover_gaps import find_handover_gap
 from quorbit.diagnosis.scaled_peers import FEWEST_PEERS, find_unscaled_preset
@@ -26,6 +27,7 @@ from quorbit.network.spreading.shreds import ShredRules
 from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario.access_presets import STARLINK_CROSSING_MS
 from quorbit.scenario.assumptions.alternatives import allows_full_model, has_access_delay, has_queues, uses_satellites
+from quorbit.scenario.compute import is_preset_execution
 from quorbit.scenario.features import Feature
 from quorbit.scenario.host_values import endpoints_with_antenna
 from quorbit.scenario.labels import Label
@@ -58,6 +60,8 @@ FULL_UPLINK: Final = 1 / 3
 """Uplinks count as full if sending a block to all peers takes this share of its median time to a host."""
 NOTABLE_UNDELIVERED: Final = 0.05
 """Smallest share of the final blocks that is reported if they never reached some replica."""
+NOTABLE_EXECUTION: Final = 0.05
+"""A processor preset's time to execute a block is reported from this share of the mean propagation time."""
 LATE_FACTOR, LATE_NS, MOST_LATE = 3, SECOND_NS, 4
 """Routes are looked up for blocks that took this many times as long as the fastest, and this long, up to this many."""
 _NEVER_ARRIVED: Final = "medians leave out what never arrived"
@@ -71,7 +75,8 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
     kind: str
     """One of overloaded_link, no_transport, handover_gaps, cold_connections, warm_connections, slow_start,
     clustered, no_access_delay, unlimited_antennas, unreachable, undelivered, split_gossip, unscaled_peers,
-    full_uplinks, full_buffers, silent_connections, short_timeout, missed_events, few_blocks and stalled_lead_in."""
+    full_uplinks, full_buffers, silent_connections, short_timeout, missed_events, few_blocks, stalled_lead_in and
+    late_execution."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str
@@ -137,7 +142,30 @@ def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
         *_split_gossip(setup, metrics),
         *unscaled_peers(setup.world),
         *_full_uplinks(setup, metrics),
+        *_late_execution(setup, metrics),
     ]
+
+
+def _late_execution(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
+    """Yield a caveat if a chain whose real nodes execute blocks on arrival has executed them after their commit."""
+    payloads = (block.payload for block in metrics.block_log.blocks)
+    if not setup.facts.forks or (fullest := max(payloads, key=lambda each: each.count, default=None)) is None:
+        return
+    costs = setup.config.block_costs(range(setup.committee.n), fullest.size_bytes, fullest.count)
+    cost_ns = max(cost.after_commit_ns for cost in costs)
+    if not cost_ns or not can_execute_on_arrival(setup.protocol):
+        return
+    if all(is_preset_execution(each) for each in setup.scenario.group_computes):
+        # Every preset has some time for execution, although its user may not be asking about that.
+        delay_ms = metrics.propagation().mean_weighted_ms or 0.0
+        if cost_ns < NOTABLE_EXECUTION * delay_ms * 1e6:
+            return
+    yield RunCaveat(
+        kind="late_execution",
+        summary="blocks are executed only after their commit",
+        detail=f"that takes up to {_format_time(cost_ns)} per block",
+        remedy='real nodes execute a block before they build on it or vote, so set compute.execute = "on_arrival"',
+    )
 
 
 def _overloaded_link(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -> Iterator[RunCaveat]:

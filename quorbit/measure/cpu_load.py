@@ -52,7 +52,8 @@ class ComputeMetrics(ReportPart, frozen=True, kw_only=True):
     """The load on the replicas' modelled CPUs: utilisation, queueing time and work by kind."""
 
     utilisation: Annotated[Summary | None, AtMost(1.0)]
-    """Share of the run in which a replica's modelled CPU worked, over replicas; a CPU that is down does not work."""
+    """Share of the run in which a replica's modelled CPU worked, over replicas; a CPU that is down does not work.
+    Where a second core executes blocks on arrival, the busier core counts."""
     busiest: BusiestCpu
     """The replica whose CPU had the highest utilisation."""
     queueing_ms: Annotated[CpuQueueing, Unit("ms"), Source("virtual waiting time, FIFO")]

@@ -20,6 +20,10 @@ def _supplies_a_time(table: Any, used: Any) -> bool:
 
 
 _UNSET_TIME: Final = Needs(_supplies_a_time, "on times that its table gives; delete sign_us and the other times")
+_EXECUTION_TIME: Final = Needs(
+    lambda _, used: any(each.execute_us for each in used.scenario.group_computes),
+    "while execution takes no time; set compute.execute_us",
+)
 
 
 class Compute(Table):
@@ -36,7 +40,7 @@ class Compute(Table):
         Varied("Processors"),
         _UNSET_TIME,
     ] = None
-    """Processor that supplies the defaults of all keys below. The times are for Ed25519, and for BLS12-381
+    """Processor that supplies the defaults of all times below. The times are for Ed25519, and for BLS12-381
     where verification is aggregate. The times of a server are measured. The times of a radiation-hardened processor are
     scaled from published figures."""
     sign_us: Annotated[MicrosecondsOrZero, Label("Signing time"), Refines("Processors")] = 50.0
@@ -69,7 +73,21 @@ class Compute(Table):
     execute_us: Annotated[
         MicrosecondsOrZero, Label("Execution time per transaction"), Refines("Processors"), needs.TRANSACTIONS
     ] = 0.0
-    """Time in µs to execute one transaction, once its block is committed. The commit itself does not wait for it."""
+    """Time in µs to execute one transaction. By default that happens once its block is committed, and the commit
+    itself does not wait for it."""
+    execute: Annotated[
+        Literal["on_commit", "on_arrival"],
+        Choice(),
+        Label("Execution of blocks", values={"on_commit": "on commit", "on_arrival": "on arrival"}),
+        Refines("Processors"),
+        needs.EXECUTION_ON_ARRIVAL,
+        needs.TRANSACTIONS,
+        _EXECUTION_TIME,
+    ] = "on_commit"
+    """When a replica executes a block. on_commit: after it has committed the block. on_arrival: before it builds on
+    the block or votes for it, as real miners and Ethereum's validators do; only for longest_chain, gasper and their
+    variants. A second core then executes other proposers' blocks one at a time, so that relaying, other messages and
+    timers do not wait."""
 
     def for_group(self, own: "GroupCompute | None") -> "Compute":
         """Return the times of a `[[committee]]` table's replicas, given the table's own `compute`."""
@@ -151,6 +169,11 @@ _PRESETS: Final[Mapping[str, Mapping[str, Mapping[str, float]]]] = {
 def preset_times(preset: str | None, verification: str) -> Mapping[str, float]:
     """Return the times that a preset gives to keys of `[compute]`; none if there is no such preset."""
     return _PRESETS.get(preset or "", {}).get(verification, {})
+
+
+def is_preset_execution(compute: Compute) -> bool:
+    """Return True if `execute_us` is what the preset gives, or 0."""
+    return compute.execute_us in (0, preset_times(compute.preset, compute.verification).get("execute_us"))
 
 
 def fill_in_compute(tables: dict[str, object], groups: Iterable[dict[str, Any]], facts: ProtocolFacts | None) -> None:

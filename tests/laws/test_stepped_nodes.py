@@ -18,6 +18,7 @@ from quorbit.virtual.assemble import assemble
 from quorbit.world.build import build_world
 from tests.cases import SEED, sample, sized
 from tests.laws.harness import BASES, Case, draw_change, draw_fault, rng_for
+from tests.simulation.test_execution_on_arrival import both_protocols, chain, crashes
 
 pytestmark = [pytest.mark.validate, pytest.mark.falls_behind]
 
@@ -219,3 +220,11 @@ def test_drawn_changes(base):
         if not missing:
             return
     pytest.fail("too few draws could be compared")
+
+
+@both_protocols
+def test_blocks_that_are_executed_on_arrival(protocol):
+    """The second crash comes while the replica executes the blocks that it has fetched."""
+    world = build_world(chain(protocol, 36, settings=crashes([1, 250], [285, 286]) | {"compute.execute_us": 30_000}))
+    stepped = assert_same_on_nodes(world, simulate(world.scenario, sky=world))
+    assert stepped.compute.work_ms.undone > 100

@@ -71,3 +71,24 @@ def test_real_nodes_and_virtual_time_agree(protocol: str, n: int, broker: str) -
         return
     allowed_ms = DELAYS[protocol] * engine["lateness_ms"]["p50"] + OWN_MS
     assert abs(ours["finality_ms"]["p50"] - theirs["finality_ms"]["p50"]) < allowed_ms
+
+
+@pytest.mark.parametrize(
+    ("protocol", "parameters"),
+    [("longest_chain", {"block_interval_s": 0.4}), ("gasper", {"slot_ms": 500, "slots_per_epoch": 4})],
+)
+def test_real_nodes_execute_blocks_on_arrival(protocol: str, parameters: dict[str, float]) -> None:
+    needs_broker("mosquitto")
+    given = {
+        "duration_s": 11,
+        "consensus": {"protocol": protocol, "delta_ms": 100, "parameters": parameters},
+        "committee": [{"on": "laboratory", "count": 4}],
+        "network": {"model": "fixed", "delay_ms": 50},
+        "workload": {"block_bytes": 1000, "transaction_bytes": 100},
+        "compute": {"execute_us": 8000, "execute": "on_arrival"},
+        "mqtt": {"broker": "mosquitto"},
+    }
+    real, ideal = run_on_nodes(given), simulate(make_scenario(given))
+    assert real.ok
+    assert real.propagation.t90_ms.p50 == pytest.approx(50 + 80, abs=10)
+    assert real.compute.work_ms.execute == pytest.approx(ideal.compute.work_ms.execute, rel=0.1)

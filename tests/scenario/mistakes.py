@@ -324,6 +324,7 @@ BREAKABLE: Final = {
             ("", "[compute]\nsign_us = -1", "40 compute.sign_us"),
             ("", "[compute]\nhash_us_per_mb = inf", "40 compute.hash_us_per_mb"),
             ("", '[compute]\nexecute_us = "fast"', "40 compute.execute_us"),
+            ("", '[compute]\nexecute = "arrival"', "40 compute.execute"),
             ("", "[compute]\nbatch_us = 3", "40 compute.batch_us"),
             ("", '[compute]\npreset = "server"\nverification = "batch"\naggregate_us = 3', "42 compute.aggregate_us"),
             ("", '[compute]\nverification = "batch"\nbatch_base_us = 3', "39 compute.batch_us"),

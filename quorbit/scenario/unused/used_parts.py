@@ -7,9 +7,10 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
+from quorbit.consensus.execution_on_arrival import can_execute_on_arrival
 from quorbit.consensus.replica import Dag, ProtocolFacts
 from quorbit.node.external.command import CommandName
-from quorbit.node.protocol_registry import BUILT_IN, load_protocol
+from quorbit.node.protocol_registry import BUILT_IN, load_protocol, needs_import
 from quorbit.scenario.cities import find_city
 from quorbit.scenario.epoch_keys import Follower
 from quorbit.scenario.fault_kinds import FAULTS
@@ -133,6 +134,19 @@ class UsedParts:
         """The facts of a built-in protocol. None for a user's, which may read any setting."""
         name = self.scenario.consensus.protocol
         return load_protocol(name).facts if name in BUILT_IN and not isinstance(name, CommandName) else None
+
+    @property
+    def may_execute_on_arrival(self) -> bool:
+        """False if the protocol is known to execute only committed blocks. No user's code is imported to find out."""
+        consensus = self.scenario.consensus
+        if isinstance(consensus.protocol, CommandName):
+            return False
+        if needs_import(consensus.protocol, consensus.protocol_folder):
+            return True
+        try:
+            return can_execute_on_arrival(load_protocol(consensus.protocol))
+        except LookupError:
+            return True
 
     @property
     def all_propose(self) -> bool:

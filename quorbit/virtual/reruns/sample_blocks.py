@@ -132,7 +132,7 @@ def _sample_losses(
 
     def take_samples(world: World) -> Samples:
         planned = _schedule_samples(world, rules, strata, intermittent, count)
-        return _send_samples(world, setup.protocol, planned, _mean_payload(result), mines, intermittent, monitor)
+        return _send_samples(world, setup, planned, _mean_payload(result), mines, intermittent, monitor)
 
     samples = take_samples(world)
     if not intermittent.any() and are_crowded(samples, strata, mines):
@@ -178,7 +178,7 @@ def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, fl
     strata, mines = stratify(setup, by_group=True), rules.power > 0
     per_stratum = math.ceil(count * len(np.unique(groups[mines])) / len(np.unique(strata[mines])))
     planned = sorted(_plan_samples(rules.power, strata, intermittent, world.network.duration_ns, per_stratum))
-    samples = _send_samples(world, setup.protocol, planned, _mean_payload(result), mines, intermittent, UNMONITORED)
+    samples = _send_samples(world, setup, planned, _mean_payload(result), mines, intermittent, UNMONITORED)
     if are_lost(samples, mines):
         return {}
     shares = _with_losses(result.consensus, samples, predict_losses(samples, rules, intermittent), groups).by_committee
@@ -335,7 +335,7 @@ def _across_dish_slots(planned: Sequence[_Planned], strata: IntArray, rules: Min
 
 def _send_samples(
     world: World,
-    protocol: type[Replica],
+    setup: Setup,
     planned: Sequence[_Planned],
     payload: Payload,
     mines: BoolArray,
@@ -346,7 +346,7 @@ def _send_samples(
     times_ns: dict[int, list[int]] = defaultdict(list)
     for each in planned:
         times_ns[each.miner].append(each.at_ns)
-    machine, end_ns = assemble(world, _sender_of(protocol, times_ns, payload)), world.network.duration_ns
+    machine, end_ns = assemble(world, _sender_of(setup.protocol, times_ns, payload)), world.network.duration_ns
     block_log = machine.watch.block_log
     advance = monitor.begin("sent", len(planned))
     while machine.clock.run(end_ns, _EVENTS_PER_CHECK):
@@ -361,7 +361,19 @@ def _send_samples(
             sent = planned[sample]
             if wait_s := _wait_for_contact_s(mesh.reachability, sent, mines & ~intermittent, end_ns):
                 delay_s[sample] = np.minimum(delay_s[sample], wait_s + usual_s)
+    delay_s = np.minimum(NEVER_S, delay_s + _execution_s(setup, payload, miner))
     return Samples(miner, at_ns / SECOND_NS, delay_s, power)
+
+
+def _execution_s(setup: Setup, payload: Payload, miners: IntArray) -> FloatArray:
+    """Return the time for which each host executes the samples of `miners` on arrival, indexed [sample, host].
+
+    Relaying does not wait for it, so it adds to a delay once. Simulated, it would make samples queue that are sent
+    more often than blocks are mined.
+    """
+    costs = (setup.config.cpu_of(host).block_cost(payload.size_bytes, payload.count) for host in range(setup.hosts))
+    each_s = np.array([cost.on_arrival_ns / SECOND_NS for cost in costs])
+    return np.where(miners[:, None] == np.arange(setup.hosts), 0.0, each_s)
 
 
 def _wait_for_contact_s(reachability: Reachability, sample: _Planned, steady: BoolArray, end_ns: int) -> float:

@@ -1,4 +1,4 @@
-"""Tells whether sample blocks stand for a run's blocks. They are evenly spaced, and none is executed."""
+"""Tells whether sample blocks stand for a run's blocks. They are evenly spaced, and none waits for another."""
 
 from __future__ import annotations
 
@@ -21,11 +21,15 @@ MOST_EXECUTION_WAIT: Final = 0.1
 """The share of a block's mean delay that it may wait for the execution of others."""
 MOST_CHECKING: Final = 0.5
 """The share of its time that a miner may spend on checking blocks. Beyond it, most blocks find a queue."""
+MOST_EXECUTING: Final = 1 / 3
+"""The same for executing them on arrival. At 0.45, samples gave a seventh to a fifth less than the count."""
 
 
 def waits_for_cpus(result: Result, setup: Setup, rules: MiningRules, payload: Payload) -> bool:
     """Return True if blocks with `payload` spend notable time behind the checks and executions of earlier ones."""
     costs = setup.config.block_costs(np.flatnonzero(rules.power).tolist(), payload.size_bytes, payload.count)
+    if max(cost.on_arrival_ns for cost in costs) / SECOND_NS > MOST_EXECUTING * rules.interval_s:
+        return True
     checking_s = max(cost.checking_ns for cost in costs) / SECOND_NS
     execution_s = max(cost.after_commit_ns for cost in costs) / SECOND_NS
     # A block finds a CPU busy for this share of the time, and then waits for half an execution, at either end.
