@@ -12,6 +12,7 @@ import msgspec
 
 from quorbit.consensus.byzantine import BEHAVIOURS, TIMEOUTS_PER_VIEW, Adversary, Schedule
 from quorbit.consensus.epochs.participant import SyncRules
+from quorbit.consensus.execution_on_arrival import can_execute_on_arrival
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.forecast import NO_FORECAST
 from quorbit.consensus.pace import Pace, pace_of
@@ -187,6 +188,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
     crashes = any(FAULTS[fault.kind].stops_nodes for fault in scenario.active_faults)
     committee = committee_of(world, protocol)
     all_propose = isinstance(protocol.facts.shape, Dag)
+    on_arrival = scenario.compute.execute == "on_arrival" and can_execute_on_arrival(protocol)
     return RunConfig(
         protocol=str(scenario.consensus.protocol),
         command=command_of(scenario.consensus.protocol),
@@ -206,8 +208,8 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         block_max_bytes=scenario.workload.block_limit_bytes(committee.n, all_propose=all_propose),
         full_blocks=scenario.workload.block_bytes is not None,
         signatures=scenario.compute.signatures,
-        cpu=cpu_of(scenario),
-        cpus=_cpus_of(world),
+        cpu=cpu_of(scenario, on_arrival=on_arrival),
+        cpus=_cpus_of(world, on_arrival=on_arrival),
         conditions=replace(conditions_of(world), transport=_transport_of(world), host_limits=host_limits_of(world)),
         adversaries=adversaries_of(world, protocol),
         membership=world.membership,
@@ -265,15 +267,15 @@ def _own_parameters_of(world: World) -> tuple[dict[str, Any], ...]:
     return tuple(own[group] for group in world.groups) if any(own) else ()
 
 
-def _cpus_of(world: World) -> tuple[Cpu, ...]:
+def _cpus_of(world: World, *, on_arrival: bool) -> tuple[Cpu, ...]:
     tables = world.scenario.committee
     if all(table.compute is None for table in tables):
         return ()
-    cpus = [cpu_of(world.scenario, group) for group in range(len(tables))]
+    cpus = [cpu_of(world.scenario, group, on_arrival=on_arrival) for group in range(len(tables))]
     return tuple(cpus[group] for group in world.groups)
 
 
-def cpu_of(scenario: Scenario, group: int | None = None) -> Cpu:
+def cpu_of(scenario: Scenario, group: int | None = None, *, on_arrival: bool = False) -> Cpu:
     """Convert `[compute]`, or that of the `[[committee]]` table number `group`, to CPU costs in integers."""
     compute = scenario.compute if group is None else scenario.group_computes[group]
     assert compute.verification != "published", "loading a scenario replaces it"
@@ -291,6 +293,7 @@ def cpu_of(scenario: Scenario, group: int | None = None) -> Cpu:
         aggregate_ns=rounded(compute.aggregate_us),
         hash_ps_per_byte=round(compute.hash_us_per_mb),  # the same number: 1e-6/1e6 s
         execute_ns=rounded(compute.execute_us),
+        executes_on_arrival=on_arrival,
     )
 
 
