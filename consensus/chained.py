@@ -9,7 +9,8 @@ drawn from recent voters instead, or stay until one of their views times out.
 
 Pacemaker (DiemBFT v4, section 3; Jolteon, section 3): a replica that times out broadcasts a `Timeout` with its highest
 certificate; a quorum of them is a timeout certificate and starts the next view. A replica that sees f+1 of them for its
-view or a later one times out too. Timeouts do not grow, because Δ is known.
+view or a later one times out too. Timeouts do not grow, because Δ is known. `ViewTimer` makes room in
+them for the block interval.
 
 Deviations that all subclasses share: votes are signatures collected in a certificate, not threshold signatures; a view
 begins only with the previous view's certificate or a timeout certificate; a block's hash covers its view.
@@ -38,7 +39,7 @@ from quorbit.consensus.messages import (
     Vote,
     genesis_certificate,
 )
-from quorbit.consensus.pacemaker import BftParameters, ProposalPace, timeout_ns
+from quorbit.consensus.pacemaker import BftParameters, ProposalPace, ViewTimer
 from quorbit.consensus.replica import Recovered, Seat
 from quorbit.consensus.tally import Tally, TimeoutTally
 from quorbit.consensus.types import Height, ReplicaId, View
@@ -66,10 +67,13 @@ class ChainedReplica(ChainReplica):
     Parameters = BftParameters
     messages: ClassVar[tuple[type[Message], ...]] = (Proposal, Vote, Timeout, Fetch, Ancestors)
     certificate_rule = CarriedCertificate(PHASE)
+    _intervals_per_view = 2  # a leader stays in its view through its own wait and the next leader's
     _elected: dict[View, ReplicaId]
     """The leaders of views that begin with a certificate, as far as this replica knows them; only with `Seat.elect`."""
     _newly_final = 0
     """The number of blocks that `_commit_chain` last made final."""
+    _extra_ns = 0
+    """The view timer's room for the block interval. It is set only if needed, since a `Replica` has few attributes."""
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
@@ -82,7 +86,10 @@ class ChainedReplica(ChainReplica):
         self.entered_by: TimeoutCertificate | None = None
         """The timeout certificate with which this replica entered its view, if a timeout led to it."""
         assert self.facts.timeout_deltas is not None, "there are views to time out"
-        self._timeout_ns = timeout_ns(seat, self.facts.timeout_deltas)
+        timer = ViewTimer.of(type(self), seat, self.facts.timeout_deltas)
+        self._timeout_ns = timer.timeout_ns
+        if timer.extra_ns:
+            self._extra_ns = timer.extra_ns
         self._pace = ProposalPace.of(seat, self._timeout_ns)
         self._votes = Tally(seat.committee.quorum, seat.committee.stakes)
         self._timeouts = TimeoutTally(seat.committee.quorum, seat.committee.stakes)
@@ -344,7 +351,7 @@ class ChainedReplica(ChainReplica):
     # Pacemaker
 
     def _view_timer(self) -> SetTimer:
-        return SetTimer(_VIEW, self.choose_timeout_ns(self.view, self._timeout_ns))
+        return SetTimer(_VIEW, self.choose_timeout_ns(self.view, self._timeout_ns + self._extra_ns))
 
     def _timed_out(self) -> bool:
         """Return True if the previous view timed out and this replica knows no certified block from that view."""

@@ -78,9 +78,14 @@ def units_per_s(key: str) -> int:
     return _PER_S.get(key.rpartition("_")[2], 1)
 
 
+def pace_waits_s(protocol: type[Replica], parameters: Any) -> dict[str, float]:
+    """Return the parameters that can set the pace, with their values in seconds."""
+    return {key: _positive(getattr(parameters, key)) / units_per_s(key) for key in pace_keys(protocol)}
+
+
 def pace_of(protocol: type[Replica], parameters: Any, delta_ms: float) -> Pace:
     facts = protocol.facts_with(parameters)
-    waits_s = {key: _positive(getattr(parameters, key)) / units_per_s(key) for key in pace_keys(protocol)}
+    waits_s = pace_waits_s(protocol, parameters)
     interval_s = max(waits_s.values(), default=0.0)
     if not interval_s and isinstance(facts.shape, Checkpoints):
         interval_s = facts.shape.epoch_s(delta_ms) / facts.shape.slots_per_epoch

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from math import ceil
-from typing import Annotated, ClassVar
+from typing import Annotated, Any, ClassVar, Final
 
 import msgspec
 
 from quorbit.consensus.key_roles import Refines, Varied
 from quorbit.consensus.messages import AnyPayload
-from quorbit.consensus.replica import Seat
+from quorbit.consensus.pace import pace_waits_s
+from quorbit.consensus.replica import ProtocolFacts, Replica, Seat
+
+SPARE_DELTAS: Final = 2
+"""What a healthy view needs beside its waits, in Δ: its leader may begin late, and the proposal has to arrive."""
 
 
 class BftParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -33,6 +37,52 @@ class BftParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_
 def timeout_ns(seat: Seat, default_deltas: float) -> int:
     """Return the view timeout: the scenario's if it sets one, otherwise `default_deltas` times Δ."""
     return round(default_deltas * seat.delta_ns) if seat.timeout_ns is None else seat.timeout_ns
+
+
+def view_wait_ns(protocol: type[Replica], parameters: Any) -> int:
+    """Return the part of a healthy view that passes in waits for the interval; 0 without a `ViewTimer` to lengthen."""
+    interval_s = max(pace_waits_s(protocol, parameters).values(), default=0)
+    return protocol._intervals_per_view * round(interval_s * 1e9)
+
+
+class ViewTimer(msgspec.Struct, frozen=True):
+    """The rule for how long replicas wait for a leader, in protocols whose timer runs during the block interval.
+
+    The timer is the timeout, as long as the wait leaves `SPARE_DELTAS` of it. From there it grows in proportion to the
+    wait, until it is the sum of both. So it has no jump, and neither a longer interval nor a larger Δ shortens it.
+    """
+
+    timeout_ns: int
+    """The scenario's timeout, or the protocol's multiple of Δ."""
+    wait_ns: int = 0
+    """The wait to make room for. It is 0 if the scenario sets the timeout, which is never lengthened."""
+    extra_ns: int = 0
+    """The time by which the timer outlasts the timeout."""
+
+    @classmethod
+    def of(cls, protocol: type[Replica], seat: Seat, default_deltas: float) -> ViewTimer:
+        if seat.timeout_ns is not None:
+            return cls(seat.timeout_ns)
+        return cls.derive(protocol, seat.parameters, seat.delta_ns, default_deltas)
+
+    @classmethod
+    def derive(cls, protocol: type[Replica], parameters: Any, delta_ns: int, default_deltas: float) -> ViewTimer:
+        """Build the timer of a scenario that sets no timeout."""
+        usual_ns = round(default_deltas * delta_ns)
+        wait_ns = view_wait_ns(protocol, parameters)
+        room_ns = max(1, usual_ns - SPARE_DELTAS * delta_ns)
+        scaled_ns = usual_ns * wait_ns // room_ns
+        return cls(usual_ns, wait_ns, min(wait_ns, max(0, scaled_ns - usual_ns)))
+
+    @property
+    def length_ns(self) -> int:
+        return self.timeout_ns + self.extra_ns
+
+
+def ample_timeout_ms(facts: ProtocolFacts, delta_ms: float, interval_s: float) -> float:
+    """Return a value to write as `timeout_ms` that suits any protocol: the longest that a `ViewTimer` can be."""
+    usual_ms = (facts.timeout_deltas or 1) * delta_ms
+    return usual_ms if facts.timeout_follows_pace else usual_ms + 2e3 * interval_s
 
 
 def epoch_ns(timeout_ns: int | None, delta_ns: int, default_deltas: float, parameters: BftParameters) -> int:
@@ -97,10 +147,12 @@ class WindowPace:
     block interval or `propose_empty = false` already says when an empty block is due.
     """
 
-    __slots__ = ("_commit_ns", "_pace", "_timed", "_window")
+    __slots__ = ("_commit_ns", "_pace", "_timed", "_window", "timer")
 
-    def __init__(self, seat: Seat, view_timeout_ns: int) -> None:
-        self._pace = ProposalPace.of(seat, view_timeout_ns)
+    def __init__(self, seat: Seat, timer: ViewTimer) -> None:
+        self.timer = timer
+        """The timer within which the leader must propose."""
+        self._pace = ProposalPace.of(seat, timer.timeout_ns)
         self._window: int = seat.parameters.window
         self._timed: tuple[int, int] | None = None
         """The height of one block in flight, and when it was proposed."""

@@ -327,7 +327,7 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
     """The length of the chain that makes a block final, with that block. With None, it follows from the shape, or from
     a parameter `confirmations`."""
     timeout_follows_pace: bool = False
-    """True if a view does not time out while its leader waits for the block interval, however long that is."""
+    """True if no view times out while its leader waits for the block interval, even with a written `timeout_ms`."""
     paced_by_delta: bool = False
     """True if the time between blocks grows with Δ, unless a parameter sets it. A larger Δ then lowers the capacity."""
 
@@ -402,6 +402,8 @@ class Replica(ABC):
     """How a run finds the validators that have signed a block. With None, it reports no missed signatures."""
     _unused_hooks: ClassVar[tuple[str, ...]] = ()
     """The `choose_` methods that a built-in protocol never calls, and that its variants therefore must not override."""
+    _intervals_per_view: ClassVar[int] = 0
+    """The block intervals for which `ViewTimer` makes room. It is no fact, since variants may declare those anew."""
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)

@@ -16,6 +16,7 @@ from quorbit.consensus.byzantine.twins_schedule import Rounds, Schedule
 from quorbit.consensus.effects import Broadcast, Effect, Fact, Send, SetTimer
 from quorbit.consensus.groups import Within
 from quorbit.consensus.messages import Block, Message
+from quorbit.consensus.pacemaker import ViewTimer
 from quorbit.consensus.replica import NOTHING, Recovered, Replica, Seat, StateMachine
 from quorbit.consensus.types import ReplicaId
 
@@ -116,11 +117,9 @@ class Byzantine:
 
     @property
     def view_timeout_ns(self) -> int:
-        """The honest replicas' view timeout, or Δ if the protocol has no views."""
-        seat = self._part.seat
-        if seat.timeout_ns is not None:
-            return seat.timeout_ns
-        return round(seat.delta_ns * (self._part.protocol.facts.timeout_deltas or 1))
+        """The honest replicas' view timer, or Δ if the protocol has no views."""
+        protocol = self._part.protocol
+        return ViewTimer.of(protocol, self._part.seat, protocol.facts.timeout_deltas or 1).length_ns
 
     def count_deviation(self) -> None:
         self._part.misbehaviours[self._adversary.number] += 1

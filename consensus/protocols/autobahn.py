@@ -64,7 +64,7 @@ from quorbit.consensus.effects import (
 from quorbit.consensus.fetcher import Fetcher
 from quorbit.consensus.key_roles import PROTOCOL_RULE, Needs, Refines, Varied
 from quorbit.consensus.messages import GENESIS, Message, QuorumCertificate, Vote
-from quorbit.consensus.pacemaker import timeout_ns
+from quorbit.consensus.pacemaker import ViewTimer, timeout_ns
 from quorbit.consensus.protocols.autobahn_lanes import LaneReplica
 from quorbit.consensus.protocols.autobahn_messages import (
     CONFIRM,
@@ -236,6 +236,7 @@ class Autobahn(LaneReplica):
         *(Car, Acknowledge, FetchBatches, Batches, Reminder),
         *(Prepare, Vote, Confirm, Commit, GiveUp, FetchCuts, Cuts),
     )
+    _intervals_per_view = 1
 
     @classmethod
     def facts_with(cls, parameters: AutobahnParameters) -> ProtocolFacts:
@@ -383,13 +384,14 @@ class Autobahn(LaneReplica):
         view = self._first_view(slot)
         self._slots[slot] = _Slot(Promise(view, View(view - 1)), self.leader(view) == self.me)
         self.emit(Entered(view))
-        self._start_view_timer(slot)
+        # Only a slot's first proposal waits for new batches, and the vote for it restarts the timer.
+        self._start_view_timer(slot, ViewTimer.of(type(self), self._seat, TIMEOUT_DELTAS).extra_ns)
 
-    def _start_view_timer(self, slot: int) -> None:
+    def _start_view_timer(self, slot: int, extra_ns: int = 0) -> None:
         """Start the timer of the current view of `slot`. The timeout doubles with each view of the slot."""
         view = self._slots[slot].promise.view
         number = view % self._stride
-        usual_ns = self._timeout_ns << min(number, MAX_DOUBLINGS)
+        usual_ns = (self._timeout_ns << min(number, MAX_DOUBLINGS)) + extra_ns
         self.emit(SetTimer(f"{_SLOT}{slot}", self.choose_timeout_ns(view, usual_ns)))
 
     def _promise(self, slot: int, **changes: object) -> Promise:

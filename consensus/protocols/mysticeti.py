@@ -268,7 +268,17 @@ class Mysticeti(DagReplica):
         for number in due:
             self._make_for(View(number))
         if due[-1] == self._round:
-            self.emit(Entered(View(self._round), not self._before_timeout))
+            self._enter_round()
+
+    def _enter_round(self) -> None:
+        """Report the round whose vertex was just made, and whether this replica gave up on a leader for it."""
+        timed_out = not self._before_timeout
+        if self._seat.timeout_ns is None and self._interval_ns + self.delta_ns > self._timeout_ns:
+            # The interval can use up the timer, which then shows neither a missing leader nor a lost vertex.
+            # A longer timer would only let silent leaders slow the pace.
+            timed_out = timed_out and not self._is_ready_to_propose()
+            self.emit(SetTimer(_ROUND, self.choose_timeout_ns(self._round, self._timeout_ns)))
+        self.emit(Entered(View(self._round), timed_out))
 
     def _is_ready_to_propose(self) -> bool:
         """Return True if this replica may propose in the current round without waiting for the timeout.

@@ -42,7 +42,6 @@ from quorbit.consensus.effects import Broadcast, Effect, Persist, Reason, Send, 
 from quorbit.consensus.groups import GROUP_PREFIX, Group, Within
 from quorbit.consensus.key_roles import PROTOCOL_RULE
 from quorbit.consensus.messages import Ancestors, Block, Evidence, Fetch, Message, Vote
-from quorbit.consensus.pacemaker import timeout_ns
 from quorbit.consensus.protocols.pbft import (
     FetchPrePrepare,
     NewView,
@@ -158,12 +157,15 @@ class OrbitBft(Pbft):
         planes = seat.committee.planes
         if planes:
             # Votes go only to representatives, so they are delivered individually and cannot be batched.
-            seat = replace(seat, timeout_ns=timeout_ns(seat, TIMEOUT_DELTAS), tally=Tally)
+            seat = replace(seat, tally=Tally)
         super().__init__(seat)
         # None if every plane has a single replica. It is one attribute because a `Replica` should have few.
         self._plane = next(
             (OwnPlane(plane, tuple(each[0] for each in planes)) for plane in planes if self.me in plane), None
         )
+
+    def _timeout_deltas(self) -> float:
+        return TIMEOUT_DELTAS if self.committee.planes else super()._timeout_deltas()
 
     # Events
 
@@ -234,6 +236,9 @@ class OrbitBft(Pbft):
 
     # In the plane
 
+    def _has_proposal(self) -> bool:
+        return super()._has_proposal() or (self._plane is not None and bool(self._plane.agreements))
+
     def _lacks_pre_prepare(self, reminder: Reminder) -> bool:
         is_deferred = self._plane is not None and reminder.block in self._plane.deferred
         return not is_deferred and super()._lacks_pre_prepare(reminder)
@@ -270,7 +275,12 @@ class OrbitBft(Pbft):
         def within(message: Any, signers: tuple[ReplicaId, ...]) -> InPlane:
             return InPlane(block.id, message, signers, block.height, proposal if type(message) is PrePrepare else None)
 
-        seat = replace(self._seat, payloads=lambda now_ns, most, parent: block.payload, parameters=PbftParameters())
+        seat = replace(
+            self._seat,
+            payloads=lambda now_ns, most, parent: block.payload,
+            parameters=PbftParameters(),
+            timeout_ns=self._timeout_ns,
+        )
         group = Group(Pbft, plane.members, block.id, seat, within)
         agreement = plane.agreements[block.id] = PlaneAgreement(block, group)
         self._apply_plane_effects(plane, agreement, group.start({}, self.now_ns))

@@ -59,7 +59,7 @@ from quorbit.consensus.chain import ChainReplica
 from quorbit.consensus.effects import Adopted, Broadcast, CancelTimer, Entered, Persist, Send, SetTimer
 from quorbit.consensus.key_roles import PROTOCOL_RULE, Refines
 from quorbit.consensus.messages import GENESIS, Ancestors, Block, Fetch, Message, Vote
-from quorbit.consensus.pacemaker import BftParameters, WindowPace, timeout_ns
+from quorbit.consensus.pacemaker import BftParameters, ViewTimer, WindowPace, timeout_ns
 from quorbit.consensus.reminders import Reminder, needs_reminder
 from quorbit.consensus.replica import ProtocolFacts, Recovered, Seat, Star
 from quorbit.consensus.tally import Tally
@@ -242,7 +242,7 @@ class Raft(ChainReplica):
         self._heard_ns: int | None = None
         """The time of the last message from the current leader; None if there is none, or this replica is a
         candidate."""
-        self._pace = WindowPace(seat, self._timeout_ns)
+        self._pace = WindowPace(seat, ViewTimer(self._timeout_ns))
         self._proposed, self._proposed_ns = GENESIS, 0
 
     @classmethod

@@ -10,12 +10,14 @@ from collections.abc import Callable, Mapping
 from math import floor
 from typing import TYPE_CHECKING, Final
 
+import msgspec
 import numpy as np
 
 from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.bounds.leaders import sampled_leaders, successive_leaders
 from quorbit.bounds.zero_load import FAR, Proposals, block_bounds, first_views, turns_needed
 from quorbit.consensus.pace import pace_keys, units_per_s
+from quorbit.consensus.pacemaker import SPARE_DELTAS, view_wait_ns
 from quorbit.consensus.replica import Checkpoints, Dag, Lockstep, Lottery, ProtocolFacts, Replica
 from quorbit.measure.statistics import reached_at
 from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
@@ -70,11 +72,14 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
         if derived_s is not None:
             interval_s = derived_s
             found[key] = float(derived_s) * units_per_s(key)
+            parameters = msgspec.structs.replace(parameters, **{key: found[key]})
     takes_time = facts.timeout_deltas is not None and not isinstance(facts.shape, Lockstep | Dag | Lottery | None)
-    if consensus.timeout_ms is None and takes_time:
-        slowest_s = None if longest_s is None else slowest_decision_s(world, protocol, facts, longest_s)
+    if consensus.timeout_ms is None and takes_time and longest_s is not None:
+        slowest_s = slowest_decision_s(world, protocol, facts, longest_s)
         if slowest_s is not None:
-            found["timeout_ms"] = (floor(slowest_s * TIMEOUT_MARGIN + interval_s) + 1) * 1e3
+            # Replicas take this timeout as written, so it must hold all waits of a healthy view.
+            healthy_s = view_wait_ns(protocol, parameters) / SECOND_NS + min(slowest_s, SPARE_DELTAS * longest_s)
+            found["timeout_ms"] = (floor(max(slowest_s * TIMEOUT_MARGIN + interval_s, healthy_s)) + 1) * 1e3
     return found
 
 

@@ -9,10 +9,12 @@ import numpy as np
 
 from quorbit.consensus.effects import Reason
 from quorbit.consensus.membership import epoch_of
+from quorbit.consensus.pacemaker import ample_timeout_ms
 from quorbit.consensus.replica import Chained, Dag, LaneCuts
 from quorbit.consensus.types import View
 from quorbit.diagnosis.caveats import NETWORK_KINDS, RunCaveat
 from quorbit.diagnosis.cuts import overlaps, passing_faults_ns
+from quorbit.diagnosis.timers import timer_settings
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.metrics import BlockMetrics
@@ -22,7 +24,7 @@ from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import three_digits
 from quorbit.world.build import broadcast_ms
-from quorbit.world.run_settings import Setup, epoch_length_ns, leader_timeout, view_ns_of
+from quorbit.world.run_settings import Setup, epoch_length_ns, leader_timeout, view_ns_of, view_timer_of
 
 FEW_VIEW_CHANGES, FEW_PER_BLOCK = 2, 0.1
 """Timeouts or late blocks are many from this number on, in total and per block."""
@@ -220,9 +222,10 @@ def has_short_timeouts(numbers: Mapping[str, float], caveats: Iterable[RunCaveat
 
 
 def _name_timeout(setup: Setup) -> str:
-    key, value_ms = leader_timeout(setup)
-    setting = f"{key} = {value_ms:.10g}"
-    return f"the timeout of {_timeout_ms(setup):g} ms that follows from {setting}" if key == DELTA else setting
+    key, _ = leader_timeout(setup)
+    setting = timer_settings(setup)
+    length_ms = _timeout_ms(setup) + setup.view_timer.extra_ns / MS
+    return f"the timeout of {length_ms:g} ms that follows from {setting}" if key == DELTA else setting
 
 
 def _slow_ms(took_ms: FloatArray) -> float:
@@ -276,6 +279,9 @@ def _advise_smaller(setup: Setup, metrics: BlockMetrics, times: BlockTimes) -> s
         return ""
     views = _count_faulty_leaders(setup, metrics, times)
     delta_ms = _fit(setup, MARGIN * times.took_ms.max())
+    shorter = view_timer_of(setup.scenario, setup.protocol, delta_ms)
+    if shorter.extra_ns and MARGIN * shorter.length_ns > setup.view_timer.length_ns:
+        return ""  # the block interval keeps the timer long
     if views * times.timeout_ms * MS > metrics.duration_ns / 2 and MARGIN * delta_ms <= value_ms:
         waited = f"replicas waited for faulty leaders for most of the run, in {views:,} views"
         option = _option(_choose_settings(setup, delta_ms))
@@ -290,10 +296,11 @@ def _fit(setup: Setup, delta_ms: float) -> float:
 
 def _timeout_for(setup: Setup, delta_ms: float) -> float:
     """Return the timeout in ms that allows `delta_ms` for a message."""
-    timeout_ms = (setup.facts.timeout_deltas or 1) * _fit(setup, delta_ms)
-    if not setup.facts.timeout_follows_pace:
-        timeout_ms += 2e3 * setup.pace.interval_s
-    return float(timeout_ms)
+    delta_ms = _fit(setup, delta_ms)
+    timer = view_timer_of(setup.scenario, setup.protocol, delta_ms)
+    if timer.wait_ns:
+        return timer.length_ns / MS
+    return float(ample_timeout_ms(setup.facts, delta_ms, setup.pace.interval_s))
 
 
 def _choose_settings(setup: Setup, delta_ms: float) -> dict[str, float]:

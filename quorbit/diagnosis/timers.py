@@ -11,7 +11,7 @@ from quorbit.consensus.pace import units_per_s
 from quorbit.consensus.replica import Chained, Dag, LaneCuts
 from quorbit.measure.result_structs import LESS, ReportPart, Unit
 from quorbit.measure.statistics import MS, percentile
-from quorbit.world.run_settings import epoch_length_ns, leader_timeout, view_ns_of
+from quorbit.world.run_settings import epoch_length_ns, leader_timeout
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics, PropagationMetrics
@@ -43,7 +43,7 @@ def _epochs(setup: Setup) -> Iterator[TimerWait]:
     if (length_ns := epoch_length_ns(setup.scenario, setup.facts)) is None:
         return
     length_ms = round(length_ns / MS, 3)
-    setting = _timeout_setting(setup)
+    setting = timer_settings(setup)
     if round(1e3 * setup.pace.interval_s, 3) >= length_ms:
         setting = _pace_setting(setup)
     yield TimerWait(wait_ms=length_ms, cause=f"a block waits for the next epoch, whose length follows from {setting}")
@@ -82,14 +82,15 @@ def _timeouts(setup: Setup, metrics: BlockMetrics) -> Iterator[TimerWait]:
     edges_ns = np.unique([*block_log.proposed_ns.tolist(), metrics.duration_ns])
     changes_ns, proposed_ns = sorted(block_log.view_changes_ns.values()), block_log.proposed_ns[rows]
     gaps_ns, changes = np.diff(edges_ns), np.searchsorted(changes_ns, edges_ns, "right")
-    timed_out = (np.diff(changes) > 0) & (gaps_ns >= view_ns_of(setup.scenario, setup.facts))
+    timer, views = setup.view_timer, np.diff(changes)
+    timed_out = (views > 0) & (gaps_ns >= timer.length_ns)
     # A pause lasts longer than its timeouts if the next leader's block is slow to come.
-    most_ns = view_ns_of(setup.scenario, setup.facts) * (2.0 ** np.minimum(np.diff(changes), MOST_DOUBLINGS) - 1)
+    most_ns = timer.timeout_ns * (2.0 ** np.minimum(views, MOST_DOUBLINGS) - 1) + float(timer.extra_ns) * views
     lost_ns = np.concatenate([[0], np.cumsum(np.minimum(gaps_ns, most_ns) * timed_out)])
     waits_ns = np.interp(final_ns, edges_ns, lost_ns) - np.interp(proposed_ns, edges_ns, lost_ns)
     # A block that is final before the next view change did not wait for it.
     waits_ns *= np.searchsorted(changes_ns, final_ns, "right") > np.searchsorted(changes_ns, proposed_ns, "right")
-    cause = f"most blocks wait for a view's timeout, which follows from {_timeout_setting(setup)}"
+    cause = f"most blocks wait for a view's timeout, which follows from {timer_settings(setup)}"
     yield TimerWait(wait_ms=round(percentile(np.sort(waits_ns), 0.5) / MS, 3), cause=cause)
 
 
@@ -98,6 +99,8 @@ def _pace_setting(setup: Setup) -> str:
     return f"{key} = {setup.pace.interval_s * units_per_s(key):.10g}"
 
 
-def _timeout_setting(setup: Setup) -> str:
+def timer_settings(setup: Setup) -> str:
+    """Name the settings that decide how long replicas wait for a leader."""
     key, value_ms = leader_timeout(setup)
-    return f"{key} = {value_ms:.10g}"
+    setting = f"{key} = {value_ms:.10g}"
+    return f"{setting} and {_pace_setting(setup)}" if setup.view_timer.extra_ns else setting

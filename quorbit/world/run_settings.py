@@ -16,7 +16,7 @@ from quorbit.consensus.execution_on_arrival import can_execute_on_arrival
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.forecast import NO_FORECAST
 from quorbit.consensus.pace import Pace, pace_of
-from quorbit.consensus.pacemaker import epoch_ns
+from quorbit.consensus.pacemaker import ViewTimer, epoch_ns
 from quorbit.consensus.replica import Dag, Lockstep, ProtocolFacts, Replica, Term, leader_schedule
 from quorbit.consensus.types import Committee, Planes, ReplicaId, View
 from quorbit.network.delivery.channel_stack import ChannelConfig
@@ -75,6 +75,11 @@ class Setup:
         return scenario_pace(self.scenario, self.protocol)
 
     @cached_property
+    def view_timer(self) -> ViewTimer:
+        """The timer of the first view, which a long block interval may lengthen."""
+        return view_timer_of(self.scenario, self.protocol)
+
+    @cached_property
     def features(self) -> Features:
         """The optional simulation features, such as gossip or faults, that this run's scenario turns on."""
         return features_of(self.scenario)
@@ -104,7 +109,7 @@ class Setup:
             except Exception:  # the run meets the same error in a handler, and reports it as the protocol's
                 return None
 
-        return FirstLeader(self.world, self.facts, committee, view_ns_of(self.scenario, self.facts), leader_with)
+        return FirstLeader(self.world, self.facts, committee, self.view_timer.length_ns, leader_with)
 
     @cached_property
     def messaging(self) -> MessagingRules:
@@ -383,7 +388,7 @@ def _downtimes(world: World) -> Iterator[tuple[tuple[int, int | None], ...]]:
 
 
 def adversaries_of(world: World, protocol: type[Replica]) -> tuple[Adversary, ...]:
-    round_ns = TIMEOUTS_PER_VIEW * protocol.facts.views_per_turn * view_ns_of(world.scenario, protocol.facts)
+    round_ns = TIMEOUTS_PER_VIEW * protocol.facts.views_per_turn * view_timer_of(world.scenario, protocol).length_ns
     return tuple(
         adversary
         for number, fault in enumerate(world.scenario.fault)
@@ -393,11 +398,21 @@ def adversaries_of(world: World, protocol: type[Replica]) -> tuple[Adversary, ..
 
 
 def view_ns_of(scenario: Scenario, facts: ProtocolFacts) -> int:
-    """Return the timeout of the first view in ns, or 0 for a protocol without views."""
+    """Return the timeout of the first view in ns, without room for the block interval; 0 if there are no views."""
     timeout_ms = scenario.consensus.timeout_ms
     if timeout_ms is not None:
         return milliseconds(timeout_ms)
     return round((facts.timeout_deltas or 0) * milliseconds(scenario.consensus.delta_ms))
+
+
+def view_timer_of(scenario: Scenario, protocol: type[Replica], delta_ms: float | None = None) -> ViewTimer:
+    """Return the timer of the first view, with the scenario's Δ or with `delta_ms`."""
+    consensus = scenario.consensus
+    if consensus.timeout_ms is not None:
+        return ViewTimer(milliseconds(consensus.timeout_ms))
+    parameters = protocol_parameters(scenario, protocol)
+    deltas = protocol.facts_with(parameters).timeout_deltas or 0
+    return ViewTimer.derive(protocol, parameters, milliseconds(delta_ms or consensus.delta_ms), deltas)
 
 
 def leader_timeout(setup: Setup) -> tuple[str, float]:

@@ -18,8 +18,6 @@ def test_finality_takes_the_declared_number_of_blocks(name):
     protocol = load_protocol(name)
     key = pace_keys(protocol)[0]
     consensus = {"protocol": name, "delta_ms": 100, "parameters": {key: 2 * units_per_s(key)}}
-    if protocol.facts.timeout_deltas and not protocol.facts.timeout_follows_pace:
-        consensus["timeout_ms"] = 5000
     tables = {
         "consensus": consensus,
         "committee": [{"on": "laboratory", "count": 6}],

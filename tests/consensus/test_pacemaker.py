@@ -6,7 +6,7 @@ import pytest
 
 from quorbit import make_scenario, simulate
 from quorbit.consensus.messages import Payload
-from quorbit.consensus.pacemaker import WindowPace
+from quorbit.consensus.pacemaker import ViewTimer, WindowPace
 from quorbit.consensus.protocols.pbft import PbftParameters
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.protocol import BftParameters, ProposalPace, timeout_ns
@@ -118,7 +118,7 @@ def test_empty_blocks_use_the_window_without_a_load_or_at_a_block_interval(per_s
 
 
 def test_a_leader_polls_once_per_place_in_its_window_and_less_often_during_a_stall() -> None:
-    window = WindowPace(seat(0, PbftParameters(window=4), delta_ns=1600), 8000)
+    window = WindowPace(seat(0, PbftParameters(window=4), delta_ns=1600), ViewTimer(8000))
     some, empty = Payload(0, 1, 1), Payload(1, 0, 0)
     assert window.wait_ns(0, 0, 0, some, range(1, 1)) == 0
     assert window.wait_ns(0, 0, 0, empty, range(1, 2)) == 1600 // 16, "no commit has been timed"

@@ -2,17 +2,22 @@
 
 Without loss or faults, and with a sufficient Δ, a block's payload reaches each peer once, however it is carried. Pushed
 gossip is an exception, and so is the one below. Five copies of a block take 2.4 s here, far longer than `retry_ms`.
+
+Nor does a view time out because of the block interval.
 """
 
 from functools import cache
 
+import numpy as np
 import pytest
 
 from quorbit import Observer, simulate
+from quorbit.consensus.pace import pace_keys, units_per_s
 from quorbit.consensus.protocols.mysticeti_sync import DagReplica
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.node.transactions.client_intake import REQUEST
 from tests.laws.harness import Case
+from tests.simulation.runs import crash
 
 pytestmark = pytest.mark.validate
 
@@ -99,3 +104,68 @@ def test_an_author_sends_each_batch_once_through_a_nearly_full_uplink(model):
     assert result.network.by_kind[REQUEST].messages
     assert result.network.uplink_utilisation == pytest.approx(0.9, abs=0.03)
     assert result.consensus.transaction_latency_ms.mean < 1000
+
+
+# The longest chain has neither timers nor leaders, and its intervals are random.
+PACED = [name for name in BUILT_IN if load_protocol(name).facts.has_leaders]
+OPTIONS = PARAMETERS | {"orbitbft": {"plane_size": 2}}
+VARIANTS = {name: (name, OPTIONS.get(name, {})) for name in PACED} | {
+    "pbft_window": ("pbft", {"window": 4}),
+    "raft_window": ("raft", {"window": 4}),
+    "autobahn_serial": ("autobahn", {"parallel_slots": 1, "fast_path": False, "optimistic_tips": False}),
+}
+INTERVALS = 24
+
+
+def paced_case(variant, interval_s, delay_ms):
+    protocol, options = VARIANTS[variant]
+    key = pace_keys(load_protocol(protocol))[0]
+    parameters = options | {key: interval_s * units_per_s(key)}
+    settings = {
+        "shell": [],
+        "committee": [{"on": "laboratory", "count": 8}],
+        "consensus": {"protocol": protocol, "delta_ms": 500, "parameters": parameters},
+        "duration_s": INTERVALS * interval_s,
+        "network": {"model": "fixed", "delay_ms": delay_ms},
+        "workload": {"block_bytes": 100},
+        "compute.signatures": "modelled",
+    }
+    return Case("smoke", settings)
+
+
+def run_without_timeouts(case):
+    """A replica that times out alone changes no view, but it says so, or repeats its block."""
+    sent = SentPayload()
+    result = simulate(case.load(), observers=[sent])
+    assert result.ok, case
+    assert result.consensus.committed_blocks, case
+    assert not result.consensus.view_changes, case
+    assert not [kind for kind in result.network.by_kind if kind.endswith(("timeout", "view_change", "give_up"))], case
+    if issubclass(load_protocol(result.scenario.consensus.protocol), DagReplica):
+        assert sent.size_bytes == 7 * sum(result.blocks["payload_bytes"].to_pylist()), case
+    return result
+
+
+@pytest.mark.parametrize("interval_s", [2, 6, 60])
+@pytest.mark.parametrize("variant", VARIANTS)
+@pytest.mark.ci_cases("*-6", "hotstuff-*")
+def test_a_protocol_keeps_its_pace_and_replaces_a_crashed_leader(variant, interval_s):
+    case = paced_case(variant, interval_s, delay_ms=30)
+    healthy = run_without_timeouts(case)
+    pace_ms = healthy.consensus.round_interval_ms or healthy.consensus.block_interval_ms
+    assert pace_ms.p50 == pytest.approx(1e3 * interval_s, abs=31), case
+
+    proposed_s = healthy.blocks["proposed_ns"].to_numpy() / 1e9
+    next_leader = healthy.blocks["proposer"].to_numpy()[proposed_s > 3.5 * interval_s][0]
+    case = case.changed({"fault": [crash(next_leader, 3.5 * interval_s)], "duration_s": 2 * INTERVALS * interval_s})
+    crashed = simulate(case.load())
+    assert crashed.ok, case
+    assert crashed.consensus.committed_blocks >= 0.75 * healthy.consensus.committed_blocks, case
+
+
+@pytest.mark.parametrize("delay_ms", [10, 490])
+@pytest.mark.parametrize("variant", [name for name in VARIANTS if name != "gasper"])  # its slots need several Δ
+@pytest.mark.ci_cases("hotstuff-490", "pbft-490", "orbitbft-490")
+def test_no_interval_lets_a_view_time_out(variant, delay_ms):
+    for interval_s in np.arange(0.5, 8, 0.25).tolist():
+        run_without_timeouts(paced_case(variant, interval_s, delay_ms).changed({"duration_s": 8 + 5 * interval_s}))

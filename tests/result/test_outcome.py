@@ -306,7 +306,7 @@ def test_the_page_does_not_count_a_timer_as_propagation_delay():
 
 
 def test_a_timeout_after_a_block_is_final_is_no_part_of_its_time():
-    result = run("pbft", 3, consensus__parameters__block_interval_ms=600)
+    result = run("pbft", 3, consensus__timeout_ms=240, consensus__parameters__block_interval_ms=600)
     assert result.consensus.view_changes > 0
     assert (round(result.consensus.finality_ms.p50, -1), result.timers) == (60, None)
 

@@ -39,7 +39,7 @@ def pacing(scenario: Scenario) -> Assumption | None:
         setting = f"{key}={_PACE_MS * per_ms:.10g}"
         other = Alternative(f"a pace of {_PACE_MS} ms", [setting], "Solana's slots before SIMD-0525.")
         if not timed and 0 < (most_ms := _first_timeout_ms(scenario, protocol) / 2) < _PACE_MS:
-            source = "A longer one would let views time out."
+            source = "A longer one would need longer timers."
             other = Alternative("a pace of half the timeout", [f"{key}={most_ms * per_ms:.6g}"], source)
     elif isinstance(shape, Lottery | TwoPaths | Checkpoints):  # none can do without an interval
         text = f"Blocks are made at {'random, with a mean of' if isinstance(shape, Lottery) else 'a pace of'} {told}."

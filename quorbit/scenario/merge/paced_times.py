@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.pace import Pace
+from quorbit.consensus.pacemaker import ample_timeout_ms
 from quorbit.consensus.replica import Replica
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, PARAMETERS, try_read_pace
 from quorbit.scenario.merge.layers import Layers, table_at, tables_at, walk
@@ -53,8 +54,7 @@ def paced_timeout_ms(consensus: Mapping[str, Any], protocol: type[Replica], pace
     facts = protocol.facts
     if not (pace.interval_s and facts.timeout_deltas) or facts.timeout_follows_pace:
         return None
-    usual_ms = facts.timeout_deltas * consensus.get("delta_ms", DEFAULT_DELTA_MS)
-    return rounded(usual_ms + 2e3 * pace.interval_s)
+    return rounded(ample_timeout_ms(facts, consensus.get("delta_ms", DEFAULT_DELTA_MS), pace.interval_s))
 
 
 def fit_sharing(layers: Layers, pace: Pace) -> None:

@@ -1,0 +1,120 @@
+"""A view's timer makes room for the block interval where it must, and all that depends on the timer knows it."""
+
+from typing import Annotated
+
+import numpy as np
+import pytest
+
+from quorbit import load_scenario, make_scenario, simulate
+from quorbit.consensus.pacemaker import ViewTimer
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.protocol import PACE, BftParameters, ProtocolFacts
+from quorbit.world.run_settings import view_timer_of
+from tests.laboratory import MS, constant, run_matrix
+from tests.simulation.runs import crash
+
+HotStuff = load_protocol("hotstuff")
+SIX_SECONDS = {"parameters": {"block_interval_ms": 6000}}
+RELEASED = [
+    ("hotstuff", 1500, ["c75ae42a11", "ea8ee1dbea", "3528ca49e9"]),
+    ("pbft", 3000, ["d1331db151", "437246109e", "7ef0460dad"]),
+]
+"""The longest intervals that need no room, with the digests of 1.6.0."""
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("protocol", "interval_ms", "digests"), RELEASED)
+def test_a_timer_with_enough_room_stays_as_released(protocol, interval_ms, digests):
+    tables = {
+        "duration_s": 30,
+        "shell": [{"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 55}],
+        "committee": [{"on": "orbit", "count": 7}],
+        "consensus": {"protocol": protocol, "parameters": {"block_interval_ms": interval_ms}},
+        "workload": {"transactions_per_s": 5},
+    }
+    faults = [], [crash(0, 0)], [crash(0, 10)]
+    assert [simulate(make_scenario(tables | {"fault": each})).digest[:10] for each in faults] == digests
+
+
+@pytest.mark.parametrize(
+    ("name", "parameters", "timeout_ms", "timer_ms"),
+    [
+        ("hotstuff", {"block_interval_ms": 1500}, 4000, 4000),
+        ("hotstuff", {"block_interval_ms": 60_000}, 4000, 124_000),
+        ("hotstuff2", {"block_interval_ms": 6000}, 5000, 15_000),
+        ("pbft", {"block_interval_ms": 6000}, 4000, 8000),
+        ("orbitbft", {"block_interval_ms": 6000, "plane_size": 2}, 6000, 7200),
+        ("autobahn", {"batch_interval_ms": 6000}, 2500, 8500),
+    ],
+)
+def test_the_hook_and_the_diagnoses_get_the_same_timer(name, parameters, timeout_ms, timer_ms):
+    offered_ns = []
+
+    class Variant(load_protocol(name)):
+        def choose_timeout_ns(self, view, usual_ns):
+            offered_ns.append(usual_ns)
+            return usual_ns
+
+    result = run_matrix(name, constant(4, 10), 0.1, protocol_class=Variant, consensus={"parameters": parameters})
+    assert offered_ns[0] == view_timer_of(result.scenario, Variant).length_ns == timer_ms * MS
+    assert result.consensus.view_timeout_ms == timeout_ms
+
+
+def test_neither_a_longer_interval_nor_a_larger_delta_shortens_the_timer():
+    paces = [BftParameters(block_interval_ms=each) for each in range(200)]
+    timers_ns = [[ViewTimer.derive(HotStuff, own, ms * MS, 8).length_ns for own in paces] for ms in range(1, 30)]
+    assert np.diff(timers_ns, axis=0).min() >= 0
+    assert 0 <= np.diff(timers_ns).min() < np.diff(timers_ns).max() < 3 * MS
+
+
+@pytest.mark.parametrize("name", ["hotstuff", "pbft"])
+def test_a_written_timeout_is_not_lengthened(name):
+    result = run_matrix(name, constant(4, 10), 4.1, consensus=SIX_SECONDS | {"timeout_ms": 4000})
+    assert result.consensus.view_changes == 1
+
+
+def test_a_variant_with_its_own_facts_and_pace_gets_room():
+    class Ticking(HotStuff):
+        facts = ProtocolFacts(name="ticking", timeout_deltas=2)
+
+        class Parameters(BftParameters, frozen=True):
+            tick_s: Annotated[int, PACE] = 6
+
+        def choose_wait_ns(self, waited_ns):
+            return self.parameters.tick_s * 10**9 - waited_ns
+
+    result = run_matrix("hotstuff", constant(4, 10), 40, protocol_class=Ticking)
+    assert (result.consensus.committed_blocks, result.consensus.view_changes) == (4, 0)  # six are certified
+
+
+def test_a_slow_adversary_goes_by_the_timer():
+    def digest(**keys):
+        fault = {"kind": "byzantine", "behaviour": "slow", "target": "replica/1", **keys}
+        return run_matrix("pbft", constant(4, 10), 20, consensus=SIX_SECONDS, fault=[fault]).digest
+
+    assert digest() == digest(delay_ms=0.9 * 8000) != digest(delay_ms=0.9 * 4000)
+
+
+def test_a_wait_for_timeouts_names_the_interval():
+    result = run_matrix("hotstuff", constant(5, 10), 300, consensus=SIX_SECONDS, fault=[crash(0, 0)])
+    assert result.timers.cause.endswith("consensus.delta_ms = 500 and block_interval_ms = 6000")
+
+
+@pytest.mark.parametrize(("interval_ms", "is_advised"), [(100, True), (1500, False)])
+def test_a_smaller_delta_is_advised_only_if_it_shortens_the_timer(interval_ms, is_advised):
+    consensus = {"parameters": {"block_interval_ms": interval_ms}}
+    result = run_matrix("jolteon", constant(4, 10), 60, consensus=consensus, fault=[crash(0, 0)])
+    assert any("waited for faulty leaders" in each for each in result.warnings) == is_advised
+
+
+@pytest.mark.validate
+def test_a_timeout_that_follows_from_contacts_holds_two_intervals():
+    day_s = 86_400
+    settings = {
+        "consensus.protocol": "jolteon",
+        "consensus.parameters.block_interval_ms": 2e3 * day_s,
+        "duration_s": 8 * day_s,
+    }
+    result = simulate(load_scenario("five_satellites", set=settings))
+    assert result.consensus.committed_blocks
+    assert "timeout" not in result.network.by_kind
