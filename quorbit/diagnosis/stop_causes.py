@@ -34,7 +34,7 @@ from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.throughput import count_backlog
 from quorbit.network.arrays import NEVER_NS
 from quorbit.world.missing_routes import explain_missing_isls, largest_connected_group
-from quorbit.world.run_settings import protocol_parameters, view_ns_of
+from quorbit.world.run_settings import protocol_parameters
 from quorbit.world.stakes import format_stake
 
 if TYPE_CHECKING:
@@ -84,7 +84,7 @@ def find_stop(
     `needed_blocks` is the remedy for a run that is too short to tell, if it may count blocks.
     """
     *before_ns, last_ns = metrics.pauses_ns.tolist()
-    at_ns, timeout_ns = metrics.duration_ns - last_ns, view_ns_of(setup.scenario, setup.facts)
+    at_ns, timeout_ns = metrics.duration_ns - last_ns, setup.view_timer.length_ns
     at_s = at_ns / 1e9 if before_ns else None
     unusual_ns = _unusual_pause_ns(setup, metrics, before_ns)
     by_ns = min(round(at_ns + unusual_ns + timeout_ns), metrics.duration_ns)
@@ -246,7 +246,7 @@ def _timeouts_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, turns: int) ->
     changes_ns = sorted(each for each in metrics.block_log.view_changes_ns.values() if each > at_ns)[: turns - 1]
     hosts = {table: host for host, table in enumerate(setup.world.groups)}.values() or [0]  # one of each table
     own_s = max(own_waits_s(setup.protocol, setup.config.parameters_of(host, setup.protocol)) for host in hosts)
-    view_ns = view_ns_of(setup.scenario, setup.facts) + 2 * setup.config.delta_ns + round(own_s * 1e9)
+    view_ns = setup.view_timer.length_ns + 2 * setup.config.delta_ns + round(own_s * 1e9)
     usual_ns = view_ns * setup.facts.views_per_turn
     return STALL_FACTOR * turns * int(np.diff([at_ns, *changes_ns]).max(initial=usual_ns))
 

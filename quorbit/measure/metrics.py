@@ -110,7 +110,7 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     for the first commit counts only as far as it exceeds the median finality. No part of a lead-in counts."""
     view_timeout_ms: Annotated[float | None, Unit("ms"), NEITHER] = None
     """Initial view timeout: `consensus.timeout_ms`, or the protocol's multiple of Δ. It is a setting, not a
-    measurement, and determines how long a faulty leader stalls the chain."""
+    measurement, and determines how long a faulty leader stalls the chain. A long block interval adds to that."""
     plane_share: Annotated[PlaneShare | None, LESS] = None
     """Shares of the final chain by orbital plane; only if some replicas are in planes."""
     reversed_blocks: Annotated[int | None, LESS] = None
