@@ -10,7 +10,7 @@ from quorbit.escaping import command_line
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.report.line import Line
 from quorbit.report.number_format import time_text
-from quorbit.scenario.limits import LIMITS, Limit
+from quorbit.scenario.assumptions.limits import LIMITS, Limit
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result

@@ -11,8 +11,8 @@ from quorbit.report.limit_sentences import named_limits
 from quorbit.report.line import Line
 from quorbit.report.number_format import counted, describe_pace, format_percent, time_text
 from quorbit.result.median_bound import median_bound_ms
+from quorbit.scenario.assumptions.limits import PACING
 from quorbit.scenario.checks.timeline import needs_timeline
-from quorbit.scenario.limits import PACING
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.scenario.quantities import in_short
 from quorbit.scenario.shared_parameters import waits_for_transactions

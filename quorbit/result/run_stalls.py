@@ -75,7 +75,7 @@ def _collect_evidence(result: Result, find_gaps: GapFinder) -> StallEvidence:
         transactions=[LatencyWindow(**each) for each in result.transactions.to_pylist()] if is_quiet else None,
         quorum_gaps=list_quorum_gaps(result),
         timeouts_ns=_list_common_timeouts_ns(result),
-        waits_for_contacts=result.scenario.network.store_and_forward,
+        waits_for_contacts=result.network.storage is not None,
         has_cause=has_cause,
     )
 

@@ -2,7 +2,7 @@
 
 import random
 
-from quorbit.scenario.limits import LIMITS
+from quorbit.scenario.assumptions.limits import LIMITS
 
 CITIES = ["London", "New York", "Tokyo", "Sydney", "Singapore", "Frankfurt", "Mumbai", "Los Angeles", "Madrid"]
 CHAINED = ["hotstuff", "jolteon", "hotstuff2", "monadbft"]

@@ -12,8 +12,8 @@ from quorbit.report.answer import answer
 from quorbit.report.cross_check_sentences import other_warnings
 from quorbit.report.page.run_page import report_page
 from quorbit.report.page.time_bars import finality_bar, propagation_bar
+from quorbit.scenario.assumptions.limits import as_settings, find_lifts
 from quorbit.scenario.checks.protocol import load_scenario_protocol
-from quorbit.scenario.limits import as_settings, find_lifts
 from quorbit.scenario.load import changed_scenario
 from quorbit.virtual.reruns import lifted_reruns
 from quorbit.virtual.reruns.cross_check import with_cross_check

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from quorbit.report.stored_report_parts import finality_parts_ms, propagation_parts_ms
-from quorbit.scenario.limits import LIMITS
+from quorbit.scenario.assumptions.limits import LIMITS
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result

@@ -18,8 +18,8 @@ from quorbit.measure.result_structs import flat_numbers
 from quorbit.measure.statistics import MS, around_median
 from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.network.clock import TimeStandsStillError
+from quorbit.scenario.assumptions.limits import LIMITS, Changes, with_changes
 from quorbit.scenario.features import Feature
-from quorbit.scenario.limits import LIMITS, Changes, with_changes
 from quorbit.scenario.quantities import seconds
 from quorbit.scenario.transport_keys import TransportTable
 from quorbit.virtual.reruns.cross_check_plan import block_metric_of, is_typical, why_no_reruns

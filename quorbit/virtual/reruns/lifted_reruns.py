@@ -13,7 +13,7 @@ import numpy as np
 from quorbit.consensus.pace import blocks_in_flight
 from quorbit.consensus.replica import Dag, Replica
 from quorbit.measure.statistics import MS
-from quorbit.scenario.limits import Changes, with_changes
+from quorbit.scenario.assumptions.limits import Changes, with_changes
 from quorbit.virtual.reruns.cross_check_plan import OVERRUN, SHORT_EVENTS, block_metric_of, estimate_costs, spent_events
 from quorbit.virtual.reruns.first_blocks import block_times_ns, held_steady, rerun_blocks
 from quorbit.virtual.reruns.limit_suspects import blocks_in_series

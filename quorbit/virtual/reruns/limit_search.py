@@ -14,9 +14,9 @@ from quorbit.diagnosis.run_length import ENOUGH_BLOCKS
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.result.median_bound import median_bound_ms
 from quorbit.scenario import Scenario, ScenarioError
+from quorbit.scenario.assumptions.limits import PACING, Changes, as_settings
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.checks.timeline import needs_timeline
-from quorbit.scenario.limits import PACING, Changes, as_settings
 from quorbit.scenario.load import changed_scenario
 from quorbit.virtual.reruns.cross_check_plan import (
     TYPICAL_RATIO,

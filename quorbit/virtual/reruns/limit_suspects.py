@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Final
 
 from quorbit.measure.lead_in import counted_s
 from quorbit.network.transport.rules import TransportRules
-from quorbit.scenario import limits
-from quorbit.scenario.limits import Changes, find_lifts, list_values
+from quorbit.scenario.assumptions import limits
+from quorbit.scenario.assumptions.alternatives import has_connections
+from quorbit.scenario.assumptions.limits import Changes, find_lifts, list_values
 from quorbit.world.run_settings import scenario_pace
 
 if TYPE_CHECKING:
@@ -33,7 +34,7 @@ def list_limits(scenario: Scenario, protocol: type[Replica]) -> dict[str, Change
     lifts = find_lifts(scenario, protocol)
     if blocks_in_series(scenario, protocol) == 1:
         lifts.pop(limits.PACING.name, None)
-    if scenario.network.store_and_forward:  # the first blocks would then meet other contacts
+    if not has_connections(scenario):  # the first blocks would then meet other contacts
         lifts.pop(limits.LINK_RATES.name, None)
         lifts.pop(limits.PACING.name, None)
     return lifts
