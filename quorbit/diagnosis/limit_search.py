@@ -15,7 +15,7 @@ class LimitSearch(ReportPart, frozen=True, kw_only=True):
     """Key of the run's time: finality, or propagation for mining and Gasper."""
     names: Sequence[str] = ()
     """The limit whose lifting gains most, or two that only gain together: loss, uplinks, link_rates, processors,
-    slow_start, relaying or pacing. Empty if none gains over a quarter."""
+    slow_start, relaying, pacing or faults. Empty if none gains over a quarter."""
     estimate_ms: Annotated[float | None, Unit("ms")] = None
     """Estimate of `metric` without these limits; only if there are any."""
     settings: Sequence[str] = ()

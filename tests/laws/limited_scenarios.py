@@ -2,8 +2,7 @@
 
 import random
 
-from quorbit.scenario.assumptions.limits import LIMITS
-
+LIMITS = ["loss", "uplinks", "link_rates", "processors", "slow_start", "relaying", "pacing"]
 CITIES = ["London", "New York", "Tokyo", "Sydney", "Singapore", "Frankfurt", "Mumbai", "Los Angeles", "Madrid"]
 CHAINED = ["hotstuff", "jolteon", "hotstuff2", "monadbft"]
 DAGS = ["mysticeti", "mahi_mahi"]
@@ -14,7 +13,7 @@ MINERS = "longest_chain"
 def draw(number):
     """Return the name of a limit, and a scenario's tables. Every fourth scenario has 40 to 100 replicas."""
     rng = random.Random(number)
-    limit, is_large = list(LIMITS)[number % len(LIMITS)], number % 4 == 3
+    limit, is_large = LIMITS[number % len(LIMITS)], number % 4 == 3
     protocol = rng.choice(rng.choice(families_for(limit, is_large)))
     n = rng.choice([40, 64, 100] if is_large else [7, 10, 13])
     size = rng.choice([100_000, 200_000]) if limit in ("loss", "uplinks", "link_rates", "slow_start") else 5000

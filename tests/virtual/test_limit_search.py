@@ -117,7 +117,7 @@ def test_two_limits_that_hide_each_other_are_named_together():
 def test_what_a_fault_costs_is_not_put_down_to_a_limit(window_s):
     fault = f'fault=[{{kind="slow",target="all",delay_ms=300,window_s={window_s}}}]'
     result = checked("duration_s=20", "workload.block_bytes=20000", "committee.0.uplink_mbps=6", TUNED, fault)
-    assert result.limit is None or not result.limit.names
+    assert result.limit is None or result.limit.names == ("faults",)
     assert result.running.finality_ms.max > 1000
 
 
@@ -166,3 +166,44 @@ def test_a_rerun_that_fails_does_not_lose_the_run(monkeypatch):
     result = with_cross_check(plain(*CASES["uplinks"]), forced=False)
     assert result.ok
     assert "ZeroDivisionError" in result.limit.skipped
+
+
+def assert_named(name, *settings):
+    result = checked(*settings)
+    assert result.limit.names == (name,)
+    whole = simulate(changed_scenario(result.scenario, result.limit.settings))
+    assert whole.running.finality_ms.p50 == pytest.approx(result.limit.estimate_ms, rel=0.15)
+
+
+@slow
+@pytest.mark.parametrize("hit", ["", ",share=1"])
+def test_a_lasting_fault_outweighs_a_smaller_limit(hit):
+    fault = f'fault=[{{kind="slow",target="all",delay_ms=200{hit}}}]'
+    assert_named("faults", "workload.block_bytes=1000", "compute.verify_us=80000", fault)
+
+
+@slow
+def test_slow_hosts_that_lead_late_are_found(monkeypatch):
+    monkeypatch.setattr(lifted_reruns, "MOST_ROUNDS", 4)
+    groups = 'committee=[{on="laboratory",count=8},{on="laboratory",count=12,uplink_mbps=2}]'
+    network = 'network={model="fixed",delay_ms=20,transport={kind="tcp",warm=true}}'
+    others = ("consensus.protocol=jolteon", "workload.block_bytes=10000", "compute.verify_us=2000")
+    assert_named("uplinks", "ground_stations=[]", groups, network, *others)
+
+
+@slow
+def test_the_estimate_may_be_below_the_bound_of_a_dag_which_loss_raises():
+    assert_named("loss", *CASES["loss"], "consensus.protocol=mysticeti")
+
+
+@slow
+def test_delays_that_change_get_no_estimate(tmp_path):
+    rows = (f"{a},{b},{at_s},{ms}\n" for a in range(4) for b in range(a) for at_s, ms in ((0, 200), (5, 20)))
+    (tmp_path / "delays.csv").write_text(f"source,target,at_s,rtt_ms\n{''.join(rows)}")
+    tables = {
+        "duration_s": 20,
+        "network": {"model": "matrix", "file": "delays.csv"},
+        "committee": [{"on": "laboratory", "count": 4}],
+        "compute": {"signatures": "modelled", "verify_us": 40_000},
+    }
+    assert "delays change" in simulate(make_scenario(tables, folder=tmp_path), cross_check=True).limit.skipped

@@ -79,8 +79,12 @@ RELAYING: Final = Limit(
     {"dissemination": "unicast"},
 )
 PACING: Final = Limit("pacing", "pacing", "the wait between blocks", "no pacing", ("Pacing",), {"parameters": 0})
-LIMITS: Final = {each.name: each for each in (LOSS, UPLINKS, LINK_RATES, PROCESSORS, SLOW_START, RELAYING, PACING)}
-"""In the order in which a page lifts them. Loss comes first, since its noise would pass for the effect of the others,
+FAULTS: Final = Limit("faults", "faults", "the network's lasting faults", "none of them", (), {})
+"""Has no keys. It competes with the others, so that a small limit is not blamed for the time of a fault."""
+LIMITS: Final = {
+    each.name: each for each in (FAULTS, LOSS, UPLINKS, LINK_RATES, PROCESSORS, SLOW_START, RELAYING, PACING)
+}
+"""In the order in which a page lifts them. Loss comes early, since its noise would pass for the effect of the others,
 and relaying after the rates, since direct broadcasts can be slower on narrow links."""
 
 
@@ -142,6 +146,8 @@ def _replaced(part: Any, path: KeyPath, value: object) -> Any:
 def as_settings(scenario: Scenario, changes: Changes) -> Iterator[str]:
     """Yield the changes as they are written after `--set`."""
     for path, value in changes.items():
+        if value is None:  # an override drops the keys that it excludes
+            continue
         parts = (committee_key(scenario, int(path[1])), *path[2:]) if path[0] == "committee" else path
         text = f"{value:g}" if isinstance(value, float) else str(value).lower()
         yield f"{'.'.join(map(str, parts))}={text}"

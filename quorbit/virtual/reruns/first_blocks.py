@@ -81,8 +81,11 @@ def _steady(fault: Fault, duration_s: float, run_s: float) -> Fault:
     """Move a fault to the start of the rerun, or behind its end. It keeps its number, which seeds its draws."""
     if fault.every_s is not None:
         return fault
-    covers_most = min(fault.end_s or run_s, run_s) - fault.begin_s > run_s / 2
-    return fault.model_copy(update={"window_s": (0.0,) if covers_most else (2 * duration_s,)})
+    return fault.model_copy(update={"window_s": (0.0,) if covers_most(fault, run_s) else (2 * duration_s,)})
+
+
+def covers_most(fault: Fault, run_s: float) -> bool:
+    return min(fault.end_s or run_s, run_s) - fault.begin_s > run_s / 2
 
 
 def block_times_ns(block_log: BlockLog, metric: str) -> FloatArray:

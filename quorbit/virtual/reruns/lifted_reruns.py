@@ -12,8 +12,10 @@ import numpy as np
 
 from quorbit.consensus.pace import blocks_in_flight
 from quorbit.consensus.replica import Dag, Replica
+from quorbit.diagnosis.cross_check import NOTABLE_RATIO, is_notable
 from quorbit.measure.statistics import MS
 from quorbit.scenario.assumptions.limits import Changes, with_changes
+from quorbit.scenario.merge.origin import FIRST_LEADER
 from quorbit.virtual.reruns.cross_check_plan import OVERRUN, SHORT_EVENTS, block_metric_of, estimate_costs, spent_events
 from quorbit.virtual.reruns.first_blocks import block_times_ns, held_steady, rerun_blocks
 from quorbit.virtual.reruns.limit_suspects import blocks_in_series
@@ -28,6 +30,8 @@ FEW_SECONDS: Final = 3 * SHORT_EVENTS
 """The events that the reruns may cost after a cheaper run."""
 FEWEST_ROUNDS, MOST_ROUNDS = 4, 24
 """The length of a rerun. A round is a block, or those that are made side by side, as in a DAG."""
+FEWEST_MINED: Final = 2
+"""The shortest rerun of a chain that forks, all of whose blocks count."""
 PATIENCE: Final = 2
 """A rerun ends when it has proposed this multiple of the blocks that it should need."""
 
@@ -40,6 +44,8 @@ class LiftedBlocks(NamedTuple):
     finished: int
     """The number of blocks that finished, up to the wanted one."""
     median_ms: float
+    grows: bool
+    """True if the blocks became notably slower, or some never finished."""
 
 
 class LiftedReruns:
@@ -61,8 +67,11 @@ class LiftedReruns:
             width = result.committee_size
         later = blocks_in_series(result.scenario, protocol) - 1
         affordable = (budget / count - costs.start) / max(1.0, width * costs.own_block) - later
-        rounds = int(np.clip(affordable, FEWEST_ROUNDS, MOST_ROUNDS))
+        rounds = int(np.clip(affordable, FEWEST_MINED if self._forks else FEWEST_ROUNDS, MOST_ROUNDS))
         self.blocks = width * rounds
+        has_one_proposer = not (self._forks or isinstance(protocol.facts.shape, Dag))
+        turns = _turns_before_typical(result, self.blocks) if has_one_proposer else 0
+        self._start: Changes = {FIRST_LEADER: result.scenario.consensus.first_leader + turns}
         self._proposals = width * (rounds + later)
         self.cost_of_each = costs.start + min(self._proposals, len(result.blocks)) * costs.own_block
 
@@ -81,7 +90,7 @@ class LiftedReruns:
         if not self.can_afford(1):
             raise OverBudgetError
         run_s = self._result.engine.virtual_s
-        scenario = held_steady(with_changes(self._result.scenario, changes), run_s, run_s=run_s)
+        scenario = held_steady(with_changes(self._result.scenario, self._start | changes), run_s, run_s=run_s)
         self._world = build_world(scenario, before=self._world, to_run=False, warn=False)
         with redirect_stdout(StringIO()):  # the run itself has shown what a protocol prints
             run = rerun_blocks(self._world, self._is_over, self._events_left)
@@ -90,12 +99,31 @@ class LiftedReruns:
         if self._events_left < 0:
             raise OverBudgetError
         times_ns = block_times_ns(run.block_log, self.metric)[: self.blocks]
+        if not len(times_ns):
+            return LiftedBlocks(0, inf, grows=True)
+        earlier_ns, later_ns = np.split(times_ns, [len(times_ns) // 2])
+        grows = len(times_ns) < self.blocks or np.median(later_ns) > NOTABLE_RATIO * np.median(earlier_ns)
         # The first blocks of a BFT chain have no load yet, and meet idle links and processors.
-        counted_ns = times_ns if self._forks else times_ns[len(times_ns) // 2 :]
-        return LiftedBlocks(len(times_ns), float(np.median(counted_ns)) / MS if len(times_ns) else inf)
+        median_ns = np.median(times_ns if self._forks else later_ns)
+        return LiftedBlocks(len(times_ns), float(median_ns) / MS, bool(grows))
 
     def _is_over(self, block_log: BlockLog) -> bool:
         proposed = len(block_log.blocks)
         if proposed > PATIENCE * self._proposals:
             return True
         return proposed >= self.blocks and len(block_times_ns(block_log, self.metric)) >= self.blocks
+
+
+def _turns_before_typical(result: Result, blocks: int) -> int:
+    """Count the leaders before the first stretch of a run's blocks that resembles its median; 0 if none does.
+
+    Host groups lead one after the other, so the first blocks may all come from a minority.
+    """
+    if result.running.finality_ms is None:
+        return 0
+    final = result.blocks.filter(result.blocks["finality_ns"].is_valid())
+    ratios = final["finality_ns"].to_numpy() / MS / result.running.finality_ms.p50
+    for first in range(0, len(ratios) - blocks + 1, blocks // 2):
+        if not is_notable(np.median(ratios[first + blocks // 2 : first + blocks])):
+            return int(np.count_nonzero(np.diff(final["proposer"].to_numpy()[: first + 1])))
+    return 0

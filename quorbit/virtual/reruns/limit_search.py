@@ -47,6 +47,9 @@ def search_limit(result: Result, *, forced: bool) -> LimitSearch | None:
     if reason := why_no_reruns(result.scenario):
         return LimitSearch(metric=metric, skipped=reason)
     try:
+        network = result.scenario.network
+        if network.delay_file is not None and network.matrix_reader(network.delay_file).changes:
+            return LimitSearch(metric=metric, skipped="a few blocks cannot stand for a table whose delays change")
         protocol = load_scenario_protocol(result.scenario)
         lifts = rank_limits(result, protocol, numbers, min(time_ms, 1e3 * result.engine.virtual_s))
         if not lifts:
@@ -97,8 +100,9 @@ class _Search:
         if not self._reruns.can_afford(2):
             raise OverBudgetError
         own_ms = self._try(())
-        # In a calm run, only a growing queue sets the later blocks apart, and it ends with the limit.
-        if _is_disturbed(self._result) and not is_typical(own_ms, self._time_ms):
+        # A growing queue also sets the later blocks apart, but it ends with the limit.
+        has_queue = self._tried[()].grows and not _is_disturbed(self._result)
+        if not (has_queue or is_typical(own_ms, self._time_ms)):
             return "the first blocks are not typical of the run"
         for name in self._lifts:
             if self._try((name,)) <= NOTABLE_RATIO * self._bound_ms and self._find_best():
@@ -139,7 +143,7 @@ class _Search:
         if inf in (own_ms, self._time_ms):
             return lifted_ms
         difference = np.clip(self._time_ms / own_ms, 1 / TYPICAL_RATIO, TYPICAL_RATIO)
-        return max(self._bound_ms, float(lifted_ms * difference ** (lifted_ms / own_ms)))
+        return float(lifted_ms * difference ** (lifted_ms / own_ms))
 
 
 def _is_disturbed(result: Result) -> bool:

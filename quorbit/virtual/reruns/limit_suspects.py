@@ -7,10 +7,12 @@ from math import inf
 from typing import TYPE_CHECKING, Final
 
 from quorbit.measure.lead_in import counted_s
+from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario.assumptions import limits
 from quorbit.scenario.assumptions.alternatives import has_connections
 from quorbit.scenario.assumptions.limits import Changes, find_lifts, list_values
+from quorbit.virtual.reruns.first_blocks import covers_most
 from quorbit.world.run_settings import scenario_pace
 
 if TYPE_CHECKING:
@@ -45,9 +47,19 @@ def rank_limits(
 ) -> dict[str, Changes]:
     """Return the limits that are worth a rerun, the likeliest first, for a run whose blocks took `time_ms`."""
     lifts = list_limits(result.scenario, protocol)
+    if faults := _lift_lasting_faults(result):
+        lifts[limits.FAULTS.name] = faults
     suspicions = _suspicions(result, protocol, lifts, numbers, time_ms / 1e3)
     ranked = sorted(lifts, key=lambda name: -suspicions[name])
     return {name: lifts[name] for name in ranked if suspicions[name] >= NEGLIGIBLE}
+
+
+def _lift_lasting_faults(result: Result) -> Changes:
+    changes: Changes = {}
+    for number, fault in enumerate(result.scenario.fault):
+        if fault.kind in NETWORK_FAULTS and not fault.idle and covers_most(fault, result.engine.virtual_s):
+            changes |= {("fault", number, "count"): 0, ("fault", number, "share"): None}
+    return changes
 
 
 def _suspicions(
@@ -70,6 +82,7 @@ def _suspicions(
     lost = get("network.transport.retransmitted_bytes") / TransportRules().segment_bytes + get("network.drops.loss")
     restarted = min(1.0, get("network.transport.restarted_messages") / copies)
     return {
+        limits.FAULTS.name: 1.0,
         limits.LOSS.name: min(1.0, 3 * lost / copies),
         limits.UPLINKS.name: max(uplink_wait, concentration * get("network.uplink_utilisation")),
         limits.LINK_RATES.name: max(link_use, min(UNRECORDED, sending_s / time_s + network.isl_busy)),
