@@ -293,6 +293,9 @@ def _proposals(
     # A replica that restarted while a block was pending may have voted for it.
     up = block_log.up_within(start_ns, final_ns)
     up[np.arange(len(rows)), [block.proposer for block in blocks]] = True
+    if epoch_ns:
+        # The next epoch begins on time, however late in its own a block was proposed.
+        start_ns = start_ns - start_ns % epoch_ns
     return Proposals(start_ns, np.array(leaders, dtype=np.int64), up)
 
 

@@ -53,7 +53,7 @@ axis of the result is the block.
 class Proposals:
     """The proposed blocks whose lower bounds on finality are to be computed.
 
-    - `start_ns[block]`: the time of the proposal.
+    - `start_ns[block]`: the time of the proposal; with fixed-length epochs, the beginning of its epoch.
     - `leaders[block]`: the block's proposer, followed by the leaders of the next views.
     - `up[block, replica]`: True if the replica takes part. Other replicas never receive the block.
     """

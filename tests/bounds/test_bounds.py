@@ -990,3 +990,11 @@ def test_hours_without_a_block_part_those_before_from_those_after() -> None:
     first, last = np.array([0, 3, 9, 5_000, 5_002]), np.array([4, 5, 12, 5_003, 5_004])
     assert [*batches(first, last, 10_000)] == [slice(0, 3), slice(3, 5)]
     assert [*batches(first, last, 6)] == [slice(0, 2), slice(2, 3), slice(3, 5)]
+
+
+def test_a_late_proposal_does_not_postpone_streamlets_next_epoch():
+    fault = {"kind": "byzantine", "behaviour": "slow", "target": "replica/1", "delay_ms": 300}
+    result = run_matrix("streamlet", constant(4, 10), 8, fault=[fault])
+    assert result.bound.ok
+    assert not result.bound.unchecked
+    assert result.bound.finality_ms == pytest.approx(1020 - 300 * 2 / 7), "two of the seven blocks are late"
