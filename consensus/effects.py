@@ -58,6 +58,10 @@ class SetTimer(msgspec.Struct, frozen=True):
     timer: str
     delay_ns: int
 
+    def _with_prefix(self, prefix: str) -> SetTimer:
+        """Return the effect with `prefix` before its timer's name. An `Execute` stays one."""
+        return type(self)(prefix + self.timer, self.delay_ns)
+
 
 class Execute(SetTimer, frozen=True):
     """An effect that executes a block for `delay_ns`, after the blocks before it, and then fires `timer`.

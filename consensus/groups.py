@@ -174,7 +174,7 @@ class Group:
                 to = self.members if effect.to is None else tuple(self.members[each] for each in effect.to)
                 return Broadcast(self._wrapped(effect.message), to)
             case SetTimer():
-                return SetTimer(self._prefix + effect.timer, effect.delay_ns)
+                return effect._with_prefix(self._prefix)
             case CancelTimer():
                 return CancelTimer(self._prefix + effect.timer)
             case Persist():

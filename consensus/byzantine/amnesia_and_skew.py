@@ -8,7 +8,7 @@ from dataclasses import replace
 import msgspec
 
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part
-from quorbit.consensus.effects import Effect, Persist, SetTimer
+from quorbit.consensus.effects import Effect, Execute, Persist, SetTimer
 from quorbit.consensus.messages import AnyPayload, Block, Message
 from quorbit.consensus.replica import Recovered
 from quorbit.consensus.types import ReplicaId
@@ -93,7 +93,7 @@ class ClockSkew(Byzantine):
         return self._shown_ns
 
     def _halve_delay(self, timer: SetTimer) -> SetTimer:
-        if not self.active:
+        if not self.active or isinstance(timer, Execute):  # a fast clock does not speed up the processor
             return timer
         self.count_deviation()
         # Rounded up: a timer of 1 ns that takes no time would be set again and again.

@@ -120,7 +120,7 @@ class Twins(Byzantine):
             if isinstance(effect, Send | Broadcast):
                 said += self._route(effect, SECOND)
             elif isinstance(effect, SetTimer):
-                said.append(SetTimer(self._timer + _SECOND + effect.timer, effect.delay_ns))
+                said.append(effect._with_prefix(self._timer + _SECOND))
             elif isinstance(effect, CancelTimer):
                 said.append(CancelTimer(self._timer + _SECOND + effect.timer))
             elif isinstance(effect, Proposed):

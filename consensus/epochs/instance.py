@@ -94,7 +94,7 @@ class Instance:
                 key = effect.key
                 return Persist(self._prefix + key if isinstance(key, str) else self._bytes_prefix + key, effect.value)
             case SetTimer():
-                return SetTimer(self._prefix + effect.timer, effect.delay_ns)
+                return effect._with_prefix(self._prefix)
             case Broadcast():
                 if effect.to is None:
                     return Multicast(self._wrapped(effect.message), self._voters)

@@ -148,6 +148,8 @@ def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
 
 def _late_execution(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
     """Yield a caveat if a chain whose real nodes execute blocks on arrival has executed them after their commit."""
+    if ("compute", "execute") in setup.scenario._sources.written:
+        return  # the user has chosen; the defaults in a stored scenario do not count as written
     payloads = (block.payload for block in metrics.block_log.blocks)
     if not setup.facts.forks or (fullest := max(payloads, key=lambda each: each.count, default=None)) is None:
         return

@@ -10,6 +10,7 @@ from quorbit import Observer, load_scenario, make_scenario, simulate
 from quorbit.consensus.protocols.gasper import Gasper
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.protocols.pbft import Pbft
+from quorbit.node.cpu import Processor
 from tests.cases import sample
 
 SECOND = 10**9
@@ -278,7 +279,8 @@ def test_variants_execute_on_arrival(variant):
 )
 @pytest.mark.quick_cases(1)
 def test_the_key_is_named_where_it_changes_nothing(protocol, settings):
-    given, default = (simulate(chain(protocol, settings=settings | each)) for each in ({}, ON_COMMIT))
+    unwritten = {"compute": {"signatures": "modelled", "execute_us": 10_000}}
+    given, default = (simulate(chain(protocol, settings=each | settings)) for each in ({}, unwritten))
     assert given.digest == default.digest
     assert any("compute.execute " in each and "no effect" in each for each in given.warnings)
     assert not late_executions(given) + late_executions(default)
@@ -290,7 +292,7 @@ def late_executions(result):
 
 @both_protocols
 def test_execution_on_commit_has_one_caveat_whose_advice_works(protocol):
-    (caveat,) = late_executions(simulate(chain(protocol, 8, settings=ON_COMMIT | {"compute.execute_us": 1})))
+    (caveat,) = late_executions(simulate(chain(protocol, 8, settings={"compute": {"execute_us": 1}})))
     assert 'compute.execute = "on_arrival"' in caveat.remedy
     assert not late_executions(simulate(chain(protocol, 8)))
 
@@ -299,3 +301,25 @@ def test_execution_on_commit_has_one_caveat_whose_advice_works(protocol):
 def test_a_presets_execution_has_the_caveat_only_if_it_is_notable(block_bytes, caveats):
     settings = {"compute": {"preset": "server"}, "workload.block_bytes": block_bytes}
     assert len(late_executions(simulate(chain(blocks=8, settings=settings)))) == caveats
+
+
+def test_a_written_choice_has_no_caveat_but_a_stored_default_has(tmp_path):
+    assert not late_executions(simulate(chain(blocks=8, settings=ON_COMMIT)))
+    stored = tmp_path / "scenario.toml"
+    stored.write_text(chain(blocks=8, settings={"compute": {"execute_us": 1}}).toml())
+    assert late_executions(simulate(load_scenario(stored)))
+    assert not late_executions(simulate(load_scenario(stored, set=ON_COMMIT)))
+
+
+@pytest.mark.parametrize("fault", [{"behaviour": "clock_skew"}, {"behaviour": "twins", "victims": ["replica/0"]}])
+def test_an_adversary_executes_blocks_on_its_processor(fault, monkeypatch):
+    costs_ns, execute = [], Processor.execute_on_second_core
+
+    def record(self, cost_ns, now_ns):
+        costs_ns.append(cost_ns)
+        return execute(self, cost_ns, now_ns)
+
+    monkeypatch.setattr(Processor, "execute_on_second_core", record)
+    settings = {"committee.0.weight": [1, 0], "fault": [{"kind": "byzantine", "target": "replica/1"} | fault]}
+    simulate(chain(blocks=8, count=2, settings=settings))
+    assert set(costs_ns) == {SECOND}
