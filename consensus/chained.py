@@ -72,7 +72,7 @@ class ChainedReplica(ChainReplica):
     """The leaders of views that begin with a certificate, as far as this replica knows them; only with `Seat.elect`."""
     _newly_final = 0
     """The number of blocks that `_commit_chain` last made final."""
-    _extra_ns = 0
+    __extra_ns = 0
     """The view timer's room for the block interval. It is set only if needed, since a `Replica` has few attributes."""
 
     def __init__(self, seat: Seat) -> None:
@@ -89,7 +89,7 @@ class ChainedReplica(ChainReplica):
         timer = ViewTimer.of(type(self), seat, self.facts.timeout_deltas)
         self._timeout_ns = timer.timeout_ns
         if timer.extra_ns:
-            self._extra_ns = timer.extra_ns
+            self.__extra_ns = timer.extra_ns
         self._pace = ProposalPace.of(seat, self._timeout_ns)
         self._votes = Tally(seat.committee.quorum, seat.committee.stakes)
         self._timeouts = TimeoutTally(seat.committee.quorum, seat.committee.stakes)
@@ -351,7 +351,7 @@ class ChainedReplica(ChainReplica):
     # Pacemaker
 
     def _view_timer(self) -> SetTimer:
-        return SetTimer(_VIEW, self.choose_timeout_ns(self.view, self._timeout_ns + self._extra_ns))
+        return SetTimer(_VIEW, self.choose_timeout_ns(self.view, self._timeout_ns + self.__extra_ns))
 
     def _timed_out(self) -> bool:
         """Return True if the previous view timed out and this replica knows no certified block from that view."""

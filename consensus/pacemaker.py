@@ -50,6 +50,7 @@ class ViewTimer(msgspec.Struct, frozen=True):
 
     The timer is the timeout, as long as the wait leaves `SPARE_DELTAS` of it. From there it grows in proportion to the
     wait, until it is the sum of both. So it has no jump, and neither a longer interval nor a larger Δ shortens it.
+    Only `for_whole_decision` goes to the sum at once.
     """
 
     timeout_ns: int
@@ -72,7 +73,15 @@ class ViewTimer(msgspec.Struct, frozen=True):
         wait_ns = view_wait_ns(protocol, parameters)
         room_ns = max(1, usual_ns - SPARE_DELTAS * delta_ns)
         scaled_ns = usual_ns * wait_ns // room_ns
-        return cls(usual_ns, wait_ns, min(wait_ns, max(0, scaled_ns - usual_ns)))
+        timer = cls(usual_ns, wait_ns, min(wait_ns, max(0, scaled_ns - usual_ns)))
+        return timer.for_whole_decision() if protocol._view_has_whole_decision else timer
+
+    def for_whole_decision(self) -> ViewTimer:
+        """Return the timer for a wait, a proposal and its votes, which can need more than `SPARE_DELTAS`.
+
+        A timer that is not lengthened stays so, because released runs keep their digests.
+        """
+        return msgspec.structs.replace(self, extra_ns=self.wait_ns) if self.extra_ns else self
 
     @property
     def length_ns(self) -> int:

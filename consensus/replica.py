@@ -404,6 +404,8 @@ class Replica(ABC):
     """The `choose_` methods that a built-in protocol never calls, and that its variants therefore must not override."""
     _intervals_per_view: ClassVar[int] = 0
     """The block intervals for which `ViewTimer` makes room. It is no fact, since variants may declare those anew."""
+    _view_has_whole_decision: ClassVar[bool] = False
+    """True if every view needs `ViewTimer.for_whole_decision`."""
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)

@@ -260,6 +260,9 @@ class MonadBft(ChainedReplica):
     )
     messages = (FreshProposal, Reproposal, Vote, Advance, TipTimeout, Recovery, Fetch, Ancestors)
     entered_by: TipCertificate | None
+    # A view ends when its own leader announces the certificate, and not with the next proposal.
+    _intervals_per_view = 1
+    _view_has_whole_decision = True
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)

@@ -268,9 +268,9 @@ class Mysticeti(DagReplica):
         for number in due:
             self._make_for(View(number))
         if due[-1] == self._round:
-            self._enter_round()
+            self.__enter_round()
 
-    def _enter_round(self) -> None:
+    def __enter_round(self) -> None:
         """Report the round whose vertex was just made, and whether this replica gave up on a leader for it."""
         timed_out = not self._before_timeout
         if self._seat.timeout_ns is None and self._interval_ns + self.delta_ns > self._timeout_ns:

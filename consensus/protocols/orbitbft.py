@@ -42,6 +42,7 @@ from quorbit.consensus.effects import Broadcast, Effect, Persist, Reason, Send, 
 from quorbit.consensus.groups import GROUP_PREFIX, Group, Within
 from quorbit.consensus.key_roles import PROTOCOL_RULE
 from quorbit.consensus.messages import Ancestors, Block, Evidence, Fetch, Message, Vote
+from quorbit.consensus.pacemaker import ViewTimer, WindowPace
 from quorbit.consensus.protocols.pbft import (
     FetchPrePrepare,
     NewView,
@@ -159,13 +160,12 @@ class OrbitBft(Pbft):
             # Votes go only to representatives, so they are delivered individually and cannot be batched.
             seat = replace(seat, tally=Tally)
         super().__init__(seat)
+        if planes:
+            self._pace = WindowPace(seat, ViewTimer.of(type(self), seat, TIMEOUT_DELTAS))
         # None if every plane has a single replica. It is one attribute because a `Replica` should have few.
         self._plane = next(
             (OwnPlane(plane, tuple(each[0] for each in planes)) for plane in planes if self.me in plane), None
         )
-
-    def _timeout_deltas(self) -> float:
-        return TIMEOUT_DELTAS if self.committee.planes else super()._timeout_deltas()
 
     # Events
 
@@ -235,9 +235,6 @@ class OrbitBft(Pbft):
             self.emit(Send(sender, StableCheckpoint(self.committed)))
 
     # In the plane
-
-    def _has_proposal(self) -> bool:
-        return super()._has_proposal() or (self._plane is not None and bool(self._plane.agreements))
 
     def _lacks_pre_prepare(self, reminder: Reminder) -> bool:
         is_deferred = self._plane is not None and reminder.block in self._plane.deferred

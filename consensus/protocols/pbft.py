@@ -61,8 +61,6 @@ from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
 PREPARE, COMMIT, CHECKPOINT = "prepare", "commit", "checkpoint"
 TIMEOUT_DELTAS = 8.0
-_IDLE_DELTAS = 5
-"""The part of the default timeout that a decision does not need: it takes 3Δ of 8Δ, and in OrbitBFT 7Δ of 12Δ."""
 MAX_DOUBLINGS = 10
 WATERMARK_WINDOWS = 3
 """The high watermark, in windows above the highest commit certificate. It leaves room for one that comes late."""
@@ -248,16 +246,13 @@ class Pbft(ChainReplica):
         self._asked_period = -1
         """When this replica last asked a peer for a `NewView`, in timeouts since time 0."""
         self._doublings = 0
-        self._pace = WindowPace(seat, ViewTimer.of(type(self), seat, self._timeout_deltas()))
+        self._pace = WindowPace(seat, ViewTimer.of(type(self), seat, TIMEOUT_DELTAS))
         self._turn_began_ns = self._proposed_ns = 0
         self._proposed: Block | None = None
 
     @property
     def _timeout_ns(self) -> int:  # no attribute, for the reason given in `Replica`
         return self._pace.timer.timeout_ns
-
-    def _timeout_deltas(self) -> float:
-        return TIMEOUT_DELTAS
 
     # Events
 
@@ -295,7 +290,7 @@ class Pbft(ChainReplica):
             for proof in lacking:
                 # The fetch of its block may have been abandoned during a long partition.
                 self.want(proof.block, proof.height, self.me)
-            if settled or lacking or self._is_first_block_on_time():
+            if settled or lacking:
                 # The others are making progress, so a new view would not help.
                 self._await_progress()
             else:
@@ -549,22 +544,13 @@ class Pbft(ChainReplica):
 
     def _await_progress(self) -> None:
         """Start the view change timer. It doubles with each view in a row without a commit (section 4.5.2)."""
-        usual_ns = (self._timeout_ns << min(self._doublings, MAX_DOUBLINGS)) + self._pace.timer.extra_ns
+        timer = self._pace.timer
+        if self.view == 0 and self.committed.height == 0:
+            timer = timer.for_whole_decision()  # later commits are only an interval apart
+        usual_ns = (self._timeout_ns << min(self._doublings, MAX_DOUBLINGS)) + timer.extra_ns
         self.emit(SetTimer(REQUEST, self.choose_timeout_ns(self.view, usual_ns)))
         if self._doublings:
             self.emit(SetTimer(REPEAT, self._timeout_ns))
-
-    def _is_first_block_on_time(self) -> bool:
-        """Return True if the chain's first block is here, and only the block interval has made it outlast the timer.
-
-        Later commits are an interval apart, but the first takes an interval and a whole decision.
-        """
-        decision_ns = self._timeout_ns - _IDLE_DELTAS * self.delta_ns
-        is_early = self._pace.timer.length_ns <= self.now_ns <= self._pace.timer.wait_ns + decision_ns
-        return is_early and self.view == 0 and self.tree.final.height == 0 and self._has_proposal()
-
-    def _has_proposal(self) -> bool:
-        return bool(self.accepted)
 
     def _resend(self) -> None:
         """Resend this replica's messages of the current view, in case they were lost."""

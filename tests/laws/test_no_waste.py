@@ -3,7 +3,7 @@
 Without loss or faults, and with a sufficient Δ, a block's payload reaches each peer once, however it is carried. Pushed
 gossip is an exception, and so is the one below. Five copies of a block take 2.4 s here, far longer than `retry_ms`.
 
-Nor does a view time out because of the block interval.
+Nor does a view time out because of the block interval, if messages arrive within Δ. `TIGHT_TIMERS` has the exceptions.
 """
 
 from functools import cache
@@ -16,6 +16,7 @@ from quorbit.consensus.pace import pace_keys, units_per_s
 from quorbit.consensus.protocols.mysticeti_sync import DagReplica
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.node.transactions.client_intake import REQUEST
+from tests.laboratory import MS, constant, run_matrix
 from tests.laws.harness import Case
 from tests.simulation.runs import crash
 
@@ -115,6 +116,23 @@ VARIANTS = {name: (name, OPTIONS.get(name, {})) for name in PACED} | {
     "autobahn_serial": ("autobahn", {"parallel_slots": 1, "fast_path": False, "optimistic_tips": False}),
 }
 INTERVALS = 24
+DELTA_MS = 500
+TIGHT_TIMERS = {"pbft": (4, 3), "pbft_window": (4, 3), "monadbft": (4, 3), "orbitbft": (6, 6)}
+"""The timeout in seconds, and the message delays of the first decision, where that can take longer than 2Δ.
+
+A timer of which the interval leaves 2Δ is not lengthened, so that released runs keep their digests.
+"""
+
+
+def is_timer_too_tight(variant, interval_s, delay_ms, delays=None):
+    if variant not in TIGHT_TIMERS:
+        return False
+    timeout_s, first_delays = TIGHT_TIMERS[variant]
+    return 2 * DELTA_MS <= 1e3 * (timeout_s - interval_s) < (delays or first_delays) * delay_ms
+
+
+def has_timeout_messages(result):
+    return any(kind.endswith(("timeout", "view_change", "give_up")) for kind in result.network.by_kind)
 
 
 def paced_case(variant, interval_s, delay_ms):
@@ -124,7 +142,7 @@ def paced_case(variant, interval_s, delay_ms):
     settings = {
         "shell": [],
         "committee": [{"on": "laboratory", "count": 8}],
-        "consensus": {"protocol": protocol, "delta_ms": 500, "parameters": parameters},
+        "consensus": {"protocol": protocol, "delta_ms": DELTA_MS, "parameters": parameters},
         "duration_s": INTERVALS * interval_s,
         "network": {"model": "fixed", "delay_ms": delay_ms},
         "workload": {"block_bytes": 100},
@@ -140,7 +158,7 @@ def run_without_timeouts(case):
     assert result.ok, case
     assert result.consensus.committed_blocks, case
     assert not result.consensus.view_changes, case
-    assert not [kind for kind in result.network.by_kind if kind.endswith(("timeout", "view_change", "give_up"))], case
+    assert not has_timeout_messages(result), case
     if issubclass(load_protocol(result.scenario.consensus.protocol), DagReplica):
         assert sent.size_bytes == 7 * sum(result.blocks["payload_bytes"].to_pylist()), case
     return result
@@ -168,4 +186,22 @@ def test_a_protocol_keeps_its_pace_and_replaces_a_crashed_leader(variant, interv
 @pytest.mark.ci_cases("hotstuff-490", "pbft-490", "orbitbft-490")
 def test_no_interval_lets_a_view_time_out(variant, delay_ms):
     for interval_s in np.arange(0.5, 8, 0.25).tolist():
-        run_without_timeouts(paced_case(variant, interval_s, delay_ms).changed({"duration_s": 8 + 5 * interval_s}))
+        case = paced_case(variant, interval_s, delay_ms).changed({"duration_s": 8 + 5 * interval_s})
+        if is_timer_too_tight(variant, interval_s, delay_ms):
+            result = simulate(case.load())
+            assert result.ok, case
+            assert result.consensus.committed_blocks, case
+            assert has_timeout_messages(result), case
+        else:
+            run_without_timeouts(case)
+
+
+@pytest.mark.parametrize("delay_ms", [240, 490])
+def test_monadbft_waits_an_interval_and_four_delays_for_a_distant_leader(delay_ms):
+    delays_ns = constant(4, 1)
+    delays_ns[3, :3] = delays_ns[:3, 3] = delay_ms * MS
+    for interval_s in (2, 2.25, 3, 3.25, 4, 6, 60):
+        consensus = {"delta_ms": DELTA_MS, "parameters": {"block_interval_ms": 1e3 * interval_s}}
+        result = run_matrix("monadbft", delays_ns, 10 * interval_s, consensus=consensus)
+        assert result.consensus.committed_blocks
+        assert has_timeout_messages(result) == is_timer_too_tight("monadbft", interval_s, delay_ms, 4), interval_s

@@ -17,14 +17,13 @@ HotStuff = load_protocol("hotstuff")
 SIX_SECONDS = {"parameters": {"block_interval_ms": 6000}}
 RELEASED = [
     ("hotstuff", 1500, ["c75ae42a11", "ea8ee1dbea", "3528ca49e9"]),
+    ("monadbft", 3000, ["f79c99ec57", "de8604f3e2", "283c47a647"]),
     ("pbft", 3000, ["d1331db151", "437246109e", "7ef0460dad"]),
 ]
 """The longest intervals that need no room, with the digests of 1.6.0."""
 
 
-@pytest.mark.validate
-@pytest.mark.parametrize(("protocol", "interval_ms", "digests"), RELEASED)
-def test_a_timer_with_enough_room_stays_as_released(protocol, interval_ms, digests):
+def digest_in_orbit(protocol, interval_ms, faults):
     tables = {
         "duration_s": 30,
         "shell": [{"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 55}],
@@ -32,22 +31,53 @@ def test_a_timer_with_enough_room_stays_as_released(protocol, interval_ms, diges
         "consensus": {"protocol": protocol, "parameters": {"block_interval_ms": interval_ms}},
         "workload": {"transactions_per_s": 5},
     }
+    return simulate(make_scenario(tables | {"fault": faults})).digest[:10]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("protocol", "interval_ms", "digests"), RELEASED)
+def test_a_timer_with_enough_room_stays_as_released(protocol, interval_ms, digests):
     faults = [], [crash(0, 0)], [crash(0, 10)]
-    assert [simulate(make_scenario(tables | {"fault": each})).digest[:10] for each in faults] == digests
+    assert [digest_in_orbit(protocol, interval_ms, each) for each in faults] == digests
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("replicas", "window_s", "digest"),
+    [([1, 2, 3], [0, 20], "d5f5572531"), ([1, 2, 3], [2, 5], "66875d104d"), ([0], [1, 3.9], "5f6f404cdd")],
+)
+def test_a_first_block_that_crashes_hold_up_times_out_as_released(replicas, window_s, digest):
+    fault = {"kind": "crash", "target": [f"replica/{each}" for each in replicas], "window_s": window_s}
+    assert digest_in_orbit("pbft", 3000, [fault]) == digest
+
+
+@pytest.mark.validate
+def test_a_first_block_on_cold_connections_has_the_whole_timeout():
+    tables = {
+        "duration_s": 20,
+        "committee": [{"on": "terrestrial", "cities": {"London": 3, "Tokyo": 2, "Sydney": 2}, "uplink_mbps": 20}],
+        "network": {"transport": {"kind": "tcp"}},
+        "consensus": {"protocol": "pbft"} | SIX_SECONDS,
+        "workload": {"transactions_per_s": 300},
+    }
+    result = simulate(make_scenario(tables))
+    assert result.consensus.committed_blocks
+    assert "view_change" not in result.network.by_kind
 
 
 @pytest.mark.parametrize(
-    ("name", "parameters", "timeout_ms", "timer_ms"),
+    ("name", "parameters", "timeout_ms", "first_ms", "timer_ms"),
     [
-        ("hotstuff", {"block_interval_ms": 1500}, 4000, 4000),
-        ("hotstuff", {"block_interval_ms": 60_000}, 4000, 124_000),
-        ("hotstuff2", {"block_interval_ms": 6000}, 5000, 15_000),
-        ("pbft", {"block_interval_ms": 6000}, 4000, 8000),
-        ("orbitbft", {"block_interval_ms": 6000, "plane_size": 2}, 6000, 7200),
-        ("autobahn", {"batch_interval_ms": 6000}, 2500, 8500),
+        ("hotstuff", {"block_interval_ms": 1500}, 4000, 4000, 4000),
+        ("hotstuff", {"block_interval_ms": 60_000}, 4000, 124_000, 124_000),
+        ("hotstuff2", {"block_interval_ms": 6000}, 5000, 15_000, 15_000),
+        ("monadbft", {"block_interval_ms": 6000}, 4000, 10_000, 10_000),
+        ("pbft", {"block_interval_ms": 6000}, 4000, 10_000, 8000),
+        ("orbitbft", {"block_interval_ms": 6000, "plane_size": 2}, 6000, 12_000, 7200),
+        ("autobahn", {"batch_interval_ms": 6000}, 2500, 8500, 8500),
     ],
 )
-def test_the_hook_and_the_diagnoses_get_the_same_timer(name, parameters, timeout_ms, timer_ms):
+def test_the_hook_and_the_diagnoses_get_the_same_timer(name, parameters, timeout_ms, first_ms, timer_ms):
     offered_ns = []
 
     class Variant(load_protocol(name)):
@@ -55,8 +85,10 @@ def test_the_hook_and_the_diagnoses_get_the_same_timer(name, parameters, timeout
             offered_ns.append(usual_ns)
             return usual_ns
 
-    result = run_matrix(name, constant(4, 10), 0.1, protocol_class=Variant, consensus={"parameters": parameters})
-    assert offered_ns[0] == view_timer_of(result.scenario, Variant).length_ns == timer_ms * MS
+    result = run_matrix(name, constant(4, 10), 6.5, protocol_class=Variant, consensus={"parameters": parameters})
+    assert offered_ns[0] == first_ms * MS
+    assert timer_ms * MS in offered_ns
+    assert view_timer_of(result.scenario, Variant).length_ns == timer_ms * MS
     assert result.consensus.view_timeout_ms == timeout_ms
 
 
@@ -85,6 +117,14 @@ def test_a_variant_with_its_own_facts_and_pace_gets_room():
 
     result = run_matrix("hotstuff", constant(4, 10), 40, protocol_class=Ticking)
     assert (result.consensus.committed_blocks, result.consensus.view_changes) == (4, 0)  # six are certified
+
+
+@pytest.mark.parametrize("name", ["pbft", "hotstuff", "mysticeti"])
+def test_a_variants_own_attributes_leave_the_timer_alone(name):
+    class Variant(load_protocol(name)):
+        _timeout_deltas = _enter_round = _extra_ns = None
+
+    assert run_matrix(name, constant(4, 10), 0.1, protocol_class=Variant).consensus.committed_blocks
 
 
 def test_a_slow_adversary_goes_by_the_timer():

@@ -49,6 +49,12 @@ def test_a_pace_is_short_enough_for_the_timeout():
     ]
 
 
+def test_pages_state_a_timer_that_the_block_interval_lengthens():
+    paced = ("smoke", "consensus.protocol=hotstuff", "consensus.parameters.block_interval_ms=6000")
+    assert "its view timer is 14 s" in assumed("Timeouts", *paced).text
+    assert "its first timeout is 3,000 ms" in assumed("Timeouts", *paced, "consensus.timeout_ms=3000").text
+
+
 def test_pages_state_the_pacing_and_delta_where_the_protocol_has_them():
     assert assumed("Pacing", "orbit_pbft").text == "Blocks are paced by block_interval_ms = 500."
     assert "Δ = 250 ms, and its first timeout is 2,000 ms" in assumed("Timeouts", "smoke").text

@@ -6,11 +6,15 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
+import msgspec
+
 from quorbit.consensus.key_roles import Varied, list_parameters
 from quorbit.consensus.pace import USUAL_NAMES, units_per_s
+from quorbit.consensus.pacemaker import ViewTimer
 from quorbit.consensus.replica import Checkpoints, Lockstep, Lottery, Replica, TwoPaths
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption, has_connections, loaded_protocol
 from quorbit.scenario.models import Scenario
+from quorbit.scenario.quantities import milliseconds
 from quorbit.scenario.shared_parameters import keys_of_parameter, shared_parameters
 from quorbit.time_units import format_duration
 
@@ -96,6 +100,8 @@ def timeouts(scenario: Scenario) -> Assumption | None:
     own = {name: value for name, value in _find_times(scenario, protocol, "Timeouts").items() if value}
     if own:
         text += f", and has {_describe(own)}"
+    elif timer_ms := _lengthened_timer_ms(scenario, protocol):
+        text += f", and its view timer is {_format_ms(timer_ms)}, with room for the block interval"
     elif timeout_ms := _first_timeout_ms(scenario, protocol):
         text += f", and its first timeout is {_format_ms(timeout_ms)}"
     if protocol is None or not has_connections(scenario):
@@ -131,6 +137,16 @@ def _first_timeout_ms(scenario: Scenario, protocol: type[Replica] | None) -> flo
     """Return the timeout of the first view, or 0 if there is none or it is not known."""
     deltas = 0 if protocol is None else protocol.facts.timeout_deltas or 0
     return scenario.consensus.timeout_ms or deltas * scenario.consensus.delta_ms
+
+
+def _lengthened_timer_ms(scenario: Scenario, protocol: type[Replica] | None) -> int:
+    """Return the view timer if the block interval makes it longer than the timeout, or else 0."""
+    if protocol is None or scenario.consensus.timeout_ms is not None:
+        return 0
+    parameters = msgspec.convert(shared_parameters(scenario), protocol.Parameters)
+    deltas = protocol.facts_with(parameters).timeout_deltas or 0
+    timer = ViewTimer.derive(protocol, parameters, milliseconds(scenario.consensus.delta_ms), deltas)
+    return round(timer.length_ns / 1e6) if timer.extra_ns else 0
 
 
 def _describe(parameters: Mapping[str, float]) -> str:
