@@ -8,10 +8,11 @@ import pytest
 from msgspec.structs import replace
 
 from quorbit import run_study
-from quorbit.study.analysis import add_judged, analyse, reanalyse
+from quorbit.study.analysis import add_judged, analyse, name_columns, reanalyse
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.metrics.defaults import FINALITY, PAUSE, STALL
 from quorbit.study.output.notable_runs import list_notable_runs
+from quorbit.study.output.stored_study import _layout_keys
 from quorbit.study.output.tables import as_csv, as_latex, as_markdown, make_tables
 from quorbit.study.runs.row import Row
 from tests.study.verdicts import words_of
@@ -130,3 +131,23 @@ def test_a_chain_without_a_quorum_for_half_of_its_run_is_told_and_drawn(tmp_path
     assert "longest stall is higher with 2 faulty replicas" in study.answer
     assert [axes.get_ylabel() for axes in study.plot().axes] == ["Median finality (ms)", "Longest stall (ms)"]
     assert study.table()["metric"].to_pylist() == [FINALITY] * 2
+
+
+@pytest.mark.parametrize(
+    ("metric", "columns", "heading"),
+    [
+        (FINALITY, {}, "Longest stall (ms)"),
+        (PAUSE, {}, "Longest stall (ms)"),
+        (FINALITY, name_columns([FINALITY, PAUSE]), "Longest stall (ms)"),
+        (FINALITY, {"Longest pause (ms)": PAUSE}, "Longest pause (ms)"),
+    ],
+    ids=["loss", "main", "column", "named by the user"],
+)
+def test_the_stored_header_keeps_the_released_name_of_the_pause(metric, columns, heading):
+    header = _layout_keys(analyse(rows_of(8000.0), metric, ("chance",), DESIGN, columns))["header"]
+    assert [each for each in header if each.startswith("Longest")] == [heading]
+
+
+def test_the_pause_does_not_take_the_stored_column_of_a_named_stall():
+    rows = [replace(row, numbers=row.numbers | {STALL: 7.0}) for row in rows_of(8000.0)]
+    assert [float(each[1]) for each in _layout_keys(judge(rows, STALL))["cells"]] == [7, 7]

@@ -19,6 +19,7 @@ from quorbit.stored_format import NewerFormatError, StoredFormat, installed_vers
 from quorbit.study.design.factors import VARIANT
 from quorbit.study.design.variants import Variant, design_of
 from quorbit.study.findings import Caveat, Findings
+from quorbit.study.metrics.defaults import PAUSE, RELEASED_PAUSE_NAME
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.output.tables import make_tables
 from quorbit.study.runs.first_runs import FIRST_RUNS, write_first_runs
@@ -240,7 +241,17 @@ def _layout_keys(findings: Findings) -> dict[str, Any]:
         for point in findings.variants
     ]
     varied = design.axis.key if design.axis.numeric else ""
-    return {"varied": varied, "header": table.header, "cells": table.texts, "variants": variants}
+    header = [_as_released(heading, findings) for heading in table.header]
+    return {"varied": varied, "header": header, "cells": table.texts, "variants": variants}
+
+
+def _as_released(heading: str, findings: Findings) -> str:
+    """Return the heading by which programs find a column. One that the user wrote stays."""
+    for measure in filter(None, (findings, findings.x, *findings.columns.values(), *findings.losses.values())):
+        shown, unit = measure.display(measure.label)
+        if Metric(measure.metric).key == PAUSE and heading == shown and heading not in findings.columns:
+            return unit.heading(RELEASED_PAUSE_NAME)
+    return heading
 
 
 def _back_up_earlier_study(folder: Path, unfinished: Path, study: Mapping[str, Any]) -> Path | None:
