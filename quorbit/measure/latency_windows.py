@@ -1,14 +1,18 @@
-"""Measures transaction latency over time, in windows of the time of submission."""
+"""Measures transaction latency over time, in windows of the time of submission, and when transactions waited."""
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from itertools import pairwise
 from typing import Final, NamedTuple
 
 import numpy as np
 
+from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.statistics import percentile
+from quorbit.network.arrays import NEVER_NS
+from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import FullBlocks, Pool
 
 FEWEST_WINDOWS: Final = 25
@@ -57,3 +61,32 @@ def measure_latency_windows(whole: BlockMetrics, pool: Pool) -> list[LatencyWind
         longest_ns = int(ascending[-1]) if len(ascending) else None
         windows.append(LatencyWindow(from_ns, until_ns, submitted, len(ascending), median_ns, longest_ns))
     return windows
+
+
+class TransactionWaits:
+    """A transaction waits from its entry into a mempool until the first commit of its block."""
+
+    def __init__(self, whole: BlockMetrics, pool: Pool) -> None:
+        self._pool = pool
+        log, rows = whole.block_log, whole.final_ns[0]
+        committed_ns = log.committed_ns[rows]
+        first_ns = committed_ns.min(axis=1, where=committed_ns != NOT_YET, initial=NEVER_NS)
+        order = np.argsort(first_ns)
+        self._commits_ns: list[int] = first_ns[order].tolist()
+        if isinstance(pool, FullBlocks):  # it never runs out of transactions
+            entries_ns = [0] * (len(rows) + 1)
+        else:
+            payloads = (log.blocks[row].payload for row in rows[order].tolist())
+            entries_ns = [min(pool.entries_ns(each), default=NEVER_NS) for each in payloads] + [NEVER_NS]
+        self._oldest_ns: list[int] = np.minimum.accumulate(entries_ns[::-1])[::-1].tolist()
+        """For each commit, the earliest entry among its transactions and those of all later commits."""
+
+    def since_ns(self, begin_ns: int, end_ns: int, *, lacked_quorum: bool) -> int:
+        """Return from when a transaction waited during a pause; `end_ns` if none did."""
+        oldest_ns = self._oldest_ns[bisect_right(self._commits_ns, begin_ns)]
+        since_ns = min(max(begin_ns, oldest_ns), end_ns)
+        # A client's transaction that never became final may have been lost on its way to a working chain.
+        if since_ns == begin_ns or (isinstance(self._pool, Lanes) and not lacked_quorum):
+            return since_ns
+        submitted = self._pool.arrived
+        return begin_ns + bisect_right(range(begin_ns, since_ns), submitted(begin_ns), key=submitted)

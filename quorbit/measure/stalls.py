@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from statistics import fmean, median
 from typing import Annotated, Final, NamedTuple
 
-from quorbit.measure.latency_windows import LatencyWindow
+from quorbit.measure.latency_windows import LatencyWindow, TransactionWaits
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.result_structs import LESS, NEITHER, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary
@@ -71,7 +71,8 @@ class Stalls(ReportPart, frozen=True, kw_only=True):
     """Length of the longest stall; 0 if there was none. Unlike in `consensus.longest_pause_ms`, the ordinary wait for
     a block and the pauses of an idle chain do not count."""
     periods_s: Annotated[Sequence[tuple[float, float]], Unit("s")]
-    """Intervals [start, end] of the stalls, in order of time."""
+    """Intervals [start, end] of the stalls, in order of time. If leaders wait for transactions, a stall that ended
+    starts when a transaction began to wait."""
     unfinished: bool
     """True if the last of them made the outcome stopped or undecided."""
     unusual: bool
@@ -85,8 +86,10 @@ class Stalls(ReportPart, frozen=True, kw_only=True):
     """Start and end of the longest pause. Only in a run without a stall, if it is over twice the median pause and the
     chain was not idle."""
     route_gaps: Annotated[Sequence[RouteGap] | None, NEITHER] = None
-    """When missing routes left no quorum, during the longest unusual stall and an unfinished one that the outcome does
+    """When missing routes left no quorum, during the longest finished stall and an unfinished one that the outcome does
     not explain. Only if they did."""
+    unrouted_leaders: Annotated[Sequence[int] | None, NEITHER] = None
+    """Leaders that had no route to a quorum of the others during the longest finished stall. Only if there were any."""
 
     @property
     def count(self) -> int:
@@ -113,7 +116,11 @@ class StallEvidence:
     mining_interval_ms: float | None
     """None unless blocks are mined; 0 if their interval is unknown."""
     transactions: Sequence[LatencyWindow] | None
+    """Stands in for `waits` in a run of 1.6.0 or earlier. It only tells whether a pause was mostly idle."""
+    waits: TransactionWaits | None = None
     """None unless leaders wait for transactions."""
+    ordinary_wait_ns: float = 0
+    """A wait that the settings explain, however rare it is in the run."""
     quorum_gaps: Sequence[Period]
     timeouts_ns: Sequence[int]
     """When views timed out at most replicas, ascending."""
@@ -134,10 +141,13 @@ def find_stalls(pauses: Sequence[Period], unfinished: Period | None, evidence: S
     """Find the stalls among `pauses`. The `unfinished` pause of a chain that did not go on is one in any case."""
     pauses = [each for each in pauses if each.length_ns > SIMULTANEOUS_NS]
     others_ns = sorted(each.length_ns for each in pauses)[:-1]
-    usual_ns = _usual_ns(others_ns, evidence)
-    long = [] if usual_ns is None else _find_long(pauses, usual_ns, evidence)
-    is_unusual = bool(long) and _stands_out(longest_of(long), others_ns, round(usual_ns or 0), evidence)
-    found = long if is_unusual else _find_habitual(pauses, long, evidence)
+    waits = [_without_idle_time(each, evidence) for each in pauses]
+    waits = [each for each in waits if each.length_ns > SIMULTANEOUS_NS]
+    other_waits_ns = sorted(each.length_ns for each in waits)[:-1]
+    usual_ns = _usual_ns(other_waits_ns, evidence) if others_ns else None
+    long = [] if usual_ns is None else _find_long(waits, usual_ns, evidence)
+    is_unusual = bool(long) and _stands_out(longest_of(long), other_waits_ns, round(usual_ns or 0), evidence)
+    found = long if is_unusual else _find_habitual(waits, long, evidence)
     if unfinished is not None:
         found.append(unfinished)
     notable = None if found else _find_notable(pauses, others_ns, evidence)
@@ -152,12 +162,19 @@ def find_stalls(pauses: Sequence[Period], unfinished: Period | None, evidence: S
     )
 
 
+def _without_idle_time(pause: Period, evidence: StallEvidence) -> Period:
+    if evidence.waits is None:
+        return pause
+    lacked_quorum = bool(pause.clip(evidence.quorum_gaps))
+    return Period(evidence.waits.since_ns(*pause, lacked_quorum=lacked_quorum), pause.end_ns)
+
+
 def _usual_ns(others_ns: Sequence[int], evidence: StallEvidence) -> float | None:
-    if not others_ns or evidence.finality_ms is None:
+    if evidence.finality_ms is None:
         return None
     if evidence.mining_interval_ms is None:
-        return max(median(others_ns), evidence.finality_ms.p50 * MS)
-    return max(fmean(others_ns), evidence.mining_interval_ms * MS)
+        return max(median(others_ns or [0]), evidence.finality_ms.p50 * MS, evidence.ordinary_wait_ns)
+    return max(fmean(others_ns or [0]), evidence.mining_interval_ms * MS)
 
 
 def _find_long(pauses: Sequence[Period], usual_ns: float, evidence: StallEvidence) -> list[Period]:
@@ -196,11 +213,13 @@ def _find_habitual(pauses: Sequence[Period], long: Sequence[Period], evidence: S
 def _find_notable(pauses: Sequence[Period], others_ns: Sequence[int], evidence: StallEvidence) -> Period | None:
     if not pauses or _is_idle(longest := longest_of(pauses), evidence):
         return None
+    if 2 * _without_idle_time(longest, evidence).length_ns <= longest.length_ns:
+        return None
     return longest if not others_ns or longest.length_ns > NOTABLE_FACTOR * median(others_ns) else None
 
 
 def _is_idle(pause: Period, evidence: StallEvidence) -> bool:
-    """Return True if leaders wait for transactions, and no transaction waited for as much as half of a pause."""
+    """Return True if the windows of an older run show no transaction that waited for as much as half of a pause."""
     if evidence.transactions is None:
         return False
     middle_ns = pause.begin_ns + pause.length_ns / 2

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from typing import TYPE_CHECKING, Final
 
-from quorbit.measure.stalls import Period, total_ns
+from quorbit.measure.stalls import Period, longest_of, total_ns
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.delivery.faults import Partition
 from quorbit.report.number_format import counted, format_percent, format_seconds, name_targets, named_replicas
@@ -22,7 +22,7 @@ MOST_FAULTS: Final = 2
 """Number of faults, other than crashes, that are named."""
 
 
-def list_causes(result: Result, pause: Period, usual_ns: int) -> list[str]:
+def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: bool = True) -> list[str]:
     """Return a clause for each possible cause of a stall, in a chain whose blocks usually take `usual_ns`."""
     # Blocks that were under way when a fault ended may still become final before the chain stalls.
     span = Period(pause.begin_ns - usual_ns, pause.end_ns)
@@ -34,9 +34,9 @@ def list_causes(result: Result, pause: Period, usual_ns: int) -> list[str]:
         # The chain would have stalled without the faults too, except for those that take routes away.
         outages = [each for each in find_faults(result, *span) if FAULTS[each.kind].harms in ("places", "relays")]
         return [*(crashes if down else ()), *map(describe_fault, outages[:MOST_FAULTS]), *routes]
-    others = list(_describe_disturbances(result, *span)) + routes
+    others = [*_describe_disturbances(result, *span), *_describe_unrouted_leaders(result, pause), *routes]
     returned_ns = down[-1].end_ns if down else pause.end_ns
-    timeouts_ns = find_timeouts_ns(result, *pause)
+    timeouts_ns = find_timeouts_ns(result, *pause) if with_timeouts else []
     later_ns = [at_ns for at_ns in timeouts_ns if at_ns > returned_ns]
     if later_ns and not others:
         waited = format_seconds((max(later_ns) - returned_ns) / SECOND_NS, 0.01)
@@ -54,6 +54,12 @@ def _list_route_gaps(result: Result, *, with_faults: bool = True) -> list[Period
 def _describe_route_gaps(gaps: Sequence[Period]) -> Iterator[str]:
     if gaps:
         yield f"too few replicas had a route to each other for {format_seconds(total_ns(gaps) / SECOND_NS, 0.01)}"
+
+
+def _describe_unrouted_leaders(result: Result, pause: Period) -> Iterator[str]:
+    stalls = result.stalls
+    if stalls and stalls.unrouted_leaders and pause == longest_of(stalls.finished):
+        yield f"{named_replicas(stalls.unrouted_leaders)} had no route to a quorum while leading"
 
 
 def list_lasting_causes(result: Result) -> list[str]:
@@ -103,7 +109,9 @@ def describe_fault(fault: FaultReport) -> str:
 def _describe_crashes(result: Result, since_ns: int, end_ns: int) -> Iterator[str]:
     if gaps := Period(since_ns, end_ns).clip(list_quorum_gaps(result)):
         down = _describe_down(result, gaps[0].begin_ns, gaps[-1].end_ns)
-        lacked = format_seconds(total_ns(gaps) / SECOND_NS, 0.01)
+        # A quiet chain may have lost its quorum long before a transaction came.
+        whole = [each for each in list_quorum_gaps(result) if each.clip(gaps)]
+        lacked = format_seconds(total_ns(whole) / SECOND_NS, 0.01)
         yield f"{down}, which left no quorum for {lacked}"
     elif replicas := find_down(result, since_ns, end_ns):
         yield f"{named_replicas(replicas)} {_were(len(replicas))} down"

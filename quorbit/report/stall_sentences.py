@@ -42,7 +42,8 @@ def is_stalled_from_outside(result: Result) -> bool:
     """Return True if a fault or missing routes met the longest stall, so that the load did not make it."""
     stalls = stalls_of(result)
     longest = longest_of(stalls.finished)
-    return bool(stalls.route_gaps or find_faults(result, longest.begin_ns - stalls.usual_ns, longest.end_ns))
+    lacked_routes = stalls.route_gaps or stalls.unrouted_leaders
+    return bool(lacked_routes or find_faults(result, longest.begin_ns - stalls.usual_ns, longest.end_ns))
 
 
 def _is_slowdown(pauses: Sequence[Period], median_pause_ms: float) -> bool:
@@ -117,23 +118,36 @@ def has_many_timeouts(result: Result) -> bool:
 
 
 def describe_pauses(result: Result) -> Iterator[Line]:
-    """Say what the faults did to a run without an unusual stall, or give its longest if that lasted an hour."""
+    """Give the longest stall of a run without an unusual one, or say that its faults made none."""
     stalls = stalls_of(result)
+    causes = join_causes(_list_untold_causes(result))
+    has_stall_line = result.running.finality_ms is not None and result.consensus.reversals is None
     if is_long_pause(result):
         interval_ms = result.consensus.block_interval_ms
         usual = "" if interval_ms is None else f"; the median block interval is {time_text(interval_ms.p50)}"
-        yield Line(f"The chain stood still for up to {time_text(stalls.longest_ms)}{usual}.")
-    elif not result.active_faults or result.running.finality_ms is None or result.consensus.reversals is not None:
+        yield Line(f"The chain stood still for up to {time_text(stalls.longest_ms)}{causes}{usual}.")
+    elif not (result.active_faults or causes) or not has_stall_line:
         return
     elif stalls.count:
         longest = longest_of(stalls.periods)
-        yield Line(f"The longest stall lasted {_seconds(longest.length_ns)}, {_since(result, longest.begin_ns)}.")
+        since = _since(result, longest.begin_ns)
+        yield Line(f"The longest stall lasted {_seconds(longest.length_ns)}, {since}{causes}.")
     elif stalls.notable_pause_s is not None:
         longest = Period.of_seconds(stalls.notable_pause_s)
         since = _since(result, longest.begin_ns)
         yield Line(f"The longest pause between commits was {_seconds(longest.length_ns)}, {since}.")
     elif not has_timeouts(result):
         yield Line("The faults did not interrupt the commits of new blocks.")
+
+
+def _list_untold_causes(result: Result) -> list[str]:
+    """Return the causes of the longest stall, without what `describe_timeouts` says in the same answer."""
+    stalls = stalls_of(result)
+    if not stalls.count:
+        return []
+    told = list_lasting_causes(result) if has_many_timeouts(result) else []
+    causes = list_causes(result, longest_of(stalls.periods), stalls.usual_ns, with_timeouts=False)
+    return [each for each in causes if each not in told]
 
 
 def describe_faults_of_miners(result: Result) -> Iterator[Line]:

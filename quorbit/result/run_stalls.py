@@ -4,30 +4,34 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import cache
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
 from quorbit.measure.block_log import NOT_YET
-from quorbit.measure.latency_windows import LatencyWindow
-from quorbit.measure.pauses import pauses_ns, without_lead_in
+from quorbit.measure.latency_windows import LatencyWindow, TransactionWaits
+from quorbit.measure.pauses import STALL_FACTOR, pauses_ns, without_lead_in
 from quorbit.measure.stalls import Period, RouteGap, StallEvidence, Stalls, find_stalls, list_pauses, longest_of
+from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, IntArray
 from quorbit.network.delivery.faults import Duplicate
 from quorbit.result.outcome import UNDECIDED
-from quorbit.scenario.shared_parameters import waits_for_transactions
+from quorbit.scenario.shared_parameters import parameters_by_group, waits_for_transactions
 
 if TYPE_CHECKING:
     from quorbit.result.model import FaultReport, Result
+    from quorbit.scenario import Scenario
 
 GapFinder = Callable[[Period, int], list[RouteGap]]
 """Returns the gaps in the routes during a pause, given the usual time of a block in ns."""
+LeaderFinder = Callable[[Period, int, Mapping[int, int]], list[int]]
+"""Returns the leaders without a route during a pause, given also when each view began that followed a timeout."""
 
 
 def stalls_of(result: Result) -> Stalls:
-    """Return a run's stalls. Those of 1.6.0 or earlier come from its tables, which do not have the routes."""
+    """Return a run's stalls. Those of 1.6.0 or earlier come from its tables, which lack routes and single waits."""
     if result.stalls is not None:
         return result.stalls
     # A migration would read the largest table whenever a run is opened.
@@ -35,29 +39,40 @@ def stalls_of(result: Result) -> Stalls:
     committed_ns = result.arrivals["committed_ns"].fill_null(NOT_YET).to_numpy().reshape(result.voters.shape)
     since_ns, until_ns = Period.of_seconds((result.engine.lead_in_s or 0.0, result.engine.virtual_s))
     found_ns = pauses_ns(committed_ns, honest[result.voters], result.consensus.finality_ms, until_ns, since_ns)
-    return measure_stalls(result, without_lead_in(found_ns, until_ns, since_ns), lambda pause, usual_ns: [])
+    return measure_stalls(result, without_lead_in(found_ns, until_ns, since_ns), lambda *_: [], lambda *_: [], None)
 
 
-def measure_stalls(result: Result, lengths_ns: IntArray, find_gaps: GapFinder) -> Stalls:
+def measure_stalls(
+    result: Result,
+    lengths_ns: IntArray,
+    find_gaps: GapFinder,
+    find_leaders: LeaderFinder,
+    waits: TransactionWaits | None,
+) -> Stalls:
     """Find the stalls among the pauses after the lead-in, whose lengths are given in order of time."""
     outcome, find_gaps = result.outcome, cache(find_gaps)
-    evidence = _collect_evidence(result, find_gaps)
+    timeouts_ns = _find_common_timeouts_ns(result)
+    evidence = _collect_evidence(result, find_gaps, timeouts_ns, waits)
     pauses = list_pauses(lengths_ns, round(result.engine.virtual_s * SECOND_NS))
     unfinished = pauses.pop() if outcome.ends_in_pause else None
     if unfinished and outcome.kind == UNDECIDED and outcome.at_s is None and not evidence.has_cause(unfinished, 0):
         unfinished = None  # the run was only too short for a first commit
     stalls = find_stalls(pauses, unfinished, evidence)
-    gaps = []
-    if stalls.unusual:
-        gaps += find_gaps(longest_of(stalls.finished), stalls.usual_ns)
+    gaps, leaders = [], []
+    if stalls.finished:
+        longest = longest_of(stalls.finished)
+        gaps += find_gaps(longest, stalls.usual_ns)
+        leaders = find_leaders(longest, stalls.usual_ns, timeouts_ns)
     if unfinished and not outcome.detail:
         # The search looks back by a block's time, but must not find a gap of the earlier stall again.
         known_ns = Period.of_seconds(gaps[-1].period_s).end_ns if gaps else 0
         gaps += find_gaps(unfinished, min(stalls.usual_ns, unfinished.begin_ns - known_ns))
-    return replace(stalls, route_gaps=gaps or None)
+    return replace(stalls, route_gaps=gaps or None, unrouted_leaders=leaders or None)
 
 
-def _collect_evidence(result: Result, find_gaps: GapFinder) -> StallEvidence:
+def _collect_evidence(
+    result: Result, find_gaps: GapFinder, timeouts_ns: Mapping[int, int], waits: TransactionWaits | None
+) -> StallEvidence:
     def has_cause(pause: Period, usual_ns: int) -> bool:
         since_ns = pause.begin_ns - usual_ns
         return bool(
@@ -68,28 +83,37 @@ def _collect_evidence(result: Result, find_gaps: GapFinder) -> StallEvidence:
             or find_gaps(pause, usual_ns)
         )
 
-    consensus, is_quiet = result.consensus, waits_for_transactions(result.scenario)
+    consensus = result.consensus
+    lacks_waits = waits is None and waits_for_transactions(result.scenario)
     return StallEvidence(
         finality_ms=result.running.finality_ms,
         mining_interval_ms=None if consensus.reversals is None else consensus.mining_interval_ms or 0.0,
-        transactions=[LatencyWindow(**each) for each in result.transactions.to_pylist()] if is_quiet else None,
+        transactions=[LatencyWindow(**each) for each in result.transactions.to_pylist()] if lacks_waits else None,
+        waits=waits,
+        ordinary_wait_ns=0 if waits is None else _ordinary_wait_ns(result.scenario),
         quorum_gaps=list_quorum_gaps(result),
-        timeouts_ns=_list_common_timeouts_ns(result),
+        timeouts_ns=sorted(timeouts_ns.values()),
         waits_for_contacts=result.network.storage is not None,
         has_cause=has_cause,
     )
 
 
-def _list_common_timeouts_ns(result: Result) -> list[int]:
-    """Return when views had timed out at most replicas. One that is cut off times out alone, and holds up nobody."""
+def _ordinary_wait_ns(scenario: Scenario) -> float:
+    """Return a quiet chain's block interval, or enough that a wait within Δ, as for a leader's poll, is not long."""
+    interval_ms: float = max(each.get("block_interval_ms", 0) for each in parameters_by_group(scenario))
+    return max(interval_ms, scenario.consensus.delta_ms / STALL_FACTOR) * MS
+
+
+def _find_common_timeouts_ns(result: Result) -> dict[int, int]:
+    """Return when most replicas had entered each view after a timeout. One that times out alone holds up nobody."""
     if not result.consensus.view_changes:
-        return []
+        return {}
     by_view = defaultdict(list)
     for each in result.events.select(["at_ns", "event", "view"]).to_pylist():
         if each["event"] == "view change":
             by_view[each["view"]].append(each["at_ns"])
     half = result.committee_size // 2
-    return sorted(times_ns[half] for times_ns in by_view.values() if len(times_ns) > half)
+    return {view: times_ns[half] for view, times_ns in by_view.items() if len(times_ns) > half}
 
 
 def list_quorum_gaps(result: Result) -> list[Period]:

@@ -20,8 +20,12 @@ def has_own_parameters(scenario: Scenario) -> bool:
 
 def waits_for_transactions(scenario: Scenario) -> bool:
     """Return True if some leader proposes an empty block only as a heartbeat. Finality then includes idle time."""
-    own = (scenario.consensus.parameters | (table.parameters or {}) for table in scenario.committee)
-    return not all(parameters.get("propose_empty", True) for parameters in own)
+    return not all(parameters.get("propose_empty", True) for parameters in parameters_by_group(scenario))
+
+
+def parameters_by_group(scenario: Scenario) -> list[dict[str, Any]]:
+    """Return the written parameters that apply to each host group."""
+    return [scenario.consensus.parameters | (table.parameters or {}) for table in scenario.committee]
 
 
 def keys_of_parameter(scenario: Scenario, name: str) -> list[str]:

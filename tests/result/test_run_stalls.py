@@ -22,6 +22,7 @@ from tests.report.test_answer import crash
 from tests.world.test_contact_plans import scenario_of
 
 ROUTES = "too few replicas had a route to each other"
+UNROUTED = "had no route to a quorum while leading"
 
 
 def run(away, windows_s=((0.5, 1.5),), n=4, protocol="pbft", consensus=None, **tables):
@@ -192,8 +193,9 @@ def test_the_idle_time_of_a_quiet_chain_is_no_stall_in_the_figure():
     quiet = {"delta_ms": 300, "parameters": {"propose_empty": False}}
     tables = {"duration_s": 20, "workload": {"transactions_per_s": 2}, "fault": [crash([3], 0)]}
     result = run([], protocol="raft", consensus=quiet, **tables)
-    assert result.consensus.longest_pause_ms > 4 * result.stalls.usual_ms
-    assert result.stalls.count == 0
+    older = stalls_of(replace(result, stalls=None))
+    assert result.consensus.longest_pause_ms > 4 * max(result.stalls.usual_ms, older.usual_ms)
+    assert result.stalls.count == older.count == 0
     assert not any("stall" in each for each in result.plot.blocks().axes[0].get_legend_handles_labels()[1])
 
 
@@ -223,3 +225,78 @@ def test_processors_that_mostly_idle_are_not_blamed():
     result = run([], duration_s=0.03, compute={"signatures": "modelled", "verify_us": 1000})
     assert result.compute.utilisation.p50 > 0 == result.consensus.committed_blocks
     assert "processor" not in answer(result).text
+
+
+def test_the_longest_of_usual_stalls_has_the_causes_that_no_other_line_gives():
+    crashed = answer(run([], n=5, protocol="hotstuff", fault=[crash([2], 0)], duration_s=6)).text
+    assert (crashed.count("replica 2 was down"), crashed.count("timed out")) == (1, 1)
+    paced = {"timeout_ms": 600, "parameters": {"block_interval_ms": 400}}
+    result = run([], consensus=paced, fault=[crash([0], 1)], duration_s=5)
+    assert not result.stalls.unusual
+    assert " on: replica 0 was down.\n- 1 view timed out" in answer(result).text
+    result = run([0], [(1, 3)], consensus=paced, duration_s=5)
+    assert not result.stalls.unusual
+    assert f" on: replica 0 {UNROUTED}.\n" in answer(result).text
+
+
+@pytest.mark.parametrize(("protocol", "leader"), [("pbft", 0), ("raft", 1), ("simplex", 2), ("jolteon", 3)])
+def test_a_leader_without_a_route_is_named(protocol, leader):
+    result = run([leader], protocol=protocol, duration_s=2)
+    assert result.stalls.unrouted_leaders == [leader]
+    assert f" on: replica {leader} {UNROUTED}" in answer(result).text
+
+
+@pytest.mark.parametrize(
+    ("away", "window_s", "fault"),
+    [
+        ([5], (0.5, 1.5), crash([0], 0.5)),
+        ([0], (0.5, 1.5), crash([0], 0.5, kind="partition")),
+        ([0], (0.75, 1.5), crash([0], 0.5, kind="slow", delay_ms=2000)),
+        ([0], (0.5, 1.5), crash([1, 2, 3, 4], 0.5, 1)),
+    ],
+    ids=["no leader", "cut off anyway", "too late", "no quorum anyway"],
+)
+def test_a_missing_route_that_did_not_cause_the_stall_is_not_named(away, window_s, fault):
+    result = run(away, [window_s], n=7, duration_s=2, fault=[fault])
+    assert result.stalls.finished
+    assert result.stalls.unrouted_leaders is None
+
+
+def test_a_leader_whose_route_returns_before_the_timeout_is_named():
+    result = run([1], protocol="raft", consensus={"timeout_ms": 2000})
+    assert answer(result).headline.endswith(f" on: replica 1 {UNROUTED}.")
+
+
+def run_quiet(folder, times_s, faults, protocol="raft", **parameters):
+    trace = folder / "trace.csv"
+    trace.write_text("\n".join(["time_s,bytes", *(f"{each},100" for each in times_s)]))
+    quiet = {"protocol": protocol, "delta_ms": 200, "parameters": {"propose_empty": False, **parameters}}
+    tables = {"client": [{"at": "lab/3", "to": "replica/3", "trace": str(trace)}], "fault": faults}
+    tables |= {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 20}}
+    return simulate(make_scenario(ZERO_LOAD | tables | {"duration_s": 14, "consensus": quiet, "workload": {}}))
+
+
+@pytest.mark.parametrize(("protocol", "leader"), [("raft", 1), ("pbft", 0)])
+@pytest.mark.parametrize("idle_since_s", [3, 7.8])
+def test_a_quiet_chain_stalls_from_when_a_transaction_waits(tmp_path, protocol, leader, idle_since_s):
+    result = run_quiet(tmp_path, [1, 2, idle_since_s, 8.5, 13], [crash([leader], 8)], protocol)
+    ((begin_s, _),) = result.stalls.periods_s
+    assert begin_s == pytest.approx(8.5, abs=0.03)
+    assert result.stalls.longest_ms == pytest.approx(result.consensus.transaction_latency_ms.max, abs=120)
+    assert f"replica {leader} was down" in answer(result).text
+
+
+@pytest.mark.parametrize(
+    ("fault", "count"),
+    [(crash([1], 3), 0), (crash([3], 7, 9), 0), (crash(range(4), 7, 10), 1)],
+    ids=["nobody waits for the election", "lost at one replica", "lost without a quorum"],
+)
+def test_a_fault_stalls_a_quiet_chain_only_if_it_holds_a_transaction_up(tmp_path, fault, count):
+    result = run_quiet(tmp_path, [1, 2, 8, 13.5], [fault])
+    assert result.stalls.count == answer(result).text.count("left no quorum for 3 s") == count
+
+
+def test_a_rare_wait_for_the_block_interval_is_no_stall(tmp_path):
+    result = run_quiet(tmp_path, [2, 4, 6, 8, 8.2, 13], [crash([2], 0)], block_interval_ms=1000)
+    assert result.consensus.transaction_latency_ms.max > 4 * result.consensus.transaction_latency_ms.p50
+    assert result.stalls.count == 0
