@@ -12,7 +12,14 @@ from quorbit.measure.stalls import Period, longest_of, total_ns
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.delivery.faults import Partition
 from quorbit.report.number_format import counted, format_percent, format_seconds, name_targets, named_replicas
-from quorbit.result.run_stalls import find_down, find_faults, find_timeouts_ns, list_quorum_gaps
+from quorbit.result.run_stalls import (
+    find_down,
+    find_faults,
+    find_harmful_faults,
+    find_stalling_faults,
+    find_timeouts_ns,
+    list_quorum_gaps,
+)
 from quorbit.scenario.fault_kinds import FAULTS
 
 if TYPE_CHECKING:
@@ -34,7 +41,12 @@ def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: 
         # The chain would have stalled without the faults too, except for those that take routes away.
         outages = [each for each in find_faults(result, *span) if FAULTS[each.kind].harms in ("places", "relays")]
         return [*(crashes if down else ()), *map(describe_fault, outages[:MOST_FAULTS]), *routes]
-    others = [*_describe_disturbances(result, *span), *_describe_unrouted_leaders(result, pause), *routes]
+    faults = find_stalling_faults(result, pause, span.begin_ns)
+    others = [
+        *_describe_disturbances(result, faults, span.begin_ns),
+        *_describe_unrouted_leaders(result, pause),
+        *routes,
+    ]
     returned_ns = down[-1].end_ns if down else pause.end_ns
     timeouts_ns = find_timeouts_ns(result, *pause) if with_timeouts else []
     later_ns = [at_ns for at_ns in timeouts_ns if at_ns > returned_ns]
@@ -65,7 +77,8 @@ def _describe_unrouted_leaders(result: Result, pause: Period) -> Iterator[str]:
 def list_lasting_causes(result: Result) -> list[str]:
     """Return a clause for each possible cause of timeouts throughout a run."""
     end_ns = round(result.engine.virtual_s * SECOND_NS)
-    causes = [*_describe_crashes(result, 0, end_ns), *_describe_disturbances(result, 0, end_ns)]
+    faults = find_harmful_faults(result, 0, end_ns)
+    causes = [*_describe_crashes(result, 0, end_ns), *_describe_disturbances(result, faults, 0)]
     if result.outcome.needed_timeout_ms is not None:
         causes.append("the timeout is too short")
     return causes
@@ -78,12 +91,12 @@ def join_causes(causes: Sequence[str]) -> str:
     return f": {', '.join(causes[:-1])}, and {causes[-1]}"
 
 
-def _describe_disturbances(result: Result, since_ns: int, end_ns: int) -> Iterator[str]:
-    """Name the faults between two times, other than crashes, and the network's own loss.
+def _describe_disturbances(result: Result, suspects: Sequence[FaultReport], since_ns: int) -> Iterator[str]:
+    """Name the faults other than crashes, and the network's own loss.
 
-    The fault that began nearest to the first time is the likeliest cause, and comes first.
+    The fault that began nearest to `since_ns` is the likeliest cause, and comes first.
     """
-    faults = [each for each in find_faults(result, since_ns, end_ns) if not FAULTS[each.kind].stops_nodes]
+    faults = [each for each in suspects if not FAULTS[each.kind].stops_nodes]
     faults.sort(key=lambda fault: _distance_s(fault, since_ns / SECOND_NS))
     yield from map(describe_fault, faults[:MOST_FAULTS])
     if unnamed := faults[MOST_FAULTS:]:

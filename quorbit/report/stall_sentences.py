@@ -11,6 +11,7 @@ from quorbit.diagnosis.timeout_advice import FEW_PER_BLOCK, FEW_VIEW_CHANGES
 from quorbit.measure.stalls import LONG_STALL_MS, NOTABLE_FACTOR, Period, longest_of, total_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS
+from quorbit.report.limit_sentences import named_limits
 from quorbit.report.line import Line
 from quorbit.report.number_format import counted, format_seconds, time_text
 from quorbit.report.stall_causes import (
@@ -22,8 +23,9 @@ from quorbit.report.stall_causes import (
 )
 from quorbit.report.time_sentences import describe_length
 from quorbit.result.outcome import SPLIT
-from quorbit.result.run_stalls import find_faults, stalls_of
+from quorbit.result.run_stalls import find_faults, find_stalling_faults, stalls_of
 from quorbit.result.stable_leader import replicas_with
+from quorbit.scenario.assumptions import limits
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.time_units import format_duration
 
@@ -43,7 +45,7 @@ def is_stalled_from_outside(result: Result) -> bool:
     stalls = stalls_of(result)
     longest = longest_of(stalls.finished)
     lacked_routes = stalls.route_gaps or stalls.unrouted_leaders
-    return bool(lacked_routes or find_faults(result, longest.begin_ns - stalls.usual_ns, longest.end_ns))
+    return bool(lacked_routes or find_stalling_faults(result, longest, longest.begin_ns - stalls.usual_ns))
 
 
 def _is_slowdown(pauses: Sequence[Period], median_pause_ms: float) -> bool:
@@ -136,7 +138,7 @@ def describe_pauses(result: Result) -> Iterator[Line]:
         longest = Period.of_seconds(stalls.notable_pause_s)
         since = _since(result, longest.begin_ns)
         yield Line(f"The longest pause between commits was {_seconds(longest.length_ns)}, {since}.")
-    elif not has_timeouts(result):
+    elif not has_timeouts(result) and limits.FAULTS not in named_limits(result):
         yield Line("The faults did not interrupt the commits of new blocks.")
 
 

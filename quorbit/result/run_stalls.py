@@ -6,7 +6,7 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from functools import cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
@@ -16,13 +16,16 @@ from quorbit.measure.pauses import STALL_FACTOR, pauses_ns, without_lead_in
 from quorbit.measure.stalls import Period, RouteGap, StallEvidence, Stalls, find_stalls, list_pauses, longest_of
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, IntArray
-from quorbit.network.delivery.faults import Duplicate
+from quorbit.network.delivery.faults import Duplicate, Slow
 from quorbit.result.outcome import UNDECIDED
 from quorbit.scenario.shared_parameters import parameters_by_group, waits_for_transactions
 
 if TYPE_CHECKING:
     from quorbit.result.model import FaultReport, Result
     from quorbit.scenario import Scenario
+
+NEGLIGIBLE_DELAY: Final = 0.02
+"""An added delay below this share of Δ and of a pause makes neither a timeout nor that pause, even over ten steps."""
 
 GapFinder = Callable[[Period, int], list[RouteGap]]
 """Returns the gaps in the routes during a pause, given the usual time of a block in ns."""
@@ -131,6 +134,23 @@ def find_faults(result: Result, since_ns: int, end_ns: int) -> list[FaultReport]
         if overlaps and fault.effect.count and fault.kind != Duplicate.name:
             found.append(fault)
     return found
+
+
+def find_harmful_faults(result: Result, since_ns: int, end_ns: int) -> list[FaultReport]:
+    """Return those of `find_faults` that are strong enough to hold a chain up between the two times."""
+    least_ms = NEGLIGIBLE_DELAY * min(result.scenario.consensus.delta_ms, (end_ns - since_ns) / MS)
+    written = zip(result.scenario.fault, result.faults, strict=False)
+    slight = [report for fault, report in written if fault.kind == Slow.name and fault.values["delay_ms"] < least_ms]
+    return [each for each in find_faults(result, since_ns, end_ns) if not any(each is other for other in slight)]
+
+
+def find_stalling_faults(result: Result, pause: Period, since_ns: int) -> list[FaultReport]:
+    """Return the harmful faults from `since_ns` to a pause's end; none if it had a timeout before any of them."""
+    stalled_ns = min(find_timeouts_ns(result, *pause), default=pause.end_ns)
+    # In a quiet chain, views may time out for lack of transactions.
+    if not waits_for_transactions(result.scenario) and not find_harmful_faults(result, since_ns, stalled_ns):
+        return []
+    return find_harmful_faults(result, since_ns, pause.end_ns)
 
 
 def find_down(result: Result, since_ns: int, end_ns: int) -> set[int]:

@@ -207,3 +207,55 @@ def test_delays_that_change_get_no_estimate(tmp_path):
         "compute": {"signatures": "modelled", "verify_us": 40_000},
     }
     assert "delays change" in simulate(make_scenario(tables, folder=tmp_path), cross_check=True).limit.skipped
+
+
+@slow
+@pytest.mark.parametrize("window_s", ["[25]", "[0,35]"])
+def test_a_fault_that_covers_most_of_the_time_but_few_blocks_is_no_limit(window_s):
+    fault = f'fault=[{{kind="slow",target="all",delay_ms=110,window_s={window_s}}}]'
+    assert_named("processors", "duration_s=60", "workload.block_bytes=1000", "compute.verify_us=60000", fault)
+
+
+@slow
+def test_a_repeating_fault_that_most_blocks_meet_is_the_limit():
+    fault = 'fault=[{kind="slow",target="all",delay_ms=200,window_s=[0,9],every_s=10}]'
+    settings = ("duration_s=60", "workload.block_bytes=1000", fault)
+    assert_named("faults", *settings)
+    assert "did not interrupt" not in answer(checked(*settings)).text
+
+
+@slow
+@pytest.mark.parametrize(
+    ("protocol", "fault"),
+    [
+        ("pbft", 'kind="slow",delay_ms=1'),
+        ("simplex", 'kind="slow",delay_ms=30'),
+        ("simplex", 'kind="partition",window_s=[20,22]'),
+    ],
+)
+def test_a_harmless_fault_is_not_blamed_for_an_overload(protocol, fault):
+    settings = (*OVERLOAD, f"consensus.protocol={protocol}", f'fault=[{{target="replica/1",{fault}}}]')
+    assert_named("uplinks", *settings)
+    assert "replica 1" not in answer(checked(*settings)).text
+
+
+@slow
+@pytest.mark.parametrize("begin_s", [5, 45])
+def test_a_limit_is_not_blamed_for_a_stop_by_a_fault(begin_s):
+    fault = f'fault=[{{kind="slow",target="all",delay_ms=90000,window_s=[{begin_s}]}}]'
+    result = checked("duration_s=88", *CASES["uplinks"], fault)
+    assert not result.limit.names
+    assert 'the fault "slow"' in answer(result).text
+
+
+@slow
+def test_the_limit_follows_the_timeouts_that_it_explains():
+    found = answer(checked(*OVERLOAD, "consensus.protocol=hotstuff"))
+    assert "views timed out" in found.headline
+    assert found.details[0].startswith("The limit is the hosts' uplinks")
+
+
+@slow
+def test_the_reruns_begin_with_the_leader_that_an_early_crash_brought():
+    fault = 'fault=[{kind="crash",target="replica/0",window_s=[2,8]}]'
+    assert_named("uplinks", "duration_s=60", LARGE, "committee.0.uplink_mbps=[1000,4,4,4]", TUNED, fault)

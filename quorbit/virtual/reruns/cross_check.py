@@ -44,7 +44,7 @@ from quorbit.virtual.reruns.cross_check_plan import (
     restarts_often,
     spent_events,
 )
-from quorbit.virtual.reruns.first_blocks import FirstBlocks, block_times_ns, held_steady, rerun_blocks
+from quorbit.virtual.reruns.first_blocks import FirstBlocks, block_times_ns, find_long_faults, held_steady, rerun_blocks
 from quorbit.virtual.reruns.limit_search import search_limit
 from quorbit.virtual.reruns.sample_blocks import sample_stale_rates
 from quorbit.world.build import World, build_world
@@ -296,7 +296,8 @@ class _Reruns:
         """Apply the shortcuts, and give the scenario enough time for its blocks."""
         plan = self._plan
         block_s = 3 / blocks_per_s(plan.numbers) + SLOWEST * plan.numbers[plan.block_metric] / 1e3 / plan.width
-        return held_steady(scenario, min(plan.blocks * block_s, MAX_TIME_S), run_s=self._scenario.duration_s)
+        lasting = find_long_faults(scenario, self._scenario.duration_s)
+        return held_steady(scenario, min(plan.blocks * block_s, MAX_TIME_S), lasting)
 
     def _longer_duration(self, other: _Sample) -> Iterator[str]:
         """Yield a setting if a slower chain would make so few blocks that its first ones decide the median."""

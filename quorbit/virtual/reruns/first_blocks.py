@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from math import ceil, inf
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -61,31 +61,34 @@ def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: 
     return FirstBlocks(machine, run_events(machine, None, is_over, HANDLER_TIMEOUT_S, None, EVENTS_PER_CHECK))
 
 
-def held_steady(scenario: Scenario, duration_s: float, *, run_s: float) -> Scenario:
+def held_steady(scenario: Scenario, duration_s: float, lasting: Collection[int]) -> Scenario:
     """Return a scenario of `duration_s` whose satellites stand still, and whose faults neither begin nor end.
 
-    Only faults that repeat, or that cover most of the first `run_s`, are active.
+    Only faults that repeat, or whose numbers are in `lasting`, are active.
     """
     still = {"update_interval_s": inf, "reconfiguration_interval_s": inf}
+    faults = (_steady(fault, duration_s, is_lasting=number in lasting) for number, fault in enumerate(scenario.fault))
     return scenario.model_copy(
         update={
             "duration_s": duration_s,
             "duration_blocks": None,
             "network": scenario.network.model_copy(update=still),
-            "fault": tuple(_steady(fault, duration_s, run_s) for fault in scenario.fault),
+            "fault": tuple(faults),
         }
     )
 
 
-def _steady(fault: Fault, duration_s: float, run_s: float) -> Fault:
+def _steady(fault: Fault, duration_s: float, *, is_lasting: bool) -> Fault:
     """Move a fault to the start of the rerun, or behind its end. It keeps its number, which seeds its draws."""
     if fault.every_s is not None:
         return fault
-    return fault.model_copy(update={"window_s": (0.0,) if covers_most(fault, run_s) else (2 * duration_s,)})
+    return fault.model_copy(update={"window_s": (0.0,) if is_lasting else (2 * duration_s,)})
 
 
-def covers_most(fault: Fault, run_s: float) -> bool:
-    return min(fault.end_s or run_s, run_s) - fault.begin_s > run_s / 2
+def find_long_faults(scenario: Scenario, run_s: float) -> list[int]:
+    """Return the numbers of the faults whose window covers most of the first `run_s`."""
+    lengths_s = (min(fault.end_s or run_s, run_s) - fault.begin_s for fault in scenario.fault)
+    return [number for number, length_s in enumerate(lengths_s) if length_s > run_s / 2]
 
 
 def block_times_ns(block_log: BlockLog, metric: str) -> FloatArray:

@@ -18,7 +18,7 @@ from quorbit.scenario.assumptions.limits import Changes, with_changes
 from quorbit.scenario.merge.origin import FIRST_LEADER
 from quorbit.virtual.reruns.cross_check_plan import OVERRUN, SHORT_EVENTS, block_metric_of, estimate_costs, spent_events
 from quorbit.virtual.reruns.first_blocks import block_times_ns, held_steady, rerun_blocks
-from quorbit.virtual.reruns.limit_suspects import blocks_in_series
+from quorbit.virtual.reruns.limit_suspects import blocks_in_series, find_lasting_faults
 from quorbit.world.build import World, build_world
 from quorbit.world.run_settings import protocol_parameters
 
@@ -57,6 +57,7 @@ class LiftedReruns:
         """Choose the length with which `count` reruns fit into the budget. `forced` lets them exceed it."""
         self._result, self._forks = result, protocol.facts.forks
         self._world: World | None = None
+        self.lasting_faults = find_lasting_faults(result)
         self.metric = block_metric_of(result.scenario)
         self._costs = costs = estimate_costs(result.scenario, numbers, suspect=True)
         budget = max(FEW_SECONDS, self._cost_of_run())
@@ -90,7 +91,7 @@ class LiftedReruns:
         if not self.can_afford(1):
             raise OverBudgetError
         run_s = self._result.engine.virtual_s
-        scenario = held_steady(with_changes(self._result.scenario, self._start | changes), run_s, run_s=run_s)
+        scenario = held_steady(with_changes(self._result.scenario, self._start | changes), run_s, self.lasting_faults)
         self._world = build_world(scenario, before=self._world, to_run=False, warn=False)
         with redirect_stdout(StringIO()):  # the run itself has shown what a protocol prints
             run = rerun_blocks(self._world, self._is_over, self._events_left)
@@ -123,7 +124,12 @@ def _turns_before_typical(result: Result, blocks: int) -> int:
         return 0
     final = result.blocks.filter(result.blocks["finality_ns"].is_valid())
     ratios = final["finality_ns"].to_numpy() / MS / result.running.finality_ms.p50
-    for first in range(0, len(ratios) - blocks + 1, blocks // 2):
-        if not is_notable(np.median(ratios[first + blocks // 2 : first + blocks])):
-            return int(np.count_nonzero(np.diff(final["proposer"].to_numpy()[: first + 1])))
-    return 0
+    half = blocks // 2
+
+    def is_usual(first: int, end: int) -> bool:
+        return not is_notable(np.median(ratios[first:end]))
+
+    firsts = [first for first in range(0, len(ratios) - blocks + 1, half) if is_usual(first + half, first + blocks)]
+    # Only the second half is measured. But if the first differs, its leader may have gone with a passing fault.
+    first = min(firsts, key=lambda first: not is_usual(first, first + half), default=0)
+    return int(np.count_nonzero(np.diff(final["proposer"].to_numpy()[: first + 1])))

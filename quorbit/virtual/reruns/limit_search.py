@@ -11,8 +11,12 @@ import numpy as np
 from quorbit.diagnosis.cross_check import FINALITY, NOTABLE_RATIO
 from quorbit.diagnosis.limit_search import LimitSearch
 from quorbit.diagnosis.run_length import ENOUGH_BLOCKS
+from quorbit.diagnosis.timeout_advice import DROPS_OF_FAULTS
 from quorbit.measure.result_structs import flat_numbers
+from quorbit.measure.stalls import Period
 from quorbit.result.median_bound import median_bound_ms
+from quorbit.result.outcome import STOPPED
+from quorbit.result.run_stalls import find_harmful_faults, find_stalling_faults
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions.limits import PACING, Changes, as_settings
 from quorbit.scenario.checks.protocol import load_scenario_protocol
@@ -61,13 +65,15 @@ def search_limit(result: Result, *, forced: bool) -> LimitSearch | None:
 
 
 def _time_to_explain_ms(result: Result, median_ms: float | None) -> float | None:
-    """Return the run's median time, or inf if its blocks became too slow for the timeouts, so that it stopped."""
+    """Return the run's median time, or inf if it stopped and its blocks may have been too slow for the timeouts."""
     violation, outcome = result.safety.first_violation, result.outcome
     if violation is not None and violation.at_s is not None:
         return None
     if not outcome.is_interrupted and median_ms is not None:
         return median_ms
-    return inf if outcome.needed_timeout_ms and not result.active_faults else None
+    if result.active_faults:  # they can hide that the timeouts are too short
+        return inf if outcome.kind == STOPPED and not outcome.detail else None
+    return inf if outcome.needed_timeout_ms else None
 
 
 class _Search:
@@ -101,7 +107,7 @@ class _Search:
             raise OverBudgetError
         own_ms = self._try(())
         # A growing queue also sets the later blocks apart, but it ends with the limit.
-        has_queue = self._tried[()].grows and not _is_disturbed(self._result)
+        has_queue = self._tried[()].grows and not _is_disturbed(self._result, self._reruns.lasting_faults)
         if not (has_queue or is_typical(own_ms, self._time_ms)):
             return "the first blocks are not typical of the run"
         for name in self._lifts:
@@ -130,7 +136,7 @@ class _Search:
         if lifted.finished < max(1, own.finished):  # the few that finished may be the fastest
             return False
         return (
-            NOTABLE_RATIO * lifted.median_ms < own.median_ms
+            NOTABLE_RATIO * lifted.median_ms < min(own.median_ms, self._time_ms)
             and NOTABLE_RATIO * self._estimate_ms(names) < self._time_ms
         )
 
@@ -146,10 +152,17 @@ class _Search:
         return float(lifted_ms * difference ** (lifted_ms / own_ms))
 
 
-def _is_disturbed(result: Result) -> bool:
+def _is_disturbed(result: Result, lasting_faults: Sequence[int]) -> bool:
     """Return True if something that the reruns leave out may have slowed the run's blocks."""
-    lost_routes = result.network.drops.keys() - {"loss", "buffer_full"}
-    return bool(result.active_faults or lost_routes)
+    if result.network.drops.keys() - {"loss", "buffer_full", *DROPS_OF_FAULTS}:
+        return True
+    last = Period.of_seconds((result.outcome.at_s or 0.0, result.engine.virtual_s))
+    if result.outcome.is_interrupted:
+        faults = find_stalling_faults(result, last, since_ns=0)
+    else:
+        faults = find_harmful_faults(result, 0, last.end_ns)
+    repeated = [result.faults[number] for number in lasting_faults]
+    return any(each not in repeated for each in faults)
 
 
 def _settings_for(scenario: Scenario, names: Sequence[str], changes: Changes) -> list[str]:

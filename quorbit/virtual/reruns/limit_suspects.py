@@ -6,13 +6,16 @@ from collections.abc import Mapping
 from math import inf
 from typing import TYPE_CHECKING, Final
 
+import numpy as np
+
 from quorbit.measure.lead_in import counted_s
+from quorbit.network.arrays import SECOND_NS
 from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario.assumptions import limits
 from quorbit.scenario.assumptions.alternatives import has_connections
 from quorbit.scenario.assumptions.limits import Changes, find_lifts, list_values
-from quorbit.virtual.reruns.first_blocks import covers_most
+from quorbit.virtual.reruns.first_blocks import find_long_faults
 from quorbit.world.run_settings import scenario_pace
 
 if TYPE_CHECKING:
@@ -47,17 +50,38 @@ def rank_limits(
 ) -> dict[str, Changes]:
     """Return the limits that are worth a rerun, the likeliest first, for a run whose blocks took `time_ms`."""
     lifts = list_limits(result.scenario, protocol)
-    if faults := _lift_lasting_faults(result):
+    # The answer of a chain that stopped names its faults anyway.
+    if not result.outcome.is_interrupted and (faults := _lift_lasting_faults(result)):
         lifts[limits.FAULTS.name] = faults
     suspicions = _suspicions(result, protocol, lifts, numbers, time_ms / 1e3)
     ranked = sorted(lifts, key=lambda name: -suspicions[name])
     return {name: lifts[name] for name in ranked if suspicions[name] >= NEGLIGIBLE}
 
 
+def find_lasting_faults(result: Result) -> list[int]:
+    """Return the numbers of the faults that most final blocks met or, if the chain stopped, that cover most of the run.
+
+    A median counts blocks, of which a slow period has fewer than its share of the time.
+    """
+    run_s = result.engine.virtual_s
+    final = result.blocks.filter(result.blocks["finality_ns"].is_valid())
+    if result.outcome.is_interrupted or not len(final):
+        return find_long_faults(result.scenario, run_s)
+    proposed_s = np.sort(final["proposed_ns"].to_numpy()) / SECOND_NS
+    lasting = []
+    for number, fault in enumerate(result.scenario.fault):
+        periods_s = result.faults[number].times_s(inf) if fault.every_s else [(fault.begin_s, fault.end_s or inf)]
+        met = np.diff(np.searchsorted(proposed_s, periods_s)).sum()
+        if 2 * met > len(final):
+            lasting.append(number)
+    return lasting
+
+
 def _lift_lasting_faults(result: Result) -> Changes:
     changes: Changes = {}
-    for number, fault in enumerate(result.scenario.fault):
-        if fault.kind in NETWORK_FAULTS and not fault.idle and covers_most(fault, result.engine.virtual_s):
+    for number in find_lasting_faults(result):
+        fault = result.scenario.fault[number]
+        if fault.kind in NETWORK_FAULTS and not fault.idle:
             changes |= {("fault", number, "count"): 0, ("fault", number, "share"): None}
     return changes
 
