@@ -13,7 +13,16 @@ from msgspec.structs import replace
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.latency_windows import LatencyWindow, TransactionWaits
 from quorbit.measure.pauses import STALL_FACTOR, pauses_ns, without_lead_in
-from quorbit.measure.stalls import Period, RouteGap, StallEvidence, Stalls, find_stalls, list_pauses, longest_of
+from quorbit.measure.stalls import (
+    Period,
+    RouteGap,
+    StallEvidence,
+    Stalls,
+    find_stalls,
+    list_pauses,
+    longest_of,
+    total_ns,
+)
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, IntArray
 from quorbit.network.delivery.faults import Duplicate, Slow
@@ -26,6 +35,8 @@ if TYPE_CHECKING:
 
 NEGLIGIBLE_DELAY: Final = 0.02
 """An added delay below this share of Δ and of a pause makes neither a timeout nor that pause, even over ten steps."""
+BRIEF_SHARE: Final = 0.25
+"""Faults that cover less of a pause do not explain it, even with timers that back off for as long again."""
 
 GapFinder = Callable[[Period, int], list[RouteGap]]
 """Returns the gaps in the routes during a pause, given the usual time of a block in ns."""
@@ -141,16 +152,20 @@ def find_harmful_faults(result: Result, since_ns: int, end_ns: int) -> list[Faul
     least_ms = NEGLIGIBLE_DELAY * min(result.scenario.consensus.delta_ms, (end_ns - since_ns) / MS)
     written = zip(result.scenario.fault, result.faults, strict=False)
     slight = [report for fault, report in written if fault.kind == Slow.name and fault.values["delay_ms"] < least_ms]
+    if result.limit is not None:
+        slight += [result.faults[number] for number in result.limit.harmless_faults]
     return [each for each in find_faults(result, since_ns, end_ns) if not any(each is other for other in slight)]
 
 
 def find_stalling_faults(result: Result, pause: Period, since_ns: int) -> list[FaultReport]:
-    """Return the harmful faults from `since_ns` to a pause's end; none if it had a timeout before any of them."""
+    """Return the harmful faults from `since_ns` to a pause's end, unless they were brief and came after a timeout."""
+    faults = find_harmful_faults(result, since_ns, pause.end_ns)
     stalled_ns = min(find_timeouts_ns(result, *pause), default=pause.end_ns)
     # In a quiet chain, views may time out for lack of transactions.
-    if not waits_for_transactions(result.scenario) and not find_harmful_faults(result, since_ns, stalled_ns):
-        return []
-    return find_harmful_faults(result, since_ns, pause.end_ns)
+    if waits_for_transactions(result.scenario) or find_harmful_faults(result, since_ns, stalled_ns):
+        return faults
+    periods = [Period.of_seconds(each) for fault in faults for each in fault.times_s(result.engine.virtual_s)]
+    return faults if total_ns(pause.clip(periods)) > BRIEF_SHARE * pause.length_ns else []
 
 
 def find_down(result: Result, since_ns: int, end_ns: int) -> set[int]:

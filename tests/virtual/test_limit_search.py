@@ -218,7 +218,7 @@ def test_a_fault_that_covers_most_of_the_time_but_few_blocks_is_no_limit(window_
 
 @slow
 def test_a_repeating_fault_that_most_blocks_meet_is_the_limit():
-    fault = 'fault=[{kind="slow",target="all",delay_ms=200,window_s=[0,9],every_s=10}]'
+    fault = 'fault=[{kind="slow",target="all",delay_ms=200,window_s=[8,17.8],every_s=10}]'
     settings = ("duration_s=60", "workload.block_bytes=1000", fault)
     assert_named("faults", *settings)
     assert "did not interrupt" not in answer(checked(*settings)).text
@@ -229,6 +229,7 @@ def test_a_repeating_fault_that_most_blocks_meet_is_the_limit():
     ("protocol", "fault"),
     [
         ("pbft", 'kind="slow",delay_ms=1'),
+        ("pbft", 'kind="loss",rate=0.01,window_s=[1,3]'),
         ("simplex", 'kind="slow",delay_ms=30'),
         ("simplex", 'kind="partition",window_s=[20,22]'),
     ],
@@ -259,3 +260,21 @@ def test_the_limit_follows_the_timeouts_that_it_explains():
 def test_the_reruns_begin_with_the_leader_that_an_early_crash_brought():
     fault = 'fault=[{kind="crash",target="replica/0",window_s=[2,8]}]'
     assert_named("uplinks", "duration_s=60", LARGE, "committee.0.uplink_mbps=[1000,4,4,4]", TUNED, fault)
+
+
+@slow
+def test_a_harmless_fault_does_not_hide_the_limit_of_an_undecided_run():
+    fault = 'fault=[{kind="slow",target="replica/1",delay_ms=1}]'
+    settings = (*OVERLOAD, "consensus.protocol=simplex", "duration_s=8", fault)
+    assert checked(*settings).outcome.kind == "undecided"
+    assert_named("uplinks", *settings)
+
+
+@slow
+@pytest.mark.parametrize(("end_s", "is_named"), [(3.6, False), (60, True)])
+def test_a_fault_that_begins_within_a_stall_is_named_if_it_prolongs_it(end_s, is_named):
+    cities = 'ground_stations=["Paris","Chicago","Singapore","Madrid","Mumbai","Toronto","Seoul"]'
+    uplinks = "committee.0.uplink_mbps=[500,500,500,2,2,500,500]"
+    fault = f'fault=[{{kind="partition",target=["replica/0","replica/1","replica/2"],window_s=[3.5,{end_s}]}}]'
+    result = checked("duration_s=90", "consensus.protocol=simplex", cities, uplinks, LARGE, TUNED, fault)
+    assert ("a partition" in answer(result).text) == is_named

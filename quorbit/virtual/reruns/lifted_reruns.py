@@ -46,6 +46,8 @@ class LiftedBlocks(NamedTuple):
     median_ms: float
     grows: bool
     """True if the blocks became notably slower, or some never finished."""
+    timeouts: int
+    """The number of views that timed out."""
 
 
 class LiftedReruns:
@@ -73,6 +75,9 @@ class LiftedReruns:
         has_one_proposer = not (self._forks or isinstance(protocol.facts.shape, Dag))
         turns = _turns_before_typical(result, self.blocks) if has_one_proposer else 0
         self._start: Changes = {FIRST_LEADER: result.scenario.consensus.first_leader + turns}
+        for number in self.lasting_faults:
+            fault = result.scenario.fault[number]  # `held_steady` does not move one that repeats
+            self._start["fault", number, "window_s"] = tuple(at_s - fault.begin_s for at_s in fault.window_s)
         self._proposals = width * (rounds + later)
         self.cost_of_each = costs.start + min(self._proposals, len(result.blocks)) * costs.own_block
 
@@ -100,13 +105,14 @@ class LiftedReruns:
         if self._events_left < 0:
             raise OverBudgetError
         times_ns = block_times_ns(run.block_log, self.metric)[: self.blocks]
+        timeouts = len(run.block_log.view_changes_ns)
         if not len(times_ns):
-            return LiftedBlocks(0, inf, grows=True)
+            return LiftedBlocks(0, inf, grows=True, timeouts=timeouts)
         earlier_ns, later_ns = np.split(times_ns, [len(times_ns) // 2])
         grows = len(times_ns) < self.blocks or np.median(later_ns) > NOTABLE_RATIO * np.median(earlier_ns)
         # The first blocks of a BFT chain have no load yet, and meet idle links and processors.
         median_ns = np.median(times_ns if self._forks else later_ns)
-        return LiftedBlocks(len(times_ns), float(median_ns) / MS, bool(grows))
+        return LiftedBlocks(len(times_ns), float(median_ns) / MS, bool(grows), timeouts)
 
     def _is_over(self, block_log: BlockLog) -> bool:
         proposed = len(block_log.blocks)

@@ -15,7 +15,6 @@ from quorbit.diagnosis.timeout_advice import DROPS_OF_FAULTS
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.measure.stalls import Period
 from quorbit.result.median_bound import median_bound_ms
-from quorbit.result.outcome import STOPPED
 from quorbit.result.run_stalls import find_harmful_faults, find_stalling_faults
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions.limits import PACING, Changes, as_settings
@@ -71,9 +70,10 @@ def _time_to_explain_ms(result: Result, median_ms: float | None) -> float | None
         return None
     if not outcome.is_interrupted and median_ms is not None:
         return median_ms
-    if result.active_faults:  # they can hide that the timeouts are too short
-        return inf if outcome.kind == STOPPED and not outcome.detail else None
-    return inf if outcome.needed_timeout_ms else None
+    if result.active_faults and outcome.detail:
+        return None
+    may_hide_late_blocks = result.active_faults and outcome.ends_in_pause and result.consensus.view_changes
+    return inf if outcome.needed_timeout_ms or may_hide_late_blocks else None
 
 
 class _Search:
@@ -98,6 +98,7 @@ class _Search:
             estimate_ms=round(self._estimate_ms(names), 3) if names else None,
             settings=_settings_for(self._result.scenario, names, self._changes(names)) if names else (),
             tried_ms={name: round(time_ms, 3) for name, time_ms in tried_ms.items()},
+            harmless_faults=self._find_harmless_faults(),
             skipped=skipped,
         )
 
@@ -107,7 +108,8 @@ class _Search:
             raise OverBudgetError
         own_ms = self._try(())
         # A growing queue also sets the later blocks apart, but it ends with the limit.
-        has_queue = self._tried[()].grows and not _is_disturbed(self._result, self._reruns.lasting_faults)
+        known = [*self._reruns.lasting_faults, *self._find_harmless_faults()]
+        has_queue = self._tried[()].grows and not _is_disturbed(self._result, known)
         if not (has_queue or is_typical(own_ms, self._time_ms)):
             return "the first blocks are not typical of the run"
         for name in self._lifts:
@@ -117,6 +119,16 @@ class _Search:
             ranked = sorted(self._lifts, key=lambda name: self._tried[name,].median_ms)
             self._try(tuple(ranked[:2]))
         return None
+
+    def _find_harmless_faults(self) -> list[int]:
+        """Return the numbers of the faults that the reruns leave out, if the chain does no better without them."""
+        own, run = self._tried.get(()), self._result.consensus
+        if own is None or not 0 < run.view_changes <= own.timeouts:
+            return []
+        if not own.finished <= run.committed_blocks < self._reruns.blocks:  # a rerun ends once it has its blocks
+            return []
+        single = (number for number, fault in enumerate(self._result.scenario.fault) if fault.every_s is None)
+        return [number for number in single if number not in self._reruns.lasting_faults]
 
     def _try(self, names: tuple[str, ...]) -> float:
         self._tried[names] = self._reruns.measure(self._changes(names))
@@ -152,8 +164,8 @@ class _Search:
         return float(lifted_ms * difference ** (lifted_ms / own_ms))
 
 
-def _is_disturbed(result: Result, lasting_faults: Sequence[int]) -> bool:
-    """Return True if something that the reruns leave out may have slowed the run's blocks."""
+def _is_disturbed(result: Result, known_faults: Sequence[int]) -> bool:
+    """Return True if missing routes, or faults other than the known ones, may have slowed the run's blocks."""
     if result.network.drops.keys() - {"loss", "buffer_full", *DROPS_OF_FAULTS}:
         return True
     last = Period.of_seconds((result.outcome.at_s or 0.0, result.engine.virtual_s))
@@ -161,8 +173,8 @@ def _is_disturbed(result: Result, lasting_faults: Sequence[int]) -> bool:
         faults = find_stalling_faults(result, last, since_ns=0)
     else:
         faults = find_harmful_faults(result, 0, last.end_ns)
-    repeated = [result.faults[number] for number in lasting_faults]
-    return any(each not in repeated for each in faults)
+    known = [result.faults[number] for number in known_faults]
+    return any(each not in known for each in faults)
 
 
 def _settings_for(scenario: Scenario, names: Sequence[str], changes: Changes) -> list[str]:
