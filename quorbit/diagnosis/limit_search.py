@@ -25,6 +25,6 @@ class LimitSearch(ReportPart, frozen=True, kw_only=True):
     """The median time of the blocks without each limit that was tried, and under `none` with all limits."""
     harmless_faults: Sequence[int] = ()
     """Numbers of the faults without which the chain broke down all the same: as many views timed out, and no more
-    blocks became final. The answer does not blame them for a stall."""
+    blocks became final. Of these, the answer names only crashes for a stall."""
     skipped: str | None = None
     """Reason why the search was left out or cut short; only if it was."""
