@@ -179,7 +179,7 @@ def test_a_partition_is_not_an_ordinary_fork_rate():
     study = study_of(["shell.0.isl=plus_grid,none"], (100, 900), numbers, lambda _: {"mined": True})
     assert [(each.kind, each.variants) for each in study.caveats] == [("partitioned", ["none"])]
     assert study.verdict.startswith("With no ISLs, the network is partitioned")
-    assert words_of(study) == {}
+    assert words_of(study) == {("none", "plus_grid"): "higher"}
 
 
 def test_marks_of_points_that_coincide_are_drawn_once():

@@ -170,7 +170,7 @@ def test_the_verdict_on_blocks_says_where_transactions_are_final_sooner() -> Non
     }
     text = verdict("consensus.finality_ms.p50", runs)
     assert '"steady" is slower than "rare"' in text
-    assert 'However, mean transaction latency is lower with "steady" than with "rare": 241.5 against 2,001.5 ms' in text
+    assert 'Mean transaction latency is lower with "steady" than with "rare": 241.5 against 2,001.5 ms' in text
     runs["rare"] = [run(100 + i, 250 + i) for i in range(4)]
     assert "transaction latency" not in verdict("consensus.finality_ms.p50", runs)
 

@@ -40,10 +40,11 @@ def test_a_clustered_variant_is_not_ranked():
     assert "4 in a slot" in study.describe_warnings()[0]
 
 
-def test_nothing_is_ranked_or_said_to_be_varied_if_all_are_clustered():
+def test_variants_that_are_all_clustered_are_compared_with_the_footnote():
     study = study_of("consensus.protocol=raft,pbft", (95, 200), ([CLUSTERED], [CLUSTERED]))
-    assert "ahead" not in study.verdict
-    assert all(point.unranked for point in study.variants)
+    assert words_of(study) == {("pbft", "raft"): "higher"}
+    assert not any(point.unranked for point in study.variants)
+    assert study.footnotes() == ["† The placement is clustered; stratify."]
     assert study.scope.endswith("that vary the start time.")
 
 

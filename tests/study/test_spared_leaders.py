@@ -29,11 +29,11 @@ def compared(hits, targets=("11111", "11111")):
         for number, hit in enumerate(some)
     ]
     findings = analyse(rows, STALL, ("start",), None)
-    assert all(bool(point.unranked) != bool(findings.contrasts) for point in findings.variants)
+    assert any(point.unranked for point in findings.variants) != bool(findings.contrasts)
     return words_of(findings), [each for each in findings.caveats if each.kind == SPARED_LEADER]
 
 
-@pytest.mark.parametrize("hits", [("HHHHH", "SSSSS"), ("SSSSS", "HHHHH"), ("HHHHH", "HHHHS"), ("HHHHS", "SSSHS")])
+@pytest.mark.parametrize("hits", [("HHHHH", "SSSSS"), ("HHHHH", "HHHHS"), ("HHHHS", "SSSHS")])
 def test_no_variant_is_ahead_if_their_leaders_fared_differently(hits):
     words, (caveat,) = compared(hits)
     assert words == {}
@@ -48,6 +48,11 @@ def test_variants_that_fared_alike_are_ranked(hits):
     words, caveats = compared(hits)
     assert words == {("a", "b"): "higher"}
     assert not caveats
+
+
+def test_a_variant_that_is_worse_although_its_leader_was_spared_is_compared():
+    words, (_,) = compared(("SSSSS", "HHHHH"))
+    assert words == {("a", "b"): "higher"}
 
 
 def test_a_rare_hit_gets_a_note_but_leaves_the_ranking():
@@ -120,7 +125,7 @@ def test_raft_and_pbft_are_compared_only_if_both_lose_their_leader(tmp_path, mon
         return " ".join(capsys.readouterr().out.split())
 
     numbered = printed("--over", "chance")
-    assert "The effect of the protocol is unknown" in numbered
+    assert "The effect of the protocol on longest pause is unknown" in numbered
     assert "had the lead in 3 of 3 runs with Raft, but in 0 of 3 runs with PBFT" in numbered
     by_role = printed("--set", "fault.0.target=leader", "--metric", "consensus.view_changes", "--over", "chance")
     assert "not compared" not in by_role

@@ -65,7 +65,7 @@ def test_older_rows_and_a_named_pause_are_judged_by_the_pause_under_that_name():
     assert judge(rows, PAUSE).judged is None
     del rows[0].numbers[STALL]
     study = judge(rows).for_people()
-    assert "longest pause is higher" in study.answer
+    assert "Longest pause is higher" in study.answer
     assert "Longest pause (ms)" in make_tables(study)[0].header
     assert [each.metric for each in study.drawn.values()] == [FINALITY, PAUSE]
 
@@ -128,7 +128,7 @@ def test_tables_say_that_their_means_are_geometric():
 def test_a_chain_without_a_quorum_for_half_of_its_run_is_told_and_drawn(tmp_path):
     (tmp_path / "stall.toml").write_text(SCENARIO)
     study = run_study(tmp_path / "stall.toml", vary={"fault.0.count": [0, 2]}, repeat=3, out=tmp_path / "out")
-    assert "longest stall is higher with 2 faulty replicas" in study.answer
+    assert "Longest stall is higher with 2 faulty replicas" in study.answer
     assert [axes.get_ylabel() for axes in study.plot().axes] == ["Median finality (ms)", "Longest stall (ms)"]
     assert study.table()["metric"].to_pylist() == [FINALITY] * 2
 

@@ -161,8 +161,8 @@ def compared(slower: float = 1.0) -> Findings:
 def test_the_verdict_in_words() -> None:
     assert compared().sentences == [
         'With "even", no value in 1 of 3 repetitions (nothing was committed).',
-        'With "even", the result is left out of the comparisons, because such trouble can make it look too good.',
         '"slow" is slower than "fast": 210 against 105 ms, a factor of 2.00 (95 % interval 1.95 to 2.05).',
+        'With "even", median finality is left out of a comparison, because the trouble above could reverse it.',
     ]
     assert "a factor of 2,000 (95 % interval 1,955 to 2,047)." in compared(1000).verdict
     assert compared().remarks() == [

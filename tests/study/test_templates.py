@@ -189,9 +189,9 @@ def stop(cause, **more):
 )  # fmt: skip
 def test_each_trouble_and_each_cause_has_a_line_and_the_variant_is_in_no_pair(changes, lines):
     study = troubled(*changes)
-    unknown = "The effect of the protocol is unknown, because too few results can be compared."
-    left_out = [f"With Raft, {NOT_COMPARED}."] * (study.points["raft"].mean is not None)
-    assert study.answer == "\n- ".join(["Median finality by protocol:", *lines, *left_out, unknown])
+    unknown = "The effect of the protocol on median finality is unknown, because too few results can be compared."
+    left_out = [f"With Raft, {NOT_COMPARED.format(metric='median finality')}."] * (study.points["raft"].mean is not None)
+    assert study.answer == "\n- ".join(["Median finality by protocol:", *lines, unknown, *left_out])
     assert words_of(study) == {}
 
 
@@ -200,7 +200,7 @@ def test_a_chain_that_never_started_and_one_that_stopped_have_a_line_each():
     stopped, never_started, left_out = (each for each in sentences if "Raft" in each)
     assert "the chain stopped" in stopped
     assert "the chain never started" in never_started
-    assert NOT_COMPARED in left_out
+    assert "is left out of a comparison" in left_out
 
 
 @pytest.mark.parametrize(("pauses", "is_compared"), [(1, True), (2, False)])

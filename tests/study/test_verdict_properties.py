@@ -90,10 +90,11 @@ def check_pair(study, rows, contrast, pair):
     differing = zip(design.factors, design.variants[pair.variant], design.variants[pair.reference], strict=True)
     assert [factor.key for factor, one, other in differing if one != other] == [contrast.key]
     own, other = study.points[pair.variant], study.points[pair.reference]
-    assert own.unranked == other.unranked == ""
     if study.metric == FINALITY:
         troubles = Counter(row.variant for row in rows if row.outcome != "healthy")
-        assert troubles[pair.variant] == troubles[pair.reference]
+        if more := troubles[pair.variant] - troubles[pair.reference]:
+            assert contrast.word in ("higher", "lower", "untested")
+            assert (own.mean > other.mean) == (more > 0), "only the loser may have more trouble"
     if not (own.failures or other.failures):
         assert pair.size == pytest.approx(own.mean / other.mean if level else own.mean - other.mean)
     if contrast.word.endswith("higher"):

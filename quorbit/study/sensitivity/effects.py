@@ -30,7 +30,7 @@ from quorbit.study.metrics.units import format_ratio
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.answer import ONE_REPETITION, compare_other_keys, describe_mining_interval, mention_programs
 from quorbit.study.verdict.comparison import Comparison
-from quorbit.study.verdict.pairs import Pair, find_comparable, judge_pair
+from quorbit.study.verdict.pairs import Pair, holds, judge_pair
 from quorbit.study.verdict.troubles import describe_outcomes
 from quorbit.study.verdict.wording import Writer
 
@@ -210,16 +210,15 @@ class _Analyst:
         return _effect(change, outcome, verdict.clause, names, ratios, verdict.margin)
 
     def _compare_with_best(self, names: Sequence[str], claims: int = 1) -> list[Pair]:
-        """Pair each variant with the best. If the best is not comparable, return none: the next would seem ahead."""
-        comparison, comparable = self.comparison, find_comparable(self.comparison, names)
-        means = {name: comparison.estimates[name].mean for name in names if comparison.estimates[name].count}
-        choose = max if comparison.metric.more_is_better else min
-        best = choose(means, key=means.__getitem__, default="")
-        if best not in comparable:
+        """Pair each variant with the best. If a bias favours the best, return none: the next would seem ahead."""
+        comparison = self.comparison
+        valued = comparison.best_first(comparison.with_values(names))
+        if not valued or any(comparison.biases.favours(valued[0], other) for other in valued):
             return []
-        apart = comparison.find_differences(comparable, claims)
-        rivals = [name for name in comparable if name != best]
-        return [judge_pair(comparison, self.compared[0], name, best, apart) for name in rivals]
+        best, *rivals = valued
+        apart = comparison.find_differences(valued, claims)
+        pairs = [judge_pair(comparison, self.compared[0], name, best, apart) for name in rivals]
+        return [pair for pair in pairs if holds(comparison, pair)]
 
     def _name_leaders(self, names: Sequence[str], pairs: Sequence[Pair]) -> list[str]:
         leaders = {pair.reference for pair in pairs}

@@ -9,25 +9,21 @@ from quorbit.study.design.factors import Design, join_words
 from quorbit.study.design.names import FLIGHT, as_line, name_condition, name_key
 from quorbit.study.design.repetition import CAN_VARY
 from quorbit.study.findings import ONE_SUFFICES, Caveat, Contrast
-from quorbit.study.metrics.defaults import COUNTED_STALE, PAUSE, WRONG_VOTES
-from quorbit.study.metrics.metric import Metric
-from quorbit.study.runs.row import Row
 from quorbit.study.verdict import templates
 from quorbit.study.verdict.caveats import find_clustered, select_runs
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.contrasts import write_contrasts
 from quorbit.study.verdict.orbit_verdict import describe_move, find_worlds
 from quorbit.study.verdict.paces import PACES
-from quorbit.study.verdict.pairs import Pair, find_pairs, find_trade_offs
-from quorbit.study.verdict.troubles import describe_troubles
+from quorbit.study.verdict.pairs import find_pairs, holds
+from quorbit.study.verdict.side_metrics import write_side_findings
+from quorbit.study.verdict.troubles import describe_biases, describe_troubles
 from quorbit.study.verdict.wording import Writer
 from quorbit.study.worlds.traded_rates import RATES
 from quorbit.time_units import format_duration
 
 INTERVALS: Final = "Intervals are 95 %"
 ONE_REPETITION: Final = "This is one repetition, so differences may be random."
-WAITS: Final = ("workload.confirmation_ms.p50", "consensus.transaction_latency_ms.mean")
-"""The latencies that clients see. Unlike finality, they include the wait for a block. The first that exists counts."""
 MINING_INTERVAL: Final = "consensus.mining_interval_ms"
 _ONLY_SHIFTED: Final = 'the placement (but select = "spread" keeps nearly the same distances)'
 
@@ -67,13 +63,19 @@ def compare_keys(writer: Writer, notes: Sequence[Caveat] = (), without: int | No
         return Answer([], [])
     keys = [index for index, factor in enumerate(design.factors) if factor.levels[1:] and index != without]
     is_exact = any(note.kind == ONE_SUFFICES for note in notes)
-    pairs = find_pairs(comparison, keys, is_exact=is_exact)
+    candidates = find_pairs(comparison, keys, is_exact=is_exact)
+    pairs = [pair for pair in candidates if holds(comparison, pair)]
     writer.leave_open(pairs)
-    contrasts = write_contrasts(writer, pairs) + _write_trade_offs(comparison, pairs, is_exact=is_exact)
-    paired = {pair.factor for pair in pairs}
-    unpaired = [design.factors[key] for key in keys if key not in paired]
-    unknown = [as_line(design, templates.NO_PAIRS.format(key=name_key(factor))) for factor in unpaired]
-    return Answer([*(each.sentence for each in contrasts), *unknown], contrasts)
+    sides = write_side_findings(comparison, candidates, is_exact=is_exact)
+    own = write_contrasts(writer, pairs)
+    lines = [each.sentence for each in (*sides.leading, *own, *sides.trade_offs)]
+    for key in keys:
+        if all(pair.factor != key for pair in pairs):
+            clause = templates.NO_PAIRS.format(key=name_key(design.factors[key]), metric=writer.subject)
+            lines.append(as_line(design, clause))
+    lines += describe_biases(writer, candidates)
+    # Programs find the contrasts of the study's metric first.
+    return Answer(lines, [*own, *sides.leading, *sides.trade_offs])
 
 
 def compare_other_keys(comparison: Comparison, names: Collection[str], setting: str = "") -> Answer:
@@ -87,46 +89,6 @@ def compare_other_keys(comparison: Comparison, names: Collection[str], setting: 
     others = Design([design.factors[index] for index in design.others], levels, design.values)
     narrowed = Comparison.of(rows, comparison.metric.text, comparison.over, others, comparison.substitutes)
     return compare_keys(Writer(narrowed, setting))
-
-
-def _write_trade_offs(comparison: Comparison, pairs: Sequence[Pair], *, is_exact: bool) -> list[Contrast]:
-    """Return the findings of the metrics with which a variant may pay for its times."""
-    metric, rows, found = comparison.metric, comparison.rows, []
-    for key in (*_wait_metrics(rows, metric), *loss_metrics(rows, metric.text)):
-        other = Comparison.of(rows, comparison.substitutes.get(key, key), comparison.over, comparison.design)
-        trade_offs = list(find_trade_offs(pairs, other, is_exact=is_exact))
-        found += write_contrasts(Writer(other), trade_offs, are_trade_offs=True)
-    return found
-
-
-def _wait_metrics(rows: Sequence[Row], metric: Metric) -> list[str]:
-    """Return the first of the `WAITS` that some run has; none unless `metric` is a finality."""
-    if ".finality_ms." not in metric.key:
-        return []
-    for key in WAITS:
-        if any(key in row.numbers for row in rows):
-            return [key]
-    return []
-
-
-def loss_metrics(rows: Sequence[Row], metric: str) -> list[str]:
-    """Return the losses that a time or a stale rate, `metric`, may hide: forks, and the longest pause under faults.
-
-    A latency covers only the blocks that were made, so a chain that stands still for half of a run may not move it.
-    """
-    pause = [PAUSE] if any(map(_has_faults, rows)) else []
-    if Metric(metric).label.unit != "ms":
-        return pause if Metric(metric).key.startswith("consensus.stale_rate.") else []
-    losses = []
-    if any(WRONG_VOTES in row.numbers for row in rows):
-        losses += [COUNTED_STALE, WRONG_VOTES]
-    elif any(row.mined for row in rows):
-        losses.append(COUNTED_STALE)
-    return [*losses, *pause]
-
-
-def _has_faults(row: Row) -> bool:
-    return PAUSE in row.numbers and any(key.startswith("faults.") for key in row.numbers)
 
 
 def _describe_alone(writer: Writer) -> str:

@@ -66,13 +66,13 @@ _BESIDE_NUMBERS: Final = ("to", "and", "more", "of", "no", "two", "is", "are", "
 
 @dataclass(frozen=True)
 class Caveats:
-    """The reasons why a study's values of one metric may mislead, and the variants that cannot be ranked."""
+    """The reasons why a study's values of one metric may mislead."""
 
     found: list[Caveat]
-    unranked: dict[str, str]
-    """For each variant that is left out of the ranking, the reason, such as "stopped after 1 s"."""
-    doubtful: frozenset[str]
-    """The variants whose values no line of a verdict compares."""
+    advantages: dict[str, str]
+    """For each variant with an advantage that may cost it its rank, a clause such as "stopped after 1 s"."""
+    finished: list[dict[str, float]]
+    """For the blocks and the transactions behind the metric: each variant's finished share of those that were due."""
 
 
 def select_runs(runs: Runs, keep: Callable[[Row], bool]) -> dict[str, list[Row]]:
@@ -83,25 +83,21 @@ def select_runs(runs: Runs, keep: Callable[[Row], bool]) -> dict[str, list[Row]]
 def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[str]) -> Caveats:
     """Find the reasons why a study's values of `metric` may mislead, such as stalled runs or a partitioned network."""
     valid = select_runs(runs, lambda row: row.counts_for(metric))
-    found, unranked = _find_partial_values(metric, runs, valid)
+    partial = _find_partial_values(metric, runs, valid)
+    found, advantages = partial.found, partial.advantages
     found += _find_reversals(runs)
     if metric.label.unit == "ms" and "leader" in over:
         found += _find_undrawn_leaders(valid)
     for caveat in find_spared_leaders(valid, design):
         found.append(caveat)
         if not caveat.comparable:
-            unranked |= dict.fromkeys(caveat.variants, "unequal faults")
+            advantages |= dict.fromkeys(caveat.variants, "unequal faults")
     found += _collect_run_caveats(metric, runs)
     found += [*_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
-    if len(runs) > 1:
-        unranked = dict.fromkeys(find_clustered(found), "clustered placement") | unranked
+    clustered = find_clustered(each for each in found if each.is_doubt)
+    advantages = dict.fromkeys(clustered, "clustered placement") | advantages
     found += [*_find_silent_replicas(runs, design), *_find_idle_keys(valid, design)]
-    # The interval of a success rate lets all its undecided runs fail, or none, so a pair with it is safe.
-    doubtful = set() if metric.is_success else set(unranked)
-    for caveat in found:
-        if caveat.is_doubt and not _is_fair(caveat, valid):
-            doubtful.update(caveat.variants)
-    return Caveats(found, unranked, frozenset(doubtful))
+    return Caveats(found, advantages, partial.finished)
 
 
 def find_clustered(caveats: Iterable[Caveat]) -> list[str]:
@@ -113,46 +109,42 @@ def find_clustered(caveats: Iterable[Caveat]) -> list[str]:
     return names
 
 
-def _find_partial_values(metric: Metric, runs: Runs, valid: Runs) -> tuple[list[Caveat], dict[str, str]]:
-    """Return the caveats on values that cover only a part of the runs, and the reason of each unranked variant.
+def _find_partial_values(metric: Metric, runs: Runs, valid: Runs) -> Caveats:
+    """Return the caveats on values that cover only a part of the runs.
 
     If several reasons explain a variant's value, only the most specific is reported.
     """
     stopped = dict(_find_stopped(valid)) if metric.misses_stops else {}
-    unranked = {name: f"stopped after {format_duration(after_s, digits=2)}" for name, after_s in stopped.items()}
+    advantages = {name: f"stopped after {format_duration(after_s, digits=2)}" for name, after_s in stopped.items()}
     found = list(_describe_stopped(stopped, metric))
     if metric.is_success:
-        unranked = {name: "undecided in too many runs" for name, rows in runs.items() if _is_often_undecided(rows)}
+        advantages = {name: "undecided in too many runs" for name, rows in runs.items() if _is_often_undecided(rows)}
         found += _describe_open_rates(metric, runs)
     else:
         found += _find_partitions(runs)
-    if len(unranked) == len(runs):  # none has an advantage then
-        unranked = {}
+    if len(advantages) == len(runs):  # none has an advantage then
+        advantages = {}
+    finished = []
     for key, among in metric.among:
         progress = {}
         for name, rows in valid.items():
             if name not in stopped and (measured := _measure_progress(metric, rows, key, among)):
                 progress[name] = measured
+        finished.append({name: each.of_due for name, each in progress.items()} | dict.fromkeys(stopped, 0.0))
         best = max((each.of_due for each in progress.values()), default=0.0)
         for name, each in progress.items():
             if each.of_due < MIN_RANKED_SHARE * best:
-                unranked[name] = f"finished only {_format_shares([each.share])} of the {among.things}"
+                advantages[name] = f"finished only {_format_shares([each.share])} of the {among.things}"
         explained = {name for caveat in found for name in caveat.variants}
         found += _describe_incomplete({name: progress[name] for name in progress if name not in explained}, among)
     if metric.among:
         explained = {name for caveat in found for name in caveat.variants}
         found += _describe_undecided({name: rows for name, rows in valid.items() if name not in explained}, metric)
-    return found, unranked
+    return Caveats(found, advantages, finished)
 
 
 def _is_often_undecided(rows: Sequence[Row]) -> bool:
     return bool(rows) and mean(row.outcome == UNDECIDED for row in rows) > MOST_UNDECIDED
-
-
-def _is_fair(doubt: Caveat, runs: Runs) -> bool:
-    """Return True if a doubt holds for all variants and favours none. A load is dropped to different degrees."""
-    is_shared = all(name in doubt.variants for name, rows in runs.items() if rows)
-    return is_shared and doubt.kind in ("stopped", "short", "partitioned")
 
 
 # Times that cover only a part of a run
@@ -361,7 +353,9 @@ def _collect_run_caveats(metric: Metric, runs: Runs) -> Iterator[Caveat]:
             for caveat in (each for each in row.caveats if each.kind not in (*irrelevant, *settled)):
                 found.setdefault((caveat.footnote, caveat.kind), (caveat, {}))[1][name] = None
     for (text, _), (caveat, names) in found.items():
-        yield Caveat(caveat.kind, list(names), caveat.summary, text, comparable=caveat.kind != CLUSTERED)
+        # Distances do not decide what a block costs.
+        is_doubt = caveat.kind == CLUSTERED and len(names) < len(runs) and not metric.key.endswith("_per_block")
+        yield Caveat(caveat.kind, list(names), caveat.summary, text, comparable=not is_doubt)
 
 
 def _find_reversals(runs: Runs) -> Iterator[Caveat]:

@@ -31,6 +31,7 @@ from quorbit.study.metrics.ranking import (
 from quorbit.study.metrics.rare_events import bound_difference
 from quorbit.study.metrics.success import advise_repetitions, estimate_success, widen_ratio
 from quorbit.study.runs.row import Row
+from quorbit.study.verdict.biases import Biases
 from quorbit.study.verdict.caveats import Caveats, Runs, find_caveats, is_open
 from quorbit.study.worlds.placements import NETWORK
 
@@ -113,11 +114,38 @@ class Comparison:
         return bound_interval(estimate(np.array(values, dtype=np.float64), geometric=geometric), metric, runs, values)
 
     @cached_property
+    def biases(self) -> Biases:
+        return Biases(self.metric, self.runs, self.design, self.caveats)
+
+    def with_values(self, names: Iterable[str]) -> list[str]:
+        return [name for name in names if self.estimates[name].count]
+
+    def best_first(self, names: Iterable[str]) -> list[str]:
+        """Sort variants by their means. Those without a value come last."""
+        means, sign = self.estimates, -1 if self.metric.more_is_better else 1
+        return sorted(names, key=lambda name: (not means[name].count, sign * means[name].mean))
+
+    @cached_property
+    def unranked(self) -> dict[str, str]:
+        """For each variant whose advantage could have changed its rank, that advantage."""
+        return {name: why for name, why in self.caveats.advantages.items() if not self._keeps_rank(name)}
+
+    def _keeps_rank(self, name: str) -> bool:
+        """Return True if a variant is clearly behind all those over which it has an advantage."""
+        if self.metric.is_success or not self.estimates[name].count:  # a rate's mean lacks its undecided runs
+            return False
+        for other in self.with_values(self.runs):
+            if self.biases.favours(name, other):
+                is_behind = self.best_first((name, other))[0] == other
+                if not (is_behind and self.biases.may_lose(name, other) and self.find_differences((name, other))):
+                    return False
+        return True
+
+    @cached_property
     def standings(self) -> list[Contender]:
         """All variants against the one with the best mean among those that fail least. Unranked ones come last."""
-        means, sign = self.estimates, -1 if self.metric.more_is_better else 1
-        ordered = sorted(self.runs, key=lambda name: (not means[name].count, sign * means[name].mean))
-        ranked = [name for name in ordered if name not in self.caveats.unranked] or ordered
+        means, ordered = self.estimates, self.best_first(self.runs)
+        ranked = [name for name in ordered if name not in self.unranked] or ordered
         best = max(ranked, key=lambda name: means[name].count) if self.metric.has_direction else ranked[0]
         apart = self.find_differences(ranked)
         found = [self.against(name, best) for name in dict.fromkeys([best, *ranked])]
@@ -222,7 +250,7 @@ class Comparison:
             ties=found.ties,
             failures=self.repetitions - found.estimate.count,
             predicted=self._average_prediction(found.name),
-            unranked=self.caveats.unranked.get(found.name, ""),
+            unranked=self.unranked.get(found.name, ""),
             label=self.design.label(found.name),
             **self._locate_in_grid(found.name),
             **_average_costs(self.runs[found.name]),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
+from enum import Enum, auto
 from typing import Final, Literal
 
 from quorbit.scenario.labels import PERCENT
@@ -24,8 +25,16 @@ _SEEMS: Final = {1: Word.PERHAPS_HIGHER, -1: Word.PERHAPS_LOWER, 0: Word.UNCLEAR
 """The template of an untested pair, by its direction."""
 
 
-def write_contrasts(writer: Writer, pairs: Sequence[Pair], *, are_trade_offs: bool = False) -> list[Contrast]:
-    """Return the findings, clear ones first. Trade-offs name their metric, which the heading does not."""
+class Role(Enum):
+    """Whether a line is on the study's metric. Any other names its metric, which the heading does not."""
+
+    MAIN = auto()
+    LEADING = auto()
+    TRADE_OFF = auto()
+
+
+def write_contrasts(writer: Writer, pairs: Sequence[Pair], role: Role = Role.MAIN) -> list[Contrast]:
+    """Return the findings, clear ones first."""
     design = writer.design
     lines = []
     for factor in range(len(design.factors)):
@@ -33,7 +42,7 @@ def write_contrasts(writer: Writer, pairs: Sequence[Pair], *, are_trade_offs: bo
     # A study file's question is about its first key.
     leads = design.has_baseline(0)
     lines.sort(key=lambda line: (leads and line[0].factor > 0, not line[0].word.is_clear))
-    return [_Line(writer, line, are_trade_offs).as_contrast() for line in lines]
+    return [_Line(writer, line, role).as_contrast() for line in lines]
 
 
 def _share_lines(design: Design, pairs: Sequence[Pair]) -> list[list[Pair]]:
@@ -56,8 +65,8 @@ def _share_lines(design: Design, pairs: Sequence[Pair]) -> list[list[Pair]]:
 class _Line:
     """The parts of one line. `a` and `b` of its template are the variants and their reference."""
 
-    def __init__(self, writer: Writer, pairs: Sequence[Pair], is_trade_off: bool) -> None:
-        self.writer, self.design, self.pairs, self.is_trade_off = writer, writer.design, pairs, is_trade_off
+    def __init__(self, writer: Writer, pairs: Sequence[Pair], role: Role) -> None:
+        self.writer, self.design, self.pairs, self.role = writer, writer.design, pairs, role
         self.first = pairs[0]
         self.by: Literal["ratio", "difference"] = "difference" if self.first.by_difference else "ratio"
         self.factor = self.design.factors[self.first.factor]
@@ -105,12 +114,12 @@ class _Line:
             margin=margin,
             interval=self._describe_interval(),
         )
-        clause = templates.TRADE_OFF.format(finding=clause) if self.is_trade_off else clause
+        clause = templates.TRADE_OFF.format(finding=clause) if self.role is Role.TRADE_OFF else clause
         clause = f"{self.writer.setting}, {clause}" if self.writer.setting else clause
         return as_line(self.design, clause, self.a, without=self.first.factor)
 
     def _choose_templates(self) -> Mapping[Word, str]:
-        if self.is_trade_off:
+        if self.role is not Role.MAIN:
             return templates.LEVELS
         if self.factor.numeric:
             return templates.OVER_THE_ORBIT if self.factor.key == FLIGHT else templates.TRENDS
@@ -141,11 +150,12 @@ class _Line:
         sizes = [_turn_up(pair) for pair in self.pairs]
         spread = self._format_range([each.mean for each in sizes])
         size = templates.SIZES[self.by].format(size=spread.text)
-        if len(sizes) > 1:
-            return self._with_keys(size) if spread.is_range else size
         template = templates.FROM_TO if self._choose_templates() is templates.TRENDS else templates.AGAINST
         values = template.format(a=self.writer.format_means(self.a), b=self.writer.format_means(self.b))
         values += self.writer.unit.suffix
+        if len(sizes) > 1:
+            size = self._with_keys(size) if spread.is_range else size
+            return f"{values}, {size}" if self.role is Role.LEADING else size
         interval = self._format_range([sizes[0].low, sizes[0].high])
         if interval.is_range:
             size = templates.WITH_INTERVAL.format(size=size, ends=interval.text)

@@ -28,7 +28,7 @@ from quorbit.study.runs.checked_runs import CrossChecks, is_sound
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict import templates
 from quorbit.study.verdict.comparison import Comparison
-from quorbit.study.verdict.pairs import find_comparable
+from quorbit.study.verdict.pairs import find_soundest
 
 Doubts = Mapping[str, Sequence[RunCaveat]]
 """By variant, the caveats on a missing transport or missing queues that no check has settled."""
@@ -213,7 +213,7 @@ def _find_new_leaders(comparison: Comparison, reruns: Mapping[str, Rerun]) -> It
     keys = (key for key, factor in enumerate(design.factors) if not factor.numeric)
     groups = [(key, group) for key in keys for group in design.groups(key)]
     for key, group in groups:
-        means = {name: estimates[name].mean for name in find_comparable(comparison, group)}
+        means = {name: estimates[name].mean for name in find_soundest(comparison, comparison.with_values(group))}
         old = min(means, key=means.__getitem__, default="")
         if old not in times:
             continue

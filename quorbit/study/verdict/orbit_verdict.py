@@ -11,8 +11,9 @@ from quorbit.study.design.names import as_line
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.ranking import Contender
 from quorbit.study.metrics.units import count_decimals, format_interval
+from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.moved_losses import describe_moved_losses, table_stakes
-from quorbit.study.verdict.pairs import judge_pair
+from quorbit.study.verdict.pairs import Pair, holds, judge_pair
 from quorbit.study.verdict.wording import Writer
 from quorbit.study.worlds.notes import MOVE, STILL, STILL_BIAS
 from quorbit.study.worlds.placements import FILED, NETWORK, PLACEMENTS, Placement
@@ -72,14 +73,13 @@ def _judge_move(writer: Writer, factor: int, placement: Placement, point: _Point
         return f"{writer.subject} is 0 in every run, as {placement.reference}", ""
     if comparison.repetitions < 2:
         return f"{unknown} after one repetition", ""
-    if any(name in comparison.caveats.doubtful or None in comparison.values[name] for name in (reference, *names)):
+    if not all(writer.estimates[name].count for name in (reference, *names)):
         return unknown, "some runs cannot be compared"
-    silent = set()
-    for name in (reference, *names):
-        silent.add(tuple(len(row.never_committed) for row in comparison.runs[name]))
-    if len(silent) > 1:
-        return unknown, "some replicas are cut off in only some of the networks"
     pairs = [judge_pair(comparison, factor, name, reference) for name in names]
+    if not all(holds(comparison, pair) for pair in pairs):
+        return unknown, "some runs cannot be compared"
+    if any(_gains_from_silence(comparison, pair) for pair in pairs):
+        return unknown, "some replicas are cut off in only some of the networks"
     if not bias and all(pair.word.is_close for pair in pairs):
         return f"{subject} is as {'fast' if is_time else 'high'} as before, within {writer.format_margin(pairs)}", ""
     signs = [pair.direction * pair.word.is_clear for pair in pairs]
@@ -92,6 +92,15 @@ def _judge_move(writer: Writer, factor: int, placement: Placement, point: _Point
     if set(signs) == {-1, 1}:
         return unknown, "the models of Starlink disagree"
     return unknown, "only one model of Starlink shows a clear change" if any(signs) else ""
+
+
+def _gains_from_silence(comparison: Comparison, pair: Pair) -> bool:
+    """Return True if one variant's times leave out more replicas, and it is not clearly worse all the same."""
+    silent = {name: sum(len(row.never_committed) for row in comparison.runs[name]) for name in pair.names}
+    winner, loser = comparison.best_first(pair.names)
+    if pair.word.is_clear and comparison.metric.has_direction:
+        return silent[winner] > silent[loser]
+    return silent[winner] != silent[loser]
 
 
 def _list_values(writer: Writer, placement: Placement, point: _Point) -> str:

@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 from itertools import pairwise
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
-from quorbit.result.outcome import SPLIT, STOPPED, UNSAFE
 from quorbit.study.design.names import FLIGHT
 from quorbit.study.findings import Word
 from quorbit.study.metrics.ranking import NEGLIGIBLE, UNSURE_FACTOR, Contender, Estimate
-from quorbit.study.verdict.caveats import is_open
 from quorbit.study.verdict.comparison import Comparison
 
-SIDE_CLAIMS: Final = 5
-"""A further metric is tested as one of so many, so that it adds few false findings to those of the main one."""
 Apart = Collection[frozenset[str]]
 
 
@@ -70,40 +66,60 @@ class Pair(NamedTuple):
 
 
 def find_pairs(comparison: Comparison, factors: Iterable[int], *, is_exact: bool) -> list[Pair]:
-    """Judge these keys wherever all other keys agree. With `is_exact`, further repetitions would give the same."""
+    """Judge these keys wherever all other keys agree. A pair is a finding only if it `holds`.
+
+    With `is_exact`, further repetitions would give the same.
+    """
     design, pairs = comparison.design, []
-    groups = [(factor, find_comparable(comparison, group)) for factor in factors for group in design.groups(factor)]
-    groups = [(factor, names) for factor, names in groups if len(names) > 1]
-    best_first = _rank_values(comparison, {name for _, names in groups for name in names})
-    for factor, names in groups:
+    valued = [(factor, comparison.with_values(group)) for factor in factors for group in design.groups(factor)]
+    groups = [(factor, names, find_soundest(comparison, names)) for factor, names in valued if len(names) > 1]
+    best_first = _rank_values(comparison, {name for _, _, sound in groups for name in sound})
+    for factor, names, sound in groups:
         apart = comparison.find_differences(names, claims=len(groups))
         judge = partial(judge_pair, comparison, factor, apart=apart, is_exact=is_exact)
         if design.factors[factor].numeric:
-            pairs += _judge_curve(comparison, names, judge, apart)
+            pairs += _judge_curve(comparison, sound, judge, apart) if sound[1:] else []
+            pairs += _judge_doubtful_values(comparison, names, sound, judge)
         elif design.has_baseline(factor):
             pairs += [judge(names[0], name) for name in names[1:]]
+            if names[0] not in sound:
+                pairs += [judge(sound[0], name) for name in sound[1:]]
         else:
-            best, *others = sorted(names, key=lambda name: best_first[factor].index(design.variants[name][factor]))
+            order = {name: best_first[factor].index(design.variants[name][factor]) for name in sound}
+            best, *others = sorted(names, key=lambda name: order.get(name, math.inf))
             pairs += [judge(name, best) for name in others]
     return pairs
 
 
-def find_comparable(comparison: Comparison, group: Sequence[str]) -> list[str]:
-    """Leave out the variants with a doubtful value, and those that fail more often, which could flatter their mean."""
-    doubtful = comparison.caveats.doubtful
-    valued = [name for name in group if comparison.estimates[name].count and name not in doubtful]
-    failures = {name: _count_failures(comparison, name) for name in valued}
-    least = min(failures.values(), default=0)
-    return [name for name in valued if failures[name] == least]
+def find_soundest(comparison: Comparison, names: Sequence[str]) -> list[str]:
+    """Return the variant with a bias against the fewest others, and those that are level with it."""
+    biases = comparison.biases
+    soundest = min(names, key=lambda name: sum(biases.favours(name, other) for other in names), default="")
+    return [name for name in names if biases.are_level(name, soundest)]
 
 
-def _count_failures(comparison: Comparison, name: str) -> int:
-    """Count the repetitions without a value, and those whose value misses that the chain did not go on."""
-    metric, rows = comparison.metric, comparison.runs[name]
-    valued = [row for row in rows if row.value_of(metric) is not None]
-    sound = [row for row in valued if not (metric.misses_stops and row.outcome in (STOPPED, SPLIT, UNSAFE))]
-    # The interval of a success rate allows for its undecided runs.
-    return comparison.repetitions - len(sound) - sum(is_open(row, metric) for row in rows)
+def holds(comparison: Comparison, pair: Pair) -> bool:
+    """Return True if no bias could reverse a pair's word: there is none, or it favours the clear loser."""
+    if comparison.biases.are_level(*pair.names):
+        return True
+    winner, loser = comparison.best_first(pair.names)
+    return (pair.word.is_clear or pair.is_large) and comparison.biases.may_lose(loser, winner)
+
+
+def _judge_doubtful_values(
+    comparison: Comparison, curve: Sequence[str], sound: Sequence[str], judge: Callable[[str, str], Pair]
+) -> list[Pair]:
+    """Pair each of a curve's doubtful values with a sound one. Of those that hold, only the worst is returned."""
+    worse, withheld = {}, []
+    for name in (name for name in curve if name not in sound):
+        place = curve.index(name)
+        farthest_first = sorted(map(curve.index, sound), key=lambda other: -abs(other - place))
+        pairs = [judge(curve[max(place, other)], curve[min(place, other)]) for other in farthest_first]
+        if holding := [pair for pair in pairs if holds(comparison, pair)]:
+            worse[name] = holding[0]
+        else:
+            withheld.append(pairs[0])
+    return [worse[name] for name in comparison.best_first(worse)[-1:]] + withheld
 
 
 def _rank_values(comparison: Comparison, names: Collection[str]) -> list[list[int]]:
@@ -171,14 +187,3 @@ def _choose_word(comparison: Comparison, pair: Pair, apart: Apart) -> Word:
     if leaves_out_level:
         return Word.PERHAPS_HIGHER if is_higher else Word.PERHAPS_LOWER
     return Word.UNCLEAR
-
-
-def find_trade_offs(pairs: Sequence[Pair], other: Comparison, *, is_exact: bool) -> Iterator[Pair]:
-    """Yield the pairs that the `other` metric judges differently, clearly and by more than a tenth."""
-    for pair in pairs:
-        if len(find_comparable(other, pair.names)) < 2:
-            continue
-        apart = other.find_differences(pair.names, claims=SIDE_CLAIMS * len(pairs))
-        judged = judge_pair(other, pair.factor, *pair.names, apart, is_exact=is_exact)
-        if apart and judged.is_large and judged.direction != pair.direction:
-            yield judged

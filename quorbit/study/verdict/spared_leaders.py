@@ -6,7 +6,7 @@ and says nothing about the variants.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from statistics import mean
 from typing import Final
 
@@ -37,6 +37,30 @@ def find_spared_leaders(runs: Mapping[str, Sequence[Row]], design: Design) -> It
     yield from _find_never_hit("the drawn target", {name: some for name, some in drawn.items() if some})
 
 
+def is_spared(rows: Sequence[Row], others: Sequence[Row]) -> bool:
+    """Return True if a variant's runs lost their stable leader decisively less often than those of another."""
+    both = [*rows, *others]
+    for target in (target for target in both[0].leader_hits if _is_shared(target, both)):
+        own = _known(row.leader_hits[target] for row in rows)
+        its = _known(row.leader_hits[target] for row in others)
+        if own and its and _is_rarer(own, its) and _is_decisive(own, its):
+            return True
+    return False
+
+
+def _known(hits: Iterable[bool | None]) -> list[bool]:
+    return [hit for hit in hits if hit is not None]
+
+
+def _is_rarer(fewer: Sequence[bool], more: Sequence[bool]) -> bool:
+    return mean(fewer) < mean(more) and (all(more) or 2 * mean(fewer) <= mean(more))
+
+
+def _is_decisive(fewer: Sequence[bool], more: Sequence[bool]) -> bool:
+    """If the first leader is drawn, any variant loses it now and then, and the intervals allow for that."""
+    return all(more) or sum(more) - sum(fewer) >= DECISIVE_HITS
+
+
 def _is_shared(target: str, rows: Sequence[Row]) -> bool:
     return all(target in row.leader_hits for row in rows)
 
@@ -44,15 +68,14 @@ def _is_shared(target: str, rows: Sequence[Row]) -> bool:
 def _compare_hits(target: str, hits: Mapping[str, Sequence[bool | None]], design: Design) -> Iterator[Caveat]:
     known = {}
     for name, some in hits.items():
-        if found := [hit for hit in some if hit is not None]:
+        if found := _known(some):
             known[name] = found
     shares = {name: mean(some) for name, some in known.items()}
     if not shares:
         return
     most, least = max(shares, key=shares.__getitem__), min(shares, key=shares.__getitem__)
-    if shares[least] < shares[most] and (shares[most] == 1 or 2 * shares[least] <= shares[most]):
-        # If the first leader is drawn, any variant loses it now and then, and the intervals allow for that.
-        is_random = shares[most] < 1 and sum(known[most]) - sum(known[least]) < DECISIVE_HITS
+    if _is_rarer(known[least], known[most]):
+        is_random = not _is_decisive(known[least], known[most])
         counts = (
             f"{sum(known[name])} of {len(known[name])} runs {name_condition(design, [name])}" for name in (most, least)
         )

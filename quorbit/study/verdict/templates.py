@@ -52,7 +52,7 @@ RANGE: Final = "{range}, depending on {keys}"
 
 ALONE: Final = "{metric} is {value}"
 NO_VALUES: Final = "no run has a value of {noun}"
-NO_PAIRS: Final = "the effect of {key} is unknown, because too few results can be compared"
+NO_PAIRS: Final = "the effect of {key} on {metric} is unknown, because too few results can be compared"
 
 # Trouble
 
@@ -67,10 +67,11 @@ NEVER_STARTED: Final = "the chain never started in {runs}"
 AS_EXPECTED: Final = "no block became final in {runs}, as the scenario expects"
 TOO_SHORT: Final = "the runs are too short for finality, which {noun} does not need"
 UNKNOWN_CAUSE: Final = "the cause is not known, and it may be a long pause"
-NOT_COMPARED: Final = "the result is left out of the comparisons, because such trouble can make it look too good"
 
 # What qualifies the findings
 
+NOT_COMPARED: Final = "{metric} is left out of a comparison, because the trouble above could reverse it"
+WORSE_STILL: Final = "{metric} may be worse still, because the trouble above can make it look too good"
 TIMERS: Final = "timers, not the network, make most of a block's time: {cause}"
 FAR_OFF: Final = (
     "These results may be far off: a short test that added {model} changed times by a factor of up to {factor}."

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from itertools import permutations
 from typing import Final
 
 from quorbit.result.outcome import HEALTHY, SPLIT, STOPPED, UNDECIDED, UNEVEN
@@ -13,28 +14,39 @@ from quorbit.study.runs.row import Row
 from quorbit.study.verdict import templates
 from quorbit.study.verdict.caveats import REVERSED, SILENT, advise_duration, format_times, normalise_warning
 from quorbit.study.verdict.comparison import Comparison
-from quorbit.study.verdict.pairs import find_comparable
+from quorbit.study.verdict.pairs import Pair, holds
 from quorbit.study.verdict.spared_leaders import SPARED_LEADER
+from quorbit.study.verdict.wording import Writer
 
 _RESTATED: Final = {"partitioned": (SPLIT,)} | dict.fromkeys(("stopped", "incomplete", UNDECIDED), (STOPPED, UNDECIDED))
 """The outcomes that a kind of caveat only restates."""
 
 
 def describe_troubles(comparison: Comparison) -> list[str]:
-    """Return the lines on outcomes and on other doubts, and one that says if they keep variants out of pairs."""
+    """Return the lines on outcomes and on other doubts."""
     design = comparison.design
     lines = describe_outcomes(comparison, comparison.rows)
     for caveat in comparison.caveats.found:
         if variants := _find_untold(comparison, caveat):
             lines.append(as_line(design, caveat.summary, variants))
-    left_out = set[str]()
-    for key in range(len(design.factors)):
-        for group in design.groups(key):
-            if len(group) > 1:
-                left_out |= set(group) - set(find_comparable(comparison, group))
-    if valued := [name for name in design.variants if name in left_out and comparison.estimates[name].count]:
-        lines.append(as_line(design, templates.NOT_COMPARED, valued))
     return list(dict.fromkeys(lines))
+
+
+def describe_biases(writer: Writer, pairs: Sequence[Pair]) -> list[str]:
+    """Return a line on the variants whose bias withholds a pair, and one on those that are worse despite theirs."""
+    comparison = writer.comparison
+    withheld, worse = set[str](), set[str]()
+    for pair in pairs:
+        biased = {name for name, other in permutations(pair.names) if comparison.biases.favours(name, other)}
+        if holds(comparison, pair):
+            worse |= biased
+        else:
+            withheld |= biased
+    lines = []
+    for template, some in ((templates.NOT_COMPARED, withheld), (templates.WORSE_STILL, worse - withheld)):
+        if names := [name for name in writer.design.variants if name in some]:
+            lines.append(as_line(writer.design, template.format(metric=writer.subject), names))
+    return lines
 
 
 def _find_untold(comparison: Comparison, caveat: Caveat) -> list[str]:

@@ -1,0 +1,99 @@
+"""Decides whether a variant's trouble biases its comparison with another variant, and in which direction.
+
+A bias is relative: trouble that both variants share favours neither.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from quorbit.diagnosis.caveats import CLUSTERED
+from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
+from quorbit.study.design.factors import Design
+from quorbit.study.metrics.metric import Metric
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict.caveats import COMPLETE, Caveats, Runs, is_open
+from quorbit.study.verdict.spared_leaders import SPARED_LEADER, is_spared
+
+ALIKE_SHARES: Final = 0.95
+"""A variant finished about as many of its blocks or transactions as another from this ratio of their shares on."""
+_SHARED_KINDS: Final = frozenset(("stopped", "short", "partitioned", "overloaded"))
+"""The kinds of doubts that favour a variant only over one without them."""
+
+
+class Bias(Enum):
+    NONE = auto()
+    TOO_GOOD = auto()
+    """The variant may look too good, which cannot reverse the finding that it is worse."""
+    EITHER_WAY = auto()
+
+
+class _Trouble(NamedTuple):
+    doubts: frozenset[str]
+    """The kinds of the caveats that may bias the variant's value."""
+    failures: int
+
+
+class Biases:
+    """The biases among the variants of a study, for one metric."""
+
+    def __init__(self, metric: Metric, runs: Runs, design: Design, caveats: Caveats) -> None:
+        self._metric, self._runs, self._design, self._finished = metric, runs, design, caveats.finished
+        self._troubles = {}
+        for name, rows in runs.items():
+            doubts = frozenset(each.kind for each in caveats.found if each.is_doubt and name in each.variants)
+            self._troubles[name] = _Trouble(doubts, sum(_has_failed(row, metric) for row in rows))
+
+    def of(self, name: str, other: str) -> Bias:
+        """Return the bias of the variant `name` in a comparison with `other`."""
+        if name == other:
+            return Bias.NONE
+        is_closer = self._is_closer(name, other)
+        if not (is_closer or self._is_flattered(name, other)):
+            return Bias.NONE
+        # Replicas that are close together are fast, but an eclipse or a regional fault hits them all at once.
+        may_suffer = is_closer and any(map(has_faults, self._runs[name]))
+        return Bias.TOO_GOOD if self._metric.has_direction and not may_suffer else Bias.EITHER_WAY
+
+    def favours(self, name: str, other: str) -> bool:
+        return self.of(name, other) is not Bias.NONE
+
+    def are_level(self, one: str, other: str) -> bool:
+        return not (self.favours(one, other) or self.favours(other, one))
+
+    def may_lose(self, loser: str, winner: str) -> bool:
+        """Return True if no bias could reverse the finding that `loser` is worse than `winner`."""
+        return not self.favours(winner, loser) and self.of(loser, winner) is not Bias.EITHER_WAY
+
+    def _is_closer(self, name: str, other: str) -> bool:
+        """Return True if only `name` is clustered, unless the placement is the very thing that is compared."""
+        if CLUSTERED not in self._troubles[name].doubts - self._troubles[other].doubts:
+            return False
+        design = self._design
+        levels = zip(design.factors, design.variants[name], design.variants[other], strict=True)
+        return not any(factor.key.endswith(".select") for factor, own, its in levels if own != its)
+
+    def _is_flattered(self, name: str, other: str) -> bool:
+        own, its = self._troubles[name], self._troubles[other]
+        if own.failures > its.failures or _SHARED_KINDS & (own.doubts - its.doubts):
+            return True
+        if UNDECIDED in own.doubts:  # two pauses of unknown length need not be alike
+            return True
+        if SPARED_LEADER in own.doubts and is_spared(self._runs[name], self._runs[other]):
+            return True
+        for shares in self._finished:
+            if shares.get(name, 1.0) < min(COMPLETE, ALIKE_SHARES * shares.get(other, 1.0)):
+                return True
+        return False
+
+
+def has_faults(row: Row) -> bool:
+    return any(key.startswith("faults.") for key in row.numbers)
+
+
+def _has_failed(row: Row, metric: Metric) -> bool:
+    """Return True if a run has no value, or one which misses that the chain did not go on."""
+    if row.value_of(metric) is None:
+        return not is_open(row, metric)  # the interval of a success rate allows for its undecided runs
+    return metric.misses_stops and row.outcome in (STOPPED, SPLIT, UNSAFE)

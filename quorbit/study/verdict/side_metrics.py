@@ -1,0 +1,101 @@
+"""Finds what a study's metric hides: the pairs on which waits, stalls or forks tell another story."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from quorbit.study.findings import Contrast
+from quorbit.study.metrics.defaults import COUNTED_STALE, PAUSE, WRONG_VOTES
+from quorbit.study.metrics.metric import Metric
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict.biases import has_faults
+from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.contrasts import Role, write_contrasts
+from quorbit.study.verdict.pairs import Pair, holds, judge_pair
+from quorbit.study.verdict.wording import Writer
+
+WAITS: Final = ("workload.confirmation_ms.p50", "consensus.transaction_latency_ms.mean")
+"""The latencies that clients see. Unlike finality, they include the wait for a block. The first that exists counts."""
+SIDE_CLAIMS: Final = 5
+"""A further metric is tested as one of so many, so that it adds few false findings to those of the main one."""
+FAR_MORE: Final = 2
+"""A time comes before the study's metric if it changes by over this many times as much."""
+
+
+class SideFindings(NamedTuple):
+    leading: list[Contrast]
+    """Times that move far more than the study's metric."""
+    trade_offs: list[Contrast]
+    """Other metrics that judge a pair differently."""
+
+
+def write_side_findings(main: Comparison, pairs: Sequence[Pair], *, is_exact: bool) -> SideFindings:
+    """Judge the pairs by further metrics, also where a doubt withholds the finding of the `main` one."""
+    rows, found = main.rows, SideFindings([], [])
+    for key in (*_wait_metrics(rows, main.metric), *loss_metrics(rows, main.metric.text)):
+        side = Comparison.of(rows, main.substitutes.get(key, key), main.over, main.design)
+        leading, trade_offs = [], []
+        for pair in pairs:
+            judged = _judge_again(side, pair, SIDE_CLAIMS * len(pairs), is_exact=is_exact)
+            if judged is None:
+                continue
+            if not holds(main, pair) or _moves_far_more(side, main, pair):
+                leading.append(judged)
+            elif judged.direction != pair.direction:
+                trade_offs.append(judged)
+        found.leading.extend(write_contrasts(Writer(side), leading, Role.LEADING))
+        found.trade_offs.extend(write_contrasts(Writer(side), trade_offs, Role.TRADE_OFF))
+    return found
+
+
+def _judge_again(side: Comparison, pair: Pair, claims: int, *, is_exact: bool) -> Pair | None:
+    """Judge a pair by another metric. Returns None unless it differs clearly, and by more than a tenth."""
+    if not all(side.estimates[name].count for name in pair.names):
+        return None
+    apart = side.find_differences(pair.names, claims)
+    judged = judge_pair(side, pair.factor, *pair.names, apart, is_exact=is_exact)
+    return judged if apart and judged.is_large and holds(side, judged) else None
+
+
+def _moves_far_more(side: Comparison, main: Comparison, pair: Pair) -> bool:
+    if side.metric.label.unit != "ms":
+        return False
+    low, high = sorted(side.estimates[name].mean for name in pair.names)
+    main_low, main_high = sorted(main.estimates[name].mean for name in pair.names)
+    if not low and main.metric.label.unit == "ms":  # a stall against none has no factor
+        return high > FAR_MORE * (main_high - main_low)
+    return _factor(low, high) > FAR_MORE * _factor(main_low, main_high)
+
+
+def _factor(low: float, high: float) -> float:
+    if low == high:
+        return 1.0
+    return high / low if low > 0 else math.inf
+
+
+def _wait_metrics(rows: Sequence[Row], metric: Metric) -> list[str]:
+    """Return the first of the `WAITS` that some run has; none unless `metric` is a finality."""
+    if ".finality_ms." not in metric.key:
+        return []
+    for key in WAITS:
+        if any(key in row.numbers for row in rows):
+            return [key]
+    return []
+
+
+def loss_metrics(rows: Sequence[Row], metric: str) -> list[str]:
+    """Return the losses that a time or a stale rate, `metric`, may hide: forks, and the longest pause under faults.
+
+    A latency covers only the blocks that were made, so a chain that stands still for half of a run may not move it.
+    """
+    pause = [PAUSE] if any(PAUSE in row.numbers and has_faults(row) for row in rows) else []
+    if Metric(metric).label.unit != "ms":
+        return pause if Metric(metric).key.startswith("consensus.stale_rate.") else []
+    losses = []
+    if any(WRONG_VOTES in row.numbers for row in rows):
+        losses += [COUNTED_STALE, WRONG_VOTES]
+    elif any(row.mined for row in rows):
+        losses.append(COUNTED_STALE)
+    return [*losses, *pause]
