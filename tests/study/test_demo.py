@@ -23,7 +23,9 @@ def test_the_demo_says_what_its_runs_establish_and_its_reports_agree(tmp_path, c
 
     folder = str(tmp_path)
     said = printed("demo", "--no-nodes", "--out", folder)
-    assert said.out.startswith("Is a blockchain faster on Starlink's first shell, as filed, than over fibre?")
+    assert said.out.startswith(
+        "With tuned TCP, is a blockchain faster on Starlink's first shell, as filed, than over fibre?"
+    )
     assert "warning" not in said.err
     study = json.loads(printed("report", folder, "--format", "json").out)
     assert all(each in " ".join(said.out.split()) for each in study["sentences"])
