@@ -48,7 +48,7 @@ LEFT_OUT: Final = re.compile(
 """Notes on a table's ranking, single replicas, block interval and worlds. The pages have their own words."""
 ADVICE: Final = re.compile(r"(; try --set|; for whole runs, add --set|, so set network\.model).*(?=\.$)", re.MULTILINE)
 """The end of a footnote that advises another network model or duration. A published study should follow that advice."""
-TOO_COSTLY: Final = ("orbit_miner", "silent_replicas")
+TOO_COSTLY: Final = ("orbit_miner",)
 """The tables whose advice takes too long to follow. Their footnotes lose it, and their pages state the limit."""
 
 
