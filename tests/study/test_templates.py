@@ -190,7 +190,9 @@ def stop(cause, **more):
 def test_each_trouble_and_each_cause_has_a_line_and_the_variant_is_in_no_pair(changes, lines):
     study = troubled(*changes)
     unknown = "The effect of the protocol on median finality is unknown, because too few results can be compared."
-    left_out = [f"With Raft, {NOT_COMPARED.format(metric='median finality')}."] * (study.points["raft"].mean is not None)
+    left_out = [f"With Raft, {NOT_COMPARED.format(metric='median finality')}."] * (
+        study.points["raft"].mean is not None
+    )
     assert study.answer == "\n- ".join(["Median finality by protocol:", *lines, unknown, *left_out])
     assert words_of(study) == {}
 
