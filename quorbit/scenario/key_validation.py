@@ -4,33 +4,25 @@ The result is a draft: a model that lacks the keys that failed validation. Acces
 `UnreadableError`, so later checks do not report the same mistake again.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
-from types import NoneType, UnionType
-from typing import Annotated, Any, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, TypeVar
 
 from pydantic import TypeAdapter, ValidationError
 
-from quorbit.consensus.key_roles import without_role
-from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.base import Table
-from quorbit.scenario.checks.protocol import parameters_of
-from quorbit.scenario.labels import unit_of_name
+from quorbit.scenario.key_hints import _dotted_key_hint, _misplaced_key_hint, _parameter_hint
 from quorbit.scenario.mistakes import ABSENT, Mistake
-from quorbit.scenario.models import Consensus, Scenario
-from quorbit.scenario.network_keys import PATTERNS, Elements, WalkerDelta, WalkerStar, pattern_of
+from quorbit.scenario.models import Scenario
+from quorbit.scenario.network_keys import PATTERNS, WalkerDelta, pattern_of
 from quorbit.scenario.quantities import MISTAKE, Verbatim, did_you_mean, invalid_value_reason
+from quorbit.scenario.table_types import SHELL_KINDS, key_types, single_table, table_in_array
 from quorbit.scenario.toml_line_numbers import KeyPath
 
 AnyTable = TypeVar("AnyTable", bound=Table)
 
-SHELL_KINDS: Mapping[str, type[Table]] = {
-    "walker_delta": WalkerDelta,
-    "walker_star": WalkerStar,
-    "elements": Elements,
-}
 MISSING = {
     "on": 'missing; "laboratory", "ground", "terrestrial" or the name of a shell',
     "file": "missing; get element sets, for example from CelesTrak, and name their file: --set shell.0.file=PATH",
@@ -71,7 +63,7 @@ class Reader:
         self._unknown_keys(model, keys, path)
         values: dict[str, object] = {}
         unreadable: list[str] = []
-        for name, hint in _hints(model).items():
+        for name, hint in key_types(model).items():
             if name in keys:
                 value = self._value(hint, keys[name], (*path, name))
             elif model.model_fields[name].is_required():
@@ -89,9 +81,9 @@ class Reader:
 
     def _value(self, hint: object, value: object, path: KeyPath) -> object:
         """Validate and convert one value. Record a mistake and return ABSENT if it is invalid."""
-        if (item := _table_in_array(hint)) is not None:
+        if (item := table_in_array(hint)) is not None:
             return self._array(item, value, path)
-        if (table := _single_table(hint)) is not None:
+        if (table := single_table(hint)) is not None:
             return self._table_or_mistake(table, value, path)
         why = invalid_value_reason(value, verbatim=Verbatim in getattr(hint, "__metadata__", ()))
         if why is not None and not self.stored:
@@ -160,92 +152,5 @@ class Reader:
 
 
 @cache
-def _hints(model: type[Table]) -> dict[str, object]:
-    hints = get_type_hints(model, include_extras=True)
-    return {name: without_role(hints[name]) for name in model.model_fields}
-
-
-@cache
 def _adapter(hint: Any) -> TypeAdapter[object]:
     return TypeAdapter(hint)
-
-
-def _table_in_array(hint: object) -> object:
-    """Return the item type if a type hint describes an array of scenario tables (`tuple[X, ...]`), else None."""
-    while get_origin(hint) is Annotated:
-        hint = get_args(hint)[0]
-    if get_origin(hint) is not tuple:
-        return None
-    item = get_args(hint)[0]
-    return item if _is_table(item) else None
-
-
-def _single_table(hint: object) -> type[Table] | None:
-    """Return the table class if a type hint describes one (possibly optional) scenario table, else None."""
-    kinds = [kind for kind in get_args(hint) or (hint,) if kind is not NoneType]
-    return kinds[0] if len(kinds) == 1 and isinstance(kinds[0], type) and issubclass(kinds[0], Table) else None
-
-
-def _is_table(hint: object) -> bool:
-    while get_origin(hint) is Annotated:
-        hint = get_args(hint)[0]
-    if get_origin(hint) in (Union, UnionType):
-        return all(map(_is_table, get_args(hint)))
-    return isinstance(hint, type) and issubclass(hint, Table)
-
-
-def _parameter_hint(key: str, model: type[Table], keys: Mapping[str, object]) -> str:
-    """Return a hint if an unknown key in `[consensus]` belongs in `consensus.parameters`, else ""."""
-    protocol = keys.get("protocol", Consensus.model_fields["protocol"].default)
-    if model is not Consensus or not isinstance(protocol, str):
-        return ""
-    if key in parameters_of(protocol):
-        return f"; it is a parameter of {protocol}: say consensus.parameters.{key}"
-    # A client's own configuration, such as CometBFT's, has the unit in the value.
-    for name in parameters_of(protocol):
-        if (unit := unit_of_name(name)) and name.rpartition("_")[0] == key:
-            return f"; it is a parameter of {protocol}: say consensus.parameters.{name}, with a number in {unit}"
-    return ""
-
-
-def _dotted_key_hint(key: str, path: KeyPath, tables: Mapping[str, object]) -> str:
-    """Suggest the dotted key for an unknown `key` of the table at `path`. Within that table, it may lack its unit."""
-    ranked = [
-        (not inside, each[-1] != key, len(each), number, ".".join(map(str, each)))
-        for number, each in enumerate(_paths(Scenario, tables, ()))
-        if ((inside := each[: len(path)] == path) and str(each[-1]).rpartition("_")[0] == key) or each[-1] == key
-    ]
-    return f', did you mean "{min(ranked)[-1]}"?' if ranked else ""
-
-
-def _paths(model: type[Table], keys: object, path: KeyPath) -> Iterator[KeyPath]:
-    """Yield the paths of all keys that the table `keys` at `path` may have. Of an array, the first entry counts."""
-    keys = keys if isinstance(keys, Mapping) else {}
-    if (
-        model is Consensus
-        and (protocol := str(keys.get("protocol", model.model_fields["protocol"].default))) in BUILT_IN
-    ):
-        yield from ((*path, "parameters", name) for name in parameters_of(protocol))
-    for name, hint in _hints(model).items():
-        yield (*path, name)
-        item, value = _table_in_array(hint), keys.get(name)
-        present = name in keys or model.model_fields[name].default is not None
-        if item is None and present and (table := _single_table(hint)) is not None:
-            yield from _paths(table, value, (*path, name))
-        elif item is not None and isinstance(value, list) and value and isinstance(value[0], Mapping):
-            table = _single_table(item) or SHELL_KINDS[pattern_of(value[0]) or "walker_delta"]
-            yield from _paths(table, value[0], (*path, name, 0))
-
-
-def _misplaced_key_hint(key: str, model: type[Table]) -> str:
-    """Return a hint such as "; it belongs in [network]" if `key` is in the wrong table, and otherwise ""."""
-    patterns = [f'"{name}"' for name, kind in SHELL_KINDS.items() if key in kind.model_fields]
-    if patterns and model in SHELL_KINDS.values():
-        return f"; it belongs to pattern = {' or '.join(patterns)}"
-    for name, hint in _hints(Scenario).items():
-        item = _table_in_array(hint)
-        models = SHELL_KINDS.values() if name == "shell" else [item or hint]
-        for table in models:
-            if isinstance(table, type) and issubclass(table, Table) and key in table.model_fields:
-                return f"; it belongs in {f'[[{name}]]' if item else f'[{name}]'}"
-    return ""

@@ -17,12 +17,12 @@ from quorbit.network.tables.text_files import name_among
 from quorbit.scenario.quantities import MAX_TIME_S
 
 # STK calls a UTC date "UTCG", and seconds since the start of its scenario "EpSec".
-_TIME_UNITS: Final = {**SECONDS, "min": 60, "h": 3600, **dict.fromkeys(("utc", "utcg", "gmt", "z", "epsec"), 1)}
+TIME_UNITS: Final = {**SECONDS, "min": 60, "h": 3600, **dict.fromkeys(("utc", "utcg", "gmt", "z", "epsec"), 1)}
 
 
 def _time_column(name: str, *words: str) -> Column:
     names = tuple(f"{word}{suffix}" for word in words for suffix in ("", " time", " date", " datetime"))
-    return Column(name, fallbacks=names, units=_TIME_UNITS, needed=True)
+    return Column(name, fallbacks=names, units=TIME_UNITS, needed=True)
 
 
 START: Final = _time_column("start_s", "start", "begin", "aos", "rise", "contact start")
@@ -151,15 +151,65 @@ def check_time_zone(table: TableFile) -> None:
                 raise TableError(table.file, line, f'has times that are not in UTC under "{name}"; {remedy}')
 
 
-class WindowReader:
-    """Reads the start and end time from each row of a table, in nanoseconds.
+class TimeReader:
+    """Reads the times of a table, which are seconds, Unix times or dates.
 
     `absolute` says whether the table's times count from 1970 or from the start of the run. A table cannot mix the two.
     """
 
-    def __init__(self, table: TableFile, header: Header) -> None:
+    def __init__(self, table: TableFile) -> None:
         self.absolute: bool | None = None
         self._table = table
+
+    def read_time_ns(self, line: int, name: str, cell: str) -> int:
+        """Return the time in a cell of the column `name`. Raises TableError."""
+        try:
+            time_ns, absolute = self._parse(line, name, cell)
+        except TableError:
+            raise
+        except (ValueError, OverflowError):
+            wanted = "seconds from the start, 0 or more, or a date and time such as 2026-03-20T00:04:13Z"
+            if zone := _NAMED_ZONE.fullmatch(cell):  # such names are ambiguous: IST is in India, Ireland and Israel
+                wanted = f'in UTC, or have an offset such as +01:00 in place of "{zone[1]}"'
+            raise self._table.refusal(line, name, cell, wanted) from None
+        if self.absolute not in (None, absolute):
+            kind = "a date and time" if self.absolute else "seconds from the start"
+            raise self._table.refusal(line, name, cell, f"{kind}, like the times before it")
+        self.absolute = absolute
+        return time_ns
+
+    def _parse(self, line: int, name: str, cell: str) -> tuple[int, bool]:
+        if cell.isdecimal() and len(cell) <= 7:  # a shortcut for long plans, whose times are whole seconds
+            return int(cell) * SECOND_NS, False
+        if cell.isdecimal() or (":" not in cell and not re.match(r"\d{8}T|\d{4}-\d\d-", cell)):
+            return parse_seconds(self._table, cell, TIME_UNITS)
+        if slashed := _SLASHED.match(cell):
+            one, other, year = slashed.groups()
+            if self._day_first is None and int(one) != int(other):
+                text = f'{name} "{cell}" may have the day or the month first; write dates as 2026-03-20'
+                raise TableError(self._table.file, line, text)
+            day, month = (one, other) if self._day_first else (other, one)
+            cell = f"{year if len(year) > 2 else f'20{year}'}/{month}/{day}{cell[slashed.end() :]}"
+        time_ns = parse_timestamp_ns(cell)
+        if not 0 <= time_ns < LAST_UNIX_S * SECOND_NS:
+            raise ValueError(cell)
+        return time_ns, True
+
+    @cached_property
+    def _day_first(self) -> bool | None:
+        """True if the table's dates are day/month/year, False if month/day/year, and None if that is ambiguous."""
+        for _, cells in self._table.rows():
+            for slashed in filter(None, map(_SLASHED.match, cells)):
+                if max(int(slashed[1]), int(slashed[2])) > len(_MONTHS):
+                    return int(slashed[1]) > len(_MONTHS)
+        return None
+
+
+class WindowReader(TimeReader):
+    """Reads the start and end time from each row of a table, in nanoseconds."""
+
+    def __init__(self, table: TableFile, header: Header) -> None:
+        super().__init__(table)
         self._header = header
         self._places = header.places[START.name], header.places[END.name]
         self._parsed: dict[str, int] = {}
@@ -195,49 +245,9 @@ class WindowReader:
             raise TableError(self._table.file, windows[0].line, text)
 
     def _time_ns(self, line: int, place: int, cell: str) -> int:
-        if cell in self._parsed:
-            return self._parsed[cell]
-        name = self._header.names[place]
-        try:
-            time_ns, absolute = self._parse(line, name, cell)
-        except TableError:
-            raise
-        except (ValueError, OverflowError):
-            wanted = "seconds from the start, 0 or more, or a date and time such as 2026-03-20T00:04:13Z"
-            if zone := _NAMED_ZONE.fullmatch(cell):  # such names are ambiguous: IST is in India, Ireland and Israel
-                wanted = f'in UTC, or have an offset such as +01:00 in place of "{zone[1]}"'
-            raise self._table.refusal(line, name, cell, wanted) from None
-        if self.absolute not in (None, absolute):
-            kind = "a date and time" if self.absolute else "seconds from the start"
-            raise self._table.refusal(line, name, cell, f"{kind}, like the times before it")
-        self.absolute, self._parsed[cell] = absolute, time_ns
-        return time_ns
-
-    def _parse(self, line: int, name: str, cell: str) -> tuple[int, bool]:
-        if cell.isdecimal() and len(cell) <= 7:  # a shortcut for long plans, whose times are whole seconds
-            return int(cell) * SECOND_NS, False
-        if cell.isdecimal() or (":" not in cell and not re.match(r"\d{8}T|\d{4}-\d\d-", cell)):
-            return parse_seconds(self._table, cell, _TIME_UNITS)
-        if slashed := _SLASHED.match(cell):
-            one, other, year = slashed.groups()
-            if self._day_first is None and int(one) != int(other):
-                text = f'{name} "{cell}" may have the day or the month first; write dates as 2026-03-20'
-                raise TableError(self._table.file, line, text)
-            day, month = (one, other) if self._day_first else (other, one)
-            cell = f"{year if len(year) > 2 else f'20{year}'}/{month}/{day}{cell[slashed.end() :]}"
-        time_ns = parse_timestamp_ns(cell)
-        if not 0 <= time_ns < LAST_UNIX_S * SECOND_NS:
-            raise ValueError(cell)
-        return time_ns, True
-
-    @cached_property
-    def _day_first(self) -> bool | None:
-        """True if the table's dates are day/month/year, False if month/day/year, and None if that is ambiguous."""
-        for _, cells in self._table.rows():
-            for slashed in filter(None, map(_SLASHED.match, cells)):
-                if max(int(slashed[1]), int(slashed[2])) > len(_MONTHS):
-                    return int(slashed[1]) > len(_MONTHS)
-        return None
+        if cell not in self._parsed:
+            self._parsed[cell] = self.read_time_ns(line, self._header.names[place], cell)
+        return self._parsed[cell]
 
 
 class Window(Protocol):
