@@ -119,7 +119,12 @@ class _Menu(TyperGroup):
             return super().invoke(ctx)
 
 
-app = typer.Typer(cls=_Menu, rich_markup_mode=None, pretty_exceptions_enable=False)
+app = typer.Typer(
+    cls=_Menu,
+    rich_markup_mode=None,
+    pretty_exceptions_enable=False,
+    context_settings={"help_option_names": ["-h", "--help"]},
+)
 
 
 @app.callback(invoke_without_command=True)

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import ast
 import builtins
+import json
 import os
 import re
 import shlex
-import shutil
 from contextlib import redirect_stdout
+from datetime import UTC, datetime
 from io import StringIO
 from itertools import pairwise
 from pathlib import Path
@@ -21,6 +22,7 @@ import pytest
 
 from quorbit import load_scenario, run_study, simulate
 from tests.cases import sized
+from tests.network.element_files import element_file, orbits
 
 ROOT = Path(__file__).parent.parent
 PAGES = sorted([ROOT / "README.md", *(ROOT / "docs").rglob("*.md")])
@@ -78,8 +80,10 @@ def test_satellites_from_a_file_fly_as_shown(tmp_path: Path) -> None:
     page = (ROOT / "docs/reference/files.md").read_text("utf-8")
     (shown,) = re.findall(r"^```toml\n(network.model.*?)^```$", page, re.DOTALL | re.MULTILINE)
     (tmp_path / "mine.toml").write_text(shown, encoding="utf-8")
-    (elements,) = (ROOT / "tests/releases").glob("c8e8b30/scenarios/data/flying.tle")
-    shutil.copy(elements, tmp_path / "starlink.tle")
+    start = datetime(2026, 1, 1, tzinfo=UTC)
+    records = json.loads(element_file(tmp_path, start, orbits(start, 1, 36)).read_text())
+    rows = [records[0].keys(), *(record.values() for record in records)]
+    (tmp_path / "starlink.csv").write_text("\n".join(",".join(map(str, row)) for row in rows))
     assert simulate(load_scenario(tmp_path / "mine.toml", set={"duration_s": 1})).replicas.num_rows == 36
 
 

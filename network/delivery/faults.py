@@ -376,6 +376,7 @@ class Losing(RandomFault):
             "rate",
             "positive share",
             "Share of the messages to and from the target that are lost.",
+            example="0.1",
             label="Messages affected",
         ),
     )
@@ -436,7 +437,15 @@ class Slow(NetworkFault):
 
     name = "slow"
     does = "messages are late"
-    keys = (Key("delay_ms", "ms", "Time in ms added to each message to or from the target.", label="Added delay"),)
+    keys = (
+        Key(
+            "delay_ms",
+            "ms",
+            "Time in ms added to each message to or from the target.",
+            label="Added delay",
+            example="100",
+        ),
+    )
     on_links = True
     with_transport = True
     drawn = "with the others"

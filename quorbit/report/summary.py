@@ -135,10 +135,17 @@ def _median_and_tail(times_ms: Summary) -> str:
     return f"median {time_text(times_ms.p50)}, {tail}"
 
 
+def run_name(result: Result) -> str:
+    """Return a run's title, or else the name of its scenario's file; "" if it has neither."""
+    return result.scenario.title or result.engine.scenario_file or ""
+
+
 def _title(result: Result) -> Text:
+    name = run_name(result)
     return Text.assemble(
-        (result.scenario.title or result.scenario.consensus.protocol, "bold"),
-        f"  {describe_setup(result)}",
+        (name, "bold"),
+        "  " if name else "",
+        describe_setup(result),
         (status_marks(partial=result.partial, invalid=result.invalid), BAD),
     )
 

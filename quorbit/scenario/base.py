@@ -9,7 +9,7 @@ from pydantic_core import CoreSchema
 
 from quorbit.consensus.key_roles import Needs, Role
 from quorbit.network.key_declarations import Key, field_docstring
-from quorbit.scenario.labels import label_of_key
+from quorbit.scenario.labels import Usual, label_of_key
 from quorbit.scenario.quantities import VALUES
 
 
@@ -70,7 +70,8 @@ def key_fields(declared: Mapping[str, Iterable[Key]], choice: str = "", role: Ro
 def _field_definition(key: Key, meaning: str, role: Role | None) -> tuple[object, object]:
     kind = VALUES[key.values]
     kind = kind if key.default is not None else kind | None
-    return Annotated[kind, label_of_key(key), role], Field(default=key.default, description=meaning)
+    usual = Usual(key.example) if key.example else None
+    return Annotated[kind, label_of_key(key), role, usual], Field(default=key.default, description=meaning)
 
 
 def with_needs(fields: Fields, needs: Mapping[str, Needs]) -> Fields:

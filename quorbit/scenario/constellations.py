@@ -37,6 +37,8 @@ class NamedConstellation:
     """The time at which the element sets are accurate."""
     network: Mapping[str, object] | None = None
     """The `[network]` keys that belong to this model."""
+    covering_range_km: float | None = None
+    """A range within which every place on Earth always has a satellite, if the default mask leaves gaps."""
 
     def shell_tables(self) -> list[ShellTable]:
         """Return this constellation's orbital shells as a scenario's `[[shell]]` tables, named s1, s2 and so on."""
@@ -94,6 +96,7 @@ CONSTELLATIONS: Final[Mapping[str, NamedConstellation]] = {
         "as deployed, without spares (SaVi, data/iridium-66.tcl)",
         ((780, 86.4, 6, 11),),
         {"pattern": "walker_star", "plane_spacing_deg": 31.6, "phasing": 3},
+        covering_range_km=2500,
     ),
     "starmind": NamedConstellation(
         "only reported; the shells of the example million/starmind, of which the last is a Starlink shell",
@@ -147,6 +150,15 @@ def find_larger_system(shell: ShellTable) -> str | None:
     """Return the name of a constellation of several shells, whose first has the orbits of `shell`; or None."""
     orbits = tuple(shell.get(key) for key in _GEOMETRY)
     return next((name for name, each in CONSTELLATIONS.items() if each.shells[1:] and each.shells[0] == orbits), None)
+
+
+def find_covering_range_km(shell: ShellTable) -> float | None:
+    """Return the `covering_range_km` of the constellation whose orbits `shell` has, or None."""
+    orbits = tuple(shell.get(key) for key in _GEOMETRY)
+    for each in CONSTELLATIONS.values():
+        if each.shells == (orbits,) and all(shell.get(key) == value for key, value in (each.keys or {}).items()):
+            return each.covering_range_km
+    return None
 
 
 def expand_all_shells(committees: list[dict[str, object]], shells: list[dict[str, object]]) -> None:

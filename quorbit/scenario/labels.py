@@ -121,6 +121,21 @@ class Label:
         return name.replace("_", " ") if name.isidentifier() else name
 
 
+@dataclass(frozen=True)
+class Usual:
+    """Marks a key that many scenarios need. Errors list these keys, or all keys of a table that marks none."""
+
+    example: str
+    """A valid value, in TOML."""
+    words: str = ""
+    """What the key means, if its label does not say enough."""
+
+
+def usual_of(model: type[BaseModel], name: str) -> Usual | None:
+    """Return the mark of a usual key, or None for any other."""
+    return next((mark for mark in model.model_fields[name].metadata if isinstance(mark, Usual)), None)
+
+
 def _digits(value: float) -> str:
     return f"{value:,}" if isinstance(value, int) else f"{value:,.12g}"
 
@@ -130,10 +145,15 @@ def unit_of_name(name: str) -> str:
     return next((unit for ending, unit in UNITS.items() if f"_{name}".endswith(ending)), "")
 
 
+def without_unit(name: str) -> str:
+    """Return a key's name without the suffix for its unit."""
+    ending = next((ending for ending in UNITS if name.endswith(ending) and ending.startswith("_")), "")
+    return name.removesuffix(ending) or name
+
+
 def label_from_name(name: str) -> Label:
     """Derive a label and a unit from a key's name: `block_interval_s` gives "Block interval" and the unit s."""
-    ending = next((ending for ending in UNITS if name.endswith(ending) and ending.startswith("_")), "")
-    words = (name.removesuffix(ending) or name).replace("_", " ").strip()
+    words = without_unit(name).replace("_", " ").strip()
     return Label(words[:1].upper() + words[1:], unit_of_name(name))
 
 

@@ -36,7 +36,6 @@ from quorbit.scenario.dishes import expand_dishes
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
-from quorbit.scenario.key_validation import Reader
 from quorbit.scenario.merge.conflicts import PROTOCOL, advise_on_relays, settle_conflicts
 from quorbit.scenario.merge.layers import Input, Layers, name_shells, tables_at, value_at
 from quorbit.scenario.merge.model_transport import imply_transport, lost_transport_warnings
@@ -54,7 +53,7 @@ from quorbit.scenario.merge.origin import (
 from quorbit.scenario.merge.protocol_swap import adapt_to_protocol
 from quorbit.scenario.merge.run_length import convert_duration
 from quorbit.scenario.merge.stored_layer import is_stored, read_record, reopen
-from quorbit.scenario.mistakes import ScenarioError, Sources
+from quorbit.scenario.mistakes import ScenarioError, Sources, printable_text
 from quorbit.scenario.models import DEFAULT_START, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
@@ -65,6 +64,8 @@ from quorbit.scenario.quantities import Horizon, did_you_mean, existing_file
 from quorbit.scenario.station_table import expand_station_table
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 from quorbit.scenario.unused.keys import SHORTHANDS, copied_keys
+from quorbit.scenario.validation.key_validation import Reader
+from quorbit.scenario.validation.misnamed_tables import correct_headers
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
 """Matches the first line of a two-line element set (TLE)."""
@@ -109,7 +110,8 @@ def load_scenario(
     settings = [*_read_settings(overrides), *settings_of(set or {}, seed)]
     is_shipped = path.is_relative_to(FOLDER)
     example = path.resolve().relative_to(FOLDER.resolve()).with_suffix("").as_posix() if is_shipped else ""
-    return _build(Input(tables, path.parent, settings, Sources(example or str(path), lines, base=example), to_run))
+    sources = Sources(example or str(path), lines, base=example, file_name=printable_text(path.name))
+    return _build(Input(tables, path.parent, settings, sources, to_run))
 
 
 def stored_scenario(path: Path) -> Scenario:
@@ -173,6 +175,7 @@ def _read_settings(overrides: Sequence[str | Setting]) -> list[Setting]:
 
 
 def _build(given: Input) -> Scenario:
+    given, mistakes = correct_headers(given)
     tables, folder = deepcopy(dict(given.tables)), given.folder
     stored_stations = tables.get("ground_station") if is_stored(tables) else None
     layers, stored_origin = _merge(tables, given)
@@ -190,12 +193,12 @@ def _build(given: Input) -> Scenario:
     origin = _adapt(layers, protocol, stored_origin if given.settings else Origin())
     repeats_a_run = TABLE in given.tables and not given.settings
     record = imply_transport(layers, stored_origin if repeats_a_run else origin)
-    mistakes = [*command.mistakes, *convert_duration(tables, protocol), *expand_cities(tables, folder)]
+    mistakes += [*command.mistakes, *convert_duration(tables, protocol), *expand_cities(tables, folder)]
     if stored_stations is None:  # a stored scenario already names these cities, or must repeat an older run
         separate_cities(tables_at(tables, "ground_station"))
     station_table = expand_station_table(tables, folder, protocol)
-    sources = Sources(
-        name=given.sources.name,
+    sources = replace(
+        given.sources,
         lines=layers.lines,
         overrides=placed,
         tables=station_table.lines,

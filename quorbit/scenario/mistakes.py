@@ -81,6 +81,8 @@ class Sources:
     """The keys whose values come from the preset or example `base`."""
     dropped_tables: tuple[int, ...] = ()
     """The numbers of the host groups that `count = 0` has dropped, in ascending order."""
+    file_name: str | None = None
+    """The name of the scenario's file without its folder, if it has one."""
 
     def error(self, mistakes: Iterable[Mistake], sentences: Iterable[str] = ()) -> ScenarioError:
         """Build a ScenarioError that lists the `mistakes` in file order, and then the extra messages `sentences`."""

@@ -173,7 +173,7 @@ class Places:
     def kinds(self) -> str:
         """Examples of satellite, ground and terrestrial endpoint names, for error messages."""
         satellites = [self.first_satellite(shell) for shell in self.draft.shell] or ["sat/SHELL/PLANE/INDEX"]
-        return f"{satellites[0]}, gs/NAME, net/NAME"
+        return f"{satellites[0]}, gs/CITY, net/CITY"
 
     def planes(self, shell: Shell) -> int:
         return shell.all_planes if isinstance(shell, Walker) else len(self.plane_sizes(shell))
@@ -326,6 +326,8 @@ class Places:
                 return f'no ground station is called "{name}"; to use that city, add a [[ground_station]] of that name'
             if hint := suggest_city(name):
                 return f'no ground station or city is called "{name}"{hint}'
+            remedy = "to add it, give a [[ground_station]] this name, latitude_deg and longitude_deg"
+            return f"{unknown_name_message(name, 'ground station', self.station_names)}; {remedy}"
         return unknown_name_message(name, "ground station", self.station_names)
 
     def _shell_mistake(self, name: str) -> str | None:

@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 from quorbit.consensus.key_roles import Refines, Varied
 from quorbit.scenario.base import Table
-from quorbit.scenario.labels import Label
+from quorbit.scenario.labels import Label, Usual
 from quorbit.scenario.quantities import (
     Choice,
     Count,
@@ -39,13 +39,17 @@ class Batches(Table):
 class Workload(Table):
     """Rate and size of transactions, and limits on blocks and mempools."""
 
-    transactions_per_s: Annotated[PerSecond | None, Label("Offered load"), Varied("Block size")] = 1000.0
+    transactions_per_s: Annotated[
+        PerSecond | None, Usual("50", "load, if there is no [[client]]"), Label("Offered load"), Varied("Block size")
+    ] = 1000.0
     """Mean number of transactions per second, as a Poisson process. Every replica knows a transaction as soon as it
     arrives. With `[[client]]` tables each client has a rate of its own instead."""
-    transaction_bytes: Annotated[Count, Label("Transaction size"), Refines("Block size"), needs.TRANSACTIONS] = 250
+    transaction_bytes: Annotated[
+        Count, Usual("250"), Label("Transaction size"), Refines("Block size"), needs.TRANSACTIONS
+    ] = 250
     """Size in bytes of each transaction."""
     block_max_bytes: Annotated[
-        NonNegativeInteger, Label("Block size limit"), Refines("Block size"), needs.TRANSACTIONS
+        NonNegativeInteger, Usual("1000000"), Label("Block size limit"), Refines("Block size"), needs.TRANSACTIONS
     ] = 1_000_000
     """Maximum size in bytes of a block's transactions. The time between blocks is a parameter of the protocol:
     `consensus.parameters.block_interval_ms`, or block_interval_s for longest_chain."""
@@ -97,17 +101,21 @@ class Workload(Table):
 class Client(Table):
     """A client that submits transactions to a replica from its own endpoint."""
 
-    at: Annotated[Text, Label("Client location")]
+    at: Annotated[
+        Text, Usual('"gs/Tokyo"', 'a city via satellites, or "net/Tokyo" over fibre'), Label("Client location")
+    ]
     """Endpoint of the client: sat/SHELL/PLANE/INDEX, gs/NAME, net/NAME, or in a laboratory the endpoint of a replica,
     such as lab/0."""
-    to: Annotated[Text, Label("Client's replica")] = "nearest"
+    to: Annotated[Text, Usual('"replica/3"', "by default the nearest"), Label("Client's replica")] = "nearest"
     """Replica that the client submits to, such as replica/3. nearest is the replica with the least delay when a
     transaction is sent, whether it is up or not."""
-    transactions_per_s: Annotated[Positive | None, Label("Client load"), Varied("Block size")] = None
+    transactions_per_s: Annotated[
+        Positive | None, Usual("10", "in place of that in [workload]"), Label("Client load"), Varied("Block size")
+    ] = None
     """Mean number of transactions per second, as a Poisson process. A client needs this or a `trace`."""
     trace: Annotated[DataFile | None, Label("Transaction file")] = None
-    """CSV of transactions to submit instead, one on each line: a column at_s and, if wanted, a column bytes. Unix
-    times count from the earliest."""
+    """CSV of transactions to submit instead, one on each line: a column at_s or timestamp and, if wanted, a column
+    bytes. Dates and Unix times count from the earliest."""
 
     @property
     def replica(self) -> int | None:

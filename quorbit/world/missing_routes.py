@@ -11,6 +11,7 @@ from quorbit.network.space.links import Topology
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions.alternatives import has_queues
 from quorbit.scenario.checks.protocol import is_lottery
+from quorbit.scenario.constellations import find_covering_range_km
 from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.quantities import in_short
 from quorbit.world.gossip_peers import with_relays
@@ -47,12 +48,12 @@ def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | No
         return MissingRoutes(f"{lacking}; gossip relays broadcasts to all replicas, but no message to a single one")
     together = largest_connected_group(relayed)
     sparse = topology is not None and 2 * together <= count
-    blind = "" if topology is None else describe_uncovered_stations(delays.endpoints, topology)
+    blind = "" if topology is None else describe_uncovered_stations(scenario, delays.endpoints, topology)
     advice = ""
     without_isls = explain_missing_isls(scenario, delays.endpoints, topology) if sparse else None
     if without_isls is not None:
         advice = "; {}, so {}".format(*without_isls)
-    elif sparse and (keys := keys_for_waiting(scenario)):
+    elif sparse and not (blind and advise_on_coverage(scenario)) and (keys := keys_for_waiting(scenario)):
         advice = f"; with {keys} messages wait for a contact"
     elif scenario.network.delay_file is not None and (reachable | reachable.T).all():
         advice = _BOTH_DIRECTIONS
@@ -117,7 +118,7 @@ def _join_if_valid(scenario: Scenario, settings: Sequence[str]) -> str:
     return " and ".join(settings)
 
 
-def describe_uncovered_stations(endpoints: Sequence[str], topology: Topology) -> str:
+def describe_uncovered_stations(scenario: Scenario, endpoints: Sequence[str], topology: Topology) -> str:
     """Return a message that names the stations among `endpoints` that see no satellite at the start.
 
     The message also names the scenario key that limits their view. Return "" if every station sees a satellite.
@@ -132,7 +133,18 @@ def describe_uncovered_stations(endpoints: Sequence[str], topology: Topology) ->
         return ""
     range_km = topology.rules.gsl.max_range_km
     where = "above the elevation_mask_deg" if range_km is None else f"within network.gsl_max_range_km = {range_km:g}"
-    return f"no satellite is {where} of {in_short(blind, PAIRS_NAMED)}"
+    return f"no satellite is {where} of {in_short(blind, PAIRS_NAMED)}{advise_on_coverage(scenario)}"
+
+
+def advise_on_coverage(scenario: Scenario) -> str:
+    """Return a clause with the setting that closes all gaps in coverage, or "" if none is known to."""
+    if scenario.network.gsl_max_range_km is not None or scenario.network.bookings is not None:
+        return ""
+    for shell in scenario.shell:
+        range_km = find_covering_range_km(dict(shell)) if shell.ground_links else None
+        if range_km and (setting := _join_if_valid(scenario, [f"network.gsl_max_range_km={range_km:g}"])):
+            return f"; with {setting}, a satellite is always in view"
+    return ""
 
 
 def largest_connected_group(reachable: BoolArray) -> int:

@@ -38,7 +38,7 @@ FILES = {
 ADVISING = {
     "study/saturation/curves.py": "sweep traced.toml --saturate --repeat 1",
     "study/plan.py": "sweep programs.toml --repeat 1",
-    "scenario/key_validation.py": "run elements.toml",
+    "scenario/validation/key_validation.py": "run elements.toml",
     "scenario/merge/conflicts.py": "run pools.toml",
 }
 """For each module that has an error with `--set`, a command that gets this error."""

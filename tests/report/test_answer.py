@@ -45,7 +45,7 @@ def test_the_heading_has_the_number_of_replicas_and_wrapped_lines_are_indented()
     text = StringIO()
     Console(file=text, width=50).print(render_summary(run_matrix("pbft", constant(4, 10), 1.0, fault=[down])))
     lines = [each.rstrip() for each in text.getvalue().splitlines()]
-    assert lines[0] == "pbft  pbft, 4 replicas, 1 s, seed 1"
+    assert lines[0] == "pbft, 4 replicas, 1 s, seed 1"
     at = lines.index("- The crashed replica 3 never led: replica 0 was")
     assert lines[at + 1] == "  the leader throughout."
 

@@ -38,7 +38,8 @@ def test_all_mistakes_come_at_once_in_the_order_of_the_file_and_overrides_last(t
         '14: committee[0].count = 50: must be at most 20, the number of satellites of shell "s1"',
         '22: shell[0].inclination_deg = 190: must be between 0 and 180 degrees, or "sun_synchronous"',
         '27: ground_station[0].latitude_deg = "north": must be a number, between -90 and 90 degrees',
-        '36: fault[0].target = "gs/oslo": no ground station is called "oslo"; there is kiruna',
+        '36: fault[0].target = "gs/oslo": no ground station is called "oslo"; there is kiruna;'
+        " to add it, give a [[ground_station]] this name, latitude_deg and longitude_deg",
         "--set consensus.delta_ms=0: must be 0.001 ms or more",
         '--set network.hybird=true: unknown key, did you mean "hybrid"?',
         "--set nonsense: must be key=value, such as consensus.delta_ms=250",
@@ -265,7 +266,8 @@ def test_what_real_nodes_can_have(broker):
 
 def test_a_preset_of_no_table_is_a_mistake_and_no_crash(tmp_path):
     text = "compute = 7\n" + ORBIT
-    assert problems(tmp_path, text) == ("1: compute = 7: must be a table of keys",)
+    (problem,) = problems(tmp_path, text)
+    assert problem.startswith("1: compute = 7: must be a table; keys here: signatures, preset (processor)")
     assert problems(tmp_path, ORBIT + "[compute]\npreset = [1]\nverification = {}") == (
         '40: compute.preset = [1]: must be one of "server", "radiation_hardened"',
         '41: compute.verification = {}: must be one of "single", "batch", "aggregate", "published"',

@@ -97,7 +97,7 @@ def _little_memory(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         (LABORATORY + f'[[fault]]\nkind = "crash"\ntarget = "replica/{DIGITS}"', f'12: fault[0].target = "replica/{"9" * 48}...: has 5,008 characters; no text may have more than 4,000'),
         (ORBIT + 'name = "a\\u0000b"', r'10: shell[0].name = "a\x00b": must not have control characters; it has \x00'),
         (ORBIT + 'name = "a\\u202eb"', r'10: shell[0].name = "a\u202eb": must not have control characters; it has \u202e'),
-        ('"\\u001b[31mred" = 1\n' + LABORATORY, r" \x1b[31mred: unknown key"),
+        ('"\\u001bseed" = 1\n' + LABORATORY, r' \x1bseed: unknown key, did you mean "seed"?'),
         # Keys that are nearly right.
         (LABORATORY.replace('protocol = "pbft"', "block_interval_ms = 9"), "3: consensus.block_interval_ms: unknown key; it is a parameter of hotstuff: say consensus.parameters.block_interval_ms"),
     ],

@@ -30,7 +30,7 @@ from quorbit.report.races import Races
 from quorbit.report.run_tables import cells, facts_table, head, times_table
 from quorbit.report.stall_sentences import has_stalled, has_unusual_stall, is_long_pause
 from quorbit.report.stored_report_parts import failure_excerpt
-from quorbit.report.summary import count_checks, describe_setup, shown_propagation, untold_invalidity
+from quorbit.report.summary import count_checks, describe_setup, run_name, shown_propagation, untold_invalidity
 from quorbit.report.time_sentences import client_wait_parts, describe_lost_transactions
 from quorbit.result.outcome import SPLIT, UNEVEN
 from quorbit.scenario import Scenario, ScenarioError
@@ -149,8 +149,8 @@ def _header_context(result: Result) -> dict[str, Any]:
     loses_transactions = any(describe_lost_transactions(result))
     is_troubled = has_stalled(result) or has_reversals(result) or loses_transactions
     return {
-        "title": scenario.title or scenario.consensus.protocol,
-        "question": scenario.question or scenario.title,
+        "title": run_name(result) or scenario.consensus.protocol,
+        "question": scenario.question or run_name(result),
         "expectation": scenario.expectation,
         "tone": "bad" if not result.ok or result.invalid else "neutral" if is_troubled else "good",
         "verdict": _verdict(result),

@@ -57,11 +57,12 @@ def check_committee_table(places: Places, block: CommitteeTable, path: KeyPath) 
 def _check_location(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     if block.on in (GROUND, TERRESTRIAL):
         if not places.population(block) and (isinstance(block.select, str) or not places.station_names):
-            yield Mistake(
-                (*path, "on"), 'needs at least one [[ground_station]], or ground_stations = "cities"', block.on
-            )
-        elif block.on == GROUND and not places.draft.shell:
-            yield Mistake((*path, "on"), "needs at least one [[shell]] to connect through", block.on)
+            text = 'needs at least one [[ground_station]], or ground_stations = "cities"'
+            remedy = "or give this table cities = { Frankfurt = 3, Tokyo = 1 }" if path[0] == "committee" else ""
+            yield Mistake((*path, "on"), text, block.on, remedy)
+        if block.on == GROUND and not places.draft.shell:
+            remedy = f'for fibre, write "{TERRESTRIAL}"'
+            yield Mistake((*path, "on"), "needs at least one [[shell]] to connect through", block.on, remedy)
         elif block.on == GROUND and not any(shell.ground_links for shell in places.draft.shell):
             yield Mistake((*path, "on"), "needs a [[shell]] with ground_links = true to connect through", block.on)
         return

@@ -11,6 +11,7 @@ from quorbit.network.space.conditions import CONDITIONS, Belt
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario.checks.protocol import facts_of, is_lottery
 from quorbit.scenario.fault_kinds import FAULTS, Crash, Misbehaviour
+from quorbit.scenario.labels import usual_of
 from quorbit.scenario.mistakes import Mistake, until_unreadable
 from quorbit.scenario.models import LEADER, Fault
 from quorbit.scenario.name_lookup import Places
@@ -20,13 +21,13 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 _BYZANTINE = Misbehaviour.name
 _SCHEDULE = ("leaders", "partitions", "votes_reach")
 _BEHAVIOUR_KEYS = ("victims", "delay_ms", "habits", *_SCHEDULE)
-_KINDS_BY_KEY: dict[str, list[str]] = {
+KINDS_BY_KEY: dict[str, list[str]] = {
     key: [_BYZANTINE] for key in ("behaviour", "victims", "habits", "relay_loss", *_SCHEDULE)
 }
 """For each optional fault key, the kinds of fault that accept it."""
 for _kind in FAULTS.values():
     for _key in _kind.keys:
-        _KINDS_BY_KEY.setdefault(_key.name, []).append(_kind.name)
+        KINDS_BY_KEY.setdefault(_key.name, []).append(_kind.name)
 
 
 def check_fault(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
@@ -48,8 +49,10 @@ def _check_keys(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     needed = [key.name for key in FAULTS[fault.kind].keys if key.needed]
     for key in (*needed, *(("behaviour",) if fault.kind == _BYZANTINE else ())):
         if getattr(fault, key) is None:
-            yield Mistake((*path, key), f'missing; kind = "{fault.kind}" needs it')
-    for key, kinds in _KINDS_BY_KEY.items():
+            usual = usual_of(Fault, key)
+            example = f", such as {key} = {usual.example}" if usual else ""
+            yield Mistake((*path, key), f'missing; kind = "{fault.kind}" needs it{example}')
+    for key, kinds in KINDS_BY_KEY.items():
         value = getattr(fault, key)
         if value is not None and fault.kind not in kinds:
             yield Mistake((*path, key), f'belongs to kind = "{kinds[0]}", not to kind = "{fault.kind}"', value)
@@ -129,7 +132,7 @@ def _check_targets(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mist
     single, drawn = isinstance(fault.target, str), fault.count is not None or fault.share is not None
     if not fault.targets:
         yield Mistake((*path, "target"), "needs at least one target", [])
-    if FAULTS[fault.kind].divides and "all" in fault.targets and fault.during is None and not drawn:
+    if "all" in fault.targets and FAULTS[fault.kind].divides and fault.during is None and not drawn:
         yield Mistake((*path, "target"), "leaves no replica on the other side of the partition", fault.target)
     for index, target in enumerate(fault.targets):
         where = (*path, "target") if single else (*path, "target", index)

@@ -30,14 +30,21 @@ from quorbit.network.tables.text_files import cached_by_file
 from quorbit.scenario.files.delay_matrices import parse_delay_matrix
 from quorbit.scenario.files.delay_rows import MAX_DELAY_MS, TabledDelays, parse_delay_rows
 from quorbit.scenario.files.station_files import RATES, rate_column
-from quorbit.scenario.files.time_windows import parse_seconds
+from quorbit.scenario.files.time_windows import TIME_UNITS, TimeReader
 from quorbit.scenario.place_names import place_key
 
-_TRACE_COLUMNS: Final = (
-    Column("at_s", also=("time",), perhaps=("time",), units=SECONDS, needed=True),
-    Column("bytes", also=("size", "byte"), fallbacks=("length",), units=BYTES),
+_TRACE_TIME: Final = Column("at_s", also=("time",), perhaps=("time",), units=SECONDS, needed=True)
+_TRACE_STAMP: Final = Column(
+    "at_s",
+    fallbacks=(
+        *("timestamp", "unix timestamp", "unix time", "ts", "datetime", "time", "created at"),
+        *("block timestamp", "block time", "date"),
+    ),
+    units=TIME_UNITS,
+    needed=True,
 )
-_TRACE_TIME: Final = "a number of seconds, 0 or more, or a Unix time in seconds or ms"
+"""The time as public exports name it. It is read only in a file without `_TRACE_TIME`."""
+_TRACE_SIZE: Final = Column("bytes", also=("size", "byte"), fallbacks=("length",), units=BYTES)
 _SPREADSHEET_STEP_NS: Final = 1000 * 10**9
 """A Unix time that was saved as 1.683029E+09, or shorter, is a multiple of this."""
 _REGION_COLUMNS: Final = (Column("region", needed=True), *(rate_column(each, needed=True) for each in RATES.values()))
@@ -114,20 +121,17 @@ def read_transactions(path: Path, default_bytes: int) -> Transactions:
 def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tuple[str, ...]]:
     """Return a transaction file's times, sizes and warnings. Rows are streamed, because there may be millions."""
     table = TableFile(path)
-    header = table.header(_TRACE_COLUMNS)
+    header = table.header((_TRACE_TIME if table.find([_TRACE_TIME]) else _TRACE_STAMP, _TRACE_SIZE))
     at_ns, size_bytes = array("q"), array("q")
-    are_unix = False
+    times = TimeReader(table)
+    has_unit = header.matches["at_s"][0].unit in SECONDS
     at, size_at = header.places["at_s"], header.places.get("bytes", len(header.names))
     for line, cells in table.below(header):
         written = cells[at] if at < len(cells) else ""
-        try:
-            time_ns, is_unix = parse_seconds(table, written, SECONDS)
-        except ValueError:
-            raise table.refusal(line, "at_s", written, _TRACE_TIME) from None
-        if at_ns and is_unix != are_unix:
-            kind = "a Unix time" if are_unix else "seconds from the start"
-            raise table.refusal(line, "at_s", written, f"{kind}, like the times before it")
-        are_unix = is_unix
+        time_ns = times.read_time_ns(line, header.names[at], written)
+        if not (times.absolute or has_unit):
+            wanted = "a date or a Unix time; for times from the start, call the column at_s or at_ms"
+            raise table.refusal(line, header.names[at], written, wanted)
         size = cells[size_at] if size_at < len(cells) else ""
         if not size and "bytes" in header.places:
             table.note_empty(line, header.names[size_at], f"the size is workload.transaction_bytes, {default_bytes:,}")
@@ -139,10 +143,10 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
     if not at_ns:
         raise TableError(path, header.line, "has no rows under its header")
     times_ns = np.frombuffer(at_ns, np.int64)
-    if are_unix:
+    if times.absolute:
         if "E+" in written.upper() and not (times_ns % _SPREADSHEET_STEP_NS).any():
             raise table.refusal(
-                line, "at_s", written, "written with all its digits; it was rounded when the file was saved"
+                line, header.names[at], written, "written with all its digits; it was rounded when the file was saved"
             )
         times_ns -= times_ns.min()  # many exports begin with the newest row
     return times_ns, np.frombuffer(size_bytes, np.int64), table.all_warnings()

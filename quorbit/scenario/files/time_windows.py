@@ -121,7 +121,7 @@ def parse_timestamp_ns(text: str) -> int:
     return unix_ns(datetime.fromisoformat(f"{day.date()}T{hour:02d}{parts['rest']}{offset}"))
 
 
-def parse_seconds(table: TableFile, cell: str, units: Units) -> tuple[int, bool]:
+def _parse_seconds(table: TableFile, cell: str, units: Units) -> tuple[int, bool]:
     """Parse a time that is a number. Return it in nanoseconds, and whether it counts from 1970. Raises ValueError.
 
     A number that is too large for a run is a Unix time, in seconds or ms.
@@ -173,7 +173,7 @@ class TimeReader:
                 wanted = f'in UTC, or have an offset such as +01:00 in place of "{zone[1]}"'
             raise self._table.refusal(line, name, cell, wanted) from None
         if self.absolute not in (None, absolute):
-            kind = "a date and time" if self.absolute else "seconds from the start"
+            kind = "a date or a Unix time" if self.absolute else "seconds from the start"
             raise self._table.refusal(line, name, cell, f"{kind}, like the times before it")
         self.absolute = absolute
         return time_ns
@@ -182,7 +182,7 @@ class TimeReader:
         if cell.isdecimal() and len(cell) <= 7:  # a shortcut for long plans, whose times are whole seconds
             return int(cell) * SECOND_NS, False
         if cell.isdecimal() or (":" not in cell and not re.match(r"\d{8}T|\d{4}-\d\d-", cell)):
-            return parse_seconds(self._table, cell, TIME_UNITS)
+            return _parse_seconds(self._table, cell, TIME_UNITS)
         if slashed := _SLASHED.match(cell):
             one, other, year = slashed.groups()
             if self._day_first is None and int(one) != int(other):

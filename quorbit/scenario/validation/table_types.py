@@ -7,6 +7,7 @@ from typing import Annotated, Union, get_args, get_origin, get_type_hints
 
 from quorbit.consensus.key_roles import without_role
 from quorbit.scenario.base import Table
+from quorbit.scenario.labels import tables_in
 from quorbit.scenario.network_keys import Elements, WalkerDelta, WalkerStar
 
 SHELL_KINDS: Mapping[str, type[Table]] = {
@@ -21,6 +22,11 @@ def key_types(model: type[Table]) -> dict[str, object]:
     """Return the type of each key of a table, with the marks that validation needs."""
     hints = get_type_hints(model, include_extras=True)
     return {name: without_role(hints[name]) for name in model.model_fields}
+
+
+def inner_tables(model: type[Table], name: str) -> list[type[Table]]:
+    """Return the classes of the tables that the key `name` holds; none if it holds a plain value."""
+    return [table for table in tables_in(model.model_fields[name].annotation) if issubclass(table, Table)]
 
 
 def table_in_array(hint: object) -> object:

@@ -13,22 +13,26 @@ from typing import Any, TypeVar
 from pydantic import TypeAdapter, ValidationError
 
 from quorbit.scenario.base import Table
-from quorbit.scenario.key_hints import _dotted_key_hint, _misplaced_key_hint, _parameter_hint
+from quorbit.scenario.labels import Usual, usual_of
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.network_keys import PATTERNS, WalkerDelta, pattern_of
 from quorbit.scenario.quantities import MISTAKE, Verbatim, did_you_mean, invalid_value_reason
-from quorbit.scenario.table_types import SHELL_KINDS, key_types, single_table, table_in_array
 from quorbit.scenario.toml_line_numbers import KeyPath
+from quorbit.scenario.validation.key_hints import (
+    find_meant_key,
+    hint_for_key,
+    hint_for_override,
+)
+from quorbit.scenario.validation.table_types import SHELL_KINDS, key_types, single_table, table_in_array
+from quorbit.scenario.validation.usual_keys import list_usual_keys
 
 AnyTable = TypeVar("AnyTable", bound=Table)
 
 MISSING = {
-    "on": 'missing; "laboratory", "ground", "terrestrial" or the name of a shell',
-    "file": "missing; get element sets, for example from CelesTrak, and name their file: --set shell.0.file=PATH",
+    "on": 'missing; "orbit", "ground", "terrestrial", "laboratory" or the name of a shell',
+    "file": "missing; get element sets as CSV, such as CelesTrak's, and name their file: --set shell.0.file=PATH",
     "committee": "missing; a scenario needs at least one [[committee]] table",
-    "at": "missing; the endpoint of the client, such as gs/tokyo",
-    "target": "missing; what the fault affects, such as replica/3",
 }
 
 
@@ -49,6 +53,7 @@ class Reader:
     mistakes: list[Mistake] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     _tables: Mapping[str, object] = field(default_factory=dict)
+    _listed: set[str] = field(default_factory=set)
 
     def scenario(self, tables: Mapping[str, object]) -> Scenario:
         """Validate the parsed TOML `tables` and return a `Scenario`. Invalid keys are reported and left unset."""
@@ -67,7 +72,7 @@ class Reader:
             if name in keys:
                 value = self._value(hint, keys[name], (*path, name))
             elif model.model_fields[name].is_required():
-                value = self._fail((*path, name), MISSING.get(name, "missing; it has no default"), ABSENT)
+                value = self._fail((*path, name), _describe_missing(model, name), ABSENT)
             else:
                 continue
             if value is ABSENT:
@@ -96,7 +101,7 @@ class Reader:
                 return tuple(value) if isinstance(value, list) else value
             for one in error.errors():
                 text = one["msg"] if one["type"] == MISTAKE else f"cannot be used: {one['msg'].lower()}"
-                self._fail(path, text, value)
+                self._fail(path, text + _suggest_text(hint, value), value)
             return ABSENT
 
     def _array(self, item: object, value: object, path: KeyPath) -> object:
@@ -134,21 +139,44 @@ class Reader:
 
     def _table_or_mistake(self, model: type[Table], value: object, path: KeyPath) -> object:
         if not isinstance(value, Mapping):
-            return self._fail(path, "must be a table of keys", value)
+            return self._fail(path, f"must be a table; {list_usual_keys(model, {})}", value)
         return self.table(model, value, path)
 
     def _unknown_keys(self, model: type[Table], keys: Mapping[str, object], path: KeyPath) -> None:
-        known = tuple(model.model_fields)
         for key in () if self.stored else keys:
-            if key not in known:
-                hint = _parameter_hint(key, model, keys) or did_you_mean(key, known) or _misplaced_key_hint(key, model)
-                if any(each[: len(path) + 1] == (*path, key) for each in self.overridden):
-                    hint = _dotted_key_hint(key, path, self._tables) or hint
-                self._fail((*path, key), f"unknown key{hint}", ABSENT)
+            if key not in model.model_fields:
+                self._unknown_key(str(key), model, keys, path)
+
+    def _unknown_key(self, key: str, model: type[Table], keys: Mapping[str, object], path: KeyPath) -> None:
+        hint = hint_for_key(key, model, keys)
+        if any(each[: len(path) + 1] == (*path, key) for each in self.overridden):
+            hint = hint_for_override(key, model, path, self._tables) or hint
+        text = f"unknown key{hint.text}"
+        if not hint.suffices and (usual := list_usual_keys(model, keys)) not in self._listed:
+            self._listed.add(usual)
+            text += f" {usual}" if hint.is_question else f"; {usual}"
+        self._fail((*path, key), text, ABSENT)
+        # At the top level, loading would have expanded a value such as a list of cities.
+        if path and hint.suffices and (meant := find_meant_key(key, model, keys)):
+            self._value(key_types(model)[meant], keys[key], (*path, key))
 
     def _fail(self, path: KeyPath, text: str, value: object) -> object:
         self.mistakes.append(Mistake(path, text, value))
         return ABSENT
+
+
+def _describe_missing(model: type[Table], name: str) -> str:
+    usual = usual_of(model, name)
+    return MISSING.get(
+        name, f"missing; for example, {name} = {usual.example}" if usual else "missing; it has no default"
+    )
+
+
+def _suggest_text(hint: object, value: object) -> str:
+    """Return an example if a usual key takes text, whose form its type does not tell, and `value` is not text."""
+    examples = [mark.example for mark in getattr(hint, "__metadata__", ()) if isinstance(mark, Usual)]
+    takes_text = examples and examples[0].startswith('"')
+    return f"; for example, {examples[0]}" if takes_text and not isinstance(value, str) else ""
 
 
 @cache

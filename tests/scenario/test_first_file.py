@@ -1,0 +1,137 @@
+"""A file that is written without the manual: hints for guessed keys, the heading, and advice on coverage."""
+
+import pytest
+
+from quorbit import Result, simulate
+from quorbit.cli import FILES, main
+from quorbit.report.page.run_page import _header_context
+from quorbit.scenario import Scenario, ScenarioError, load_scenario, make_scenario
+from quorbit.scenario.labels import usual_of
+from quorbit.scenario.overrides import parse_value
+from quorbit.scenario.validation.table_types import inner_tables
+from quorbit.world.build import build_world
+from quorbit.world.missing_routes import advise_on_coverage
+
+IRIDIUM = {"constellation": "iridium", "committee": [{"on": "orbit", "count": 4}]}
+LAB = 'duration_s = 0.2\nnetwork = { model = "fixed", delay_ms = 20 }\ncommittee = [{ on = "laboratory", count = 4 }]\n'
+
+
+def told(tables, overrides=()):
+    with pytest.raises(ScenarioError) as raised:
+        make_scenario(IRIDIUM | tables, overrides)
+    return str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("table", "guess", "right"),
+    [
+        ("consensus", "algorithm", 'protocol = "pbft"'),
+        ("consensus", "block_time", "block_interval_ms"),
+        ("network", "packet_loss", "loss = 0.01"),
+        ("network", "bandwidth_mbps", "gsl_rate_mbps.up = 20"),
+        ("workload", "tps", "transactions_per_s = 50"),
+        *(("fault", guess, "window_s = [10, 20]") for guess in ("at_s", "duration_s", "after")),
+        *(("fault", guess, 'target = "replica/3" (') for guess in ("type", "node", "leader")),
+        *(("client", guess, 'at = "gs/Tokyo" (') for guess in ("city", "rate")),
+    ],
+)
+def test_a_guess_gets_the_usual_keys_once_and_no_spelling(table, guess, right):
+    keys, is_array = {guess: 1, "other": 1}, table in ("fault", "client")
+    overrides = [f"{table}{'.0' * is_array}.{key}=1" for key in keys]
+    for text in (told({table: [keys, keys] if is_array else keys}), told({}, overrides)):
+        assert text.count(right) == 1
+        assert "did you mean" not in text
+        assert "belongs" not in text
+
+
+@pytest.mark.parametrize(
+    ("tables", "expected"),
+    [
+        ({"crash": [{}]}, "[[fault]] (kind, target, count, window_s)"),
+        ({"ground_stations": [{"name": "Tokyo"}]}, "must be written as [[ground_station]]"),
+        ({"fault": [], "faults": [{}]}, 'faults: unknown key, did you mean "fault"?'),
+        ({"fault": [{"type": "loss"}]}, "[begin]), rate = 0.1 (messages affected)\n"),
+        ({"fault": [{"type": "crash"}]}, "[begin])\n"),
+        ({"fault": [{"target": 3}]}, 'for example, "replica/3"'),
+        ({"network": {"uplink_mbps": 3}}, "it belongs in [[committee]]"),
+        ({"network": {"uplink": 3}}, "uplink_mbps in [[committee]]"),
+        ({"network": {"duration_s": 3}}, "it belongs at the top of the file"),
+        ({"consensus": {"delta_s": 3}}, 'did you mean "delta_ms"?'),
+        ({"consensus": {"delta": "3 ms"}}, 'consensus.delta = "3 ms": must be a number'),
+    ],
+)
+def test_an_error_shows_what_to_write(tables, expected):
+    assert expected in told(tables)
+
+
+@pytest.mark.parametrize("header", ["[[faults]]", "[fault]", "[Faults]"])
+def test_the_mistakes_in_a_misnamed_table_come_with_it(tmp_path, header):
+    (tmp_path / "s.toml").write_text(f'{LAB}{header}\ntype = "crash"\ntarget = "node/1"\n')
+    with pytest.raises(ScenarioError) as raised:
+        load_scenario(tmp_path / "s.toml")
+    assert f":4: fault: must be written as [[fault]], not {header}" in str(raised.value)
+    assert ":5: fault[0].type: unknown key" in str(raised.value)
+    assert ':6: fault[0].target = "node/1"' in str(raised.value)
+
+
+def examples(model, without=()):
+    names = [name for name in model.model_fields if name not in without]
+    return {name: parse_value(usual.example) for name in names if (usual := usual_of(model, name))}
+
+
+def test_the_examples_of_usual_keys_make_a_scenario():
+    def of(name, *without):
+        return examples(inner_tables(Scenario, name)[0], without)
+
+    tables = {name: of(name, "transactions_per_s") for name in ("consensus", "network", "workload")}
+    tables |= {name: [of(name)] for name in ("shell", "client")}
+    tables["ground_station"] = [of("ground_station") | {"name": "Mine"}]
+    tables["committee"] = [of("committee", "cities"), of("committee") | {"on": "ground"}]
+    tables["fault"] = [
+        of("fault", "rate", "delay_ms", "behaviour"),
+        of("fault", "rate", "delay_ms") | {"kind": "byzantine"},
+        of("fault", "rate", "behaviour") | {"kind": "slow"},
+        of("fault", "delay_ms", "behaviour") | {"kind": "loss"},
+    ]
+    assert make_scenario(examples(Scenario) | tables)
+
+
+@pytest.mark.parametrize("command", [[], *([name] for name in FILES)], ids=str)
+def test_every_command_has_the_short_option_for_help(command, capsys):
+    assert main([*command, "-h"]) == 0
+    assert "-h, --help" in capsys.readouterr().out
+
+
+def test_a_run_without_a_title_is_headed_by_its_file(tmp_path, capsys):
+    (tmp_path / "mine.toml").write_text(LAB)
+    main(["run", str(tmp_path / "mine.toml"), "--out", str(tmp_path / "out")])
+    assert capsys.readouterr().out.startswith("mine.toml  hotstuff, 4 replicas")
+    stored = Result.read(tmp_path / "out")
+    header = _header_context(stored)
+    assert (stored.scenario.title, header["title"], header["question"]) == ("", "mine.toml", "mine.toml")
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "shell.0.planes=5",
+        "shell.0.phasing=0",
+        "shell.0.ground_links=false",
+        "constellation=oneweb",
+        "network.gsl_max_range_km=3000",
+        'ground_station=[{name="Tokyo",horizon_deg=[[0,5]]}]',
+    ],
+)
+def test_a_range_is_advised_only_where_it_closes_the_gaps(change):
+    assert "network.gsl_max_range_km=2500" in advise_on_coverage(make_scenario(IRIDIUM))
+    assert not advise_on_coverage(make_scenario(IRIDIUM, [change]))
+
+
+@pytest.mark.validate
+def test_the_advised_range_closes_iridiums_gaps():
+    clients = [{"at": f"gs/{city}", "transactions_per_s": 5} for city in ("Sydney", "Nairobi")]
+    tables = IRIDIUM | {"client": clients, "duration_s": 20}
+    assert sum("network.gsl_max_range_km=2500" in each for each in simulate(make_scenario(tables)).warnings) == 2
+    stations = [{"name": f"at{deg}", "latitude_deg": deg, "longitude_deg": 0} for deg in range(-90, 91, 15)]
+    world = build_world(make_scenario(tables | {"ground_station": stations}, ["network.gsl_max_range_km=2500"]))
+    assert not any(each.longest_gap_s for each in world.topology.coverages(86_400))
