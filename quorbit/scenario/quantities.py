@@ -128,7 +128,8 @@ class Allowed:
             reason = error.errors()[0]["type"]
         if _fits_without_quotes(value, inner):
             raise mistake("has entries that are text; write the numbers without quotes")
-        wrong_type = reason.endswith("_type") or reason == "int_from_float"
+        is_refused_text = reason == MISTAKE and isinstance(value, str)  # by an inner type with its own message
+        wrong_type = reason.endswith("_type") or reason == "int_from_float" or is_refused_text
         wanted = ", ".join(filter(None, (self.kind, self.phrase))) if wrong_type else self.phrase
         raise mistake(f"must be {wanted}")
 

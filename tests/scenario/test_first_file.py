@@ -54,6 +54,7 @@ def test_a_guess_gets_the_usual_keys_once_and_no_spelling(table, guess, right):
         ({"fault": [{"type": "crash"}]}, "[begin])\n"),
         ({"fault": [{"target": 3}]}, 'for example, "replica/3"'),
         ({"network": {"uplink_mbps": 3}}, "it belongs in [[committee]]"),
+        ({"committee": [{"on": "orbit", "uplink_mbps": "10Mbps"}]}, "must be a number or a list"),
         ({"network": {"uplink": 3}}, "uplink_mbps in [[committee]]"),
         ({"network": {"duration_s": 3}}, "it belongs at the top of the file"),
         ({"consensus": {"delta_s": 3}}, 'did you mean "delta_ms"?'),
