@@ -39,6 +39,7 @@ from typing import Annotated
 
 import msgspec
 
+from quorbit.consensus.added_messages import declare_added
 from quorbit.consensus.chain import ChainReplica
 from quorbit.consensus.effects import Adopted, Broadcast, Committed, Entered, Persist, Reason, Send, SetTimer
 from quorbit.consensus.fetcher import block_bytes
@@ -196,6 +197,9 @@ class PbftParameters(BftParameters, frozen=True, forbid_unknown_fields=True, kw_
         super().__post_init__()
         if self.window < 1 or self.checkpoint_interval < 1:
             raise ValueError("`window` and `checkpoint_interval` must be at least 1")
+
+
+declare_added(Reminder, FetchPrePrepare, beside=StableCheckpoint)
 
 
 class Pbft(ChainReplica):

@@ -55,6 +55,7 @@ from typing import Annotated
 
 import msgspec
 
+from quorbit.consensus.added_messages import declare_added
 from quorbit.consensus.chain import ChainReplica
 from quorbit.consensus.effects import Adopted, Broadcast, CancelTimer, Entered, Persist, Send, SetTimer
 from quorbit.consensus.key_roles import PROTOCOL_RULE, Refines
@@ -189,6 +190,9 @@ class RaftParameters(BftParameters, frozen=True, forbid_unknown_fields=True, kw_
         super().__post_init__()
         if self.window < 1:
             raise ValueError("`window` must be at least 1")
+
+
+declare_added(Behind, TimeoutNow, TransferVote, Reminder, beside=RequestVote)
 
 
 class Raft(ChainReplica):

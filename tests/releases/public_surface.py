@@ -210,6 +210,8 @@ def menus():
     """Names that can be chosen."""
     for each in json.loads(printed_by("protocols", "--json")):
         yield f"protocol {each['name']}", "is on the menu"
+        for kind in load_protocol(each["name"]).messages:
+            yield f"protocol {each['name']}", f"has the message {kind.__name__}"
         for parameter, default in each["parameters"].items():
             yield f"protocol {each['name']}", f"parameters.{parameter} = {json.dumps(default)}"
     for each in json.loads(printed_by("protocols", "--adversaries", "--json")):
