@@ -134,7 +134,7 @@ class LongestChain(ChainReplica):
         # Ties use a separate generator, so that mining times do not depend on the tip.
         self._tie_rng = random.Random(seat.random.getrandbits(64))
         self._rivals = 1
-        self._work = MiningWork()
+        self.__work = MiningWork()  # two underscores, because a variant may have a `_work` of its own
         self.tip: Block = GENESIS
         """The block that this miner extends."""
         self._unconfirmed: deque[Block] = deque(maxlen=self.parameters.confirmations)
@@ -224,13 +224,13 @@ class LongestChain(ChainReplica):
             latest.extendleft(self.tree.ancestors(tip, max(0, tip.height - self.parameters.confirmations)))
         else:
             latest.append(tip)
-        self._work.note_replaced_tip(self.tip, self.now_ns)
+        self.__work.note_replaced_tip(self.tip, self.now_ns)
         self.tip = tip
 
     def _on_mined(self, sender: ReplicaId, message: Mined) -> None:
         block = message.block
         if sender == self.me:
-            self._work.note_signed(block, self.now_ns)
+            self.__work.note_signed(block, self.now_ns)
         if block.proposer != sender or block.height < 1:
             self.reject(sender, Reason.WRONG_LEADER)
         elif self.holds_or_waits(block.parent, block.height - 1, sender, message):
@@ -244,7 +244,7 @@ class LongestChain(ChainReplica):
         while self._instant_ns <= after_ns:
             self.draw_instant()
         if not self._seat.skewed_clock:
-            self._work.instant_ns = self._instant_ns
+            self.__work.instant_ns = self._instant_ns
         self.emit(SetTimer(_MINE, max(0, self._instant_ns - self.now_ns)))
 
     def draw_instant(self) -> int | None:
@@ -257,14 +257,14 @@ class LongestChain(ChainReplica):
         return self._instant_ns
 
     def _mine(self) -> None:
-        found_ns = self._work.found_ns(self.now_ns)
-        parent = self._work.parent_at(found_ns, self.tip)
+        found_ns = self.__work.found_ns(self.now_ns)
+        parent = self.__work.parent_at(found_ns, self.tip)
         if self._building and (own := self._building[-1][1].block).height >= parent.height:
             parent = own
         message = mined(parent, self.me, self._instants, self._payload_at(found_ns, parent))
         age_ns = self.now_ns - found_ns
         if not self._build_ns:
-            self._work.note_mined(message.block, found_ns, self.now_ns)
+            self.__work.note_mined(message.block, found_ns, self.now_ns)
             if age_ns:
                 self.emit(Proposed(message.block, age_ns))
             self.emit(Broadcast(message))
@@ -297,7 +297,7 @@ class LongestChain(ChainReplica):
         if self.parameters.tie_break == "uniform":
             return self._tie_rng.random() * self._rivals < 1
         # The miner has known its own block since before it had checked the rival.
-        return block.proposer == self.me and (self._build_ns > 0 or self._work.has_waited(block))
+        return block.proposer == self.me and (self._build_ns > 0 or self.__work.has_waited(block))
 
     def _draw_of(self, block: Block) -> int:
         return self.committee.coin(f"draw of {block.proposer}", block.view)

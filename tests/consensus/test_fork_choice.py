@@ -52,3 +52,12 @@ def test_another_fork_choice_is_neither_batched_nor_estimated():
     assert (original.engine.name, ghost.engine.name) == ("batched_mining", "events")
     assert original.consensus.stale_rate.estimated
     assert ghost.consensus.stale_rate.estimated is ghost.consensus.stale_rate.predicted is None
+
+
+def test_a_variant_may_have_its_own_work():
+    class Heaviest(LongestChain):
+        def _work(self, block):
+            return block.height
+
+    replica = started(Heaviest)
+    assert replica._work(replica.tip) == 0
