@@ -120,7 +120,7 @@ def test_an_earlier_release_overwrites_no_study_that_it_cannot_read(earlier, sto
     except subprocess.CalledProcessError as error:
         refusal, kept = error.stderr, tmp_path / "study"
     else:  # it keeps a copy of another study that it can read
-        refusal, kept = "", tmp_path / f"study/earlier-{json.loads(before)['asked'][:8]}"
+        refusal, kept = "", next(tmp_path.glob("study/earlier-*"))
     assert not refusal or "update Quorbit" in " ".join(refusal.split())
     assert (kept / "study.json").read_bytes() == before
 

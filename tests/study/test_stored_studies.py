@@ -149,6 +149,20 @@ def runs(digest):
     return pa.table({"key": ["a"], "digest": [digest], "error": [""]})
 
 
+@pytest.mark.parametrize("digest", ["old", "new"])
+def test_the_same_study_of_an_earlier_release_is_kept_with_its_page(tmp_path, digest):
+    study = msgspec.structs.replace(read_stored_study(RELEASED), asked="this")
+    write_study(tmp_path, study, runs("old"), {})
+    change(tmp_path, quorbit="1.5.0")
+    (tmp_path / "report.html").write_text("its page")
+    before = {name: (tmp_path / name).read_bytes() for name in ("study.json", "runs.parquet", "report.html")}
+    kept = write_study(tmp_path, study, runs(digest), {})
+    assert not (tmp_path / "report.html").exists()
+    assert write_study(tmp_path, study, runs("more"), {}) is None
+    assert write_study(tmp_path, msgspec.structs.replace(study, asked="that"), runs("more"), {}) != kept
+    assert {name: (kept / name).read_bytes() for name in before} == before
+
+
 @pytest.mark.validate
 def test_a_table_of_other_runs_is_noticed(tmp_path, capsys):
     study = msgspec.structs.replace(read_stored_study(RELEASED), asked="this")

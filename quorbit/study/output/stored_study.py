@@ -214,7 +214,7 @@ def write_study(
     """Save a study's findings and its table of runs in `folder`. Raises OSError if writing fails.
 
     `scenarios` holds extra files to write, as {file name: TOML text}. Of the `jobs`, enough is kept to repeat each
-    run. If `folder` holds a different study, that study is backed up and the backup's path is returned.
+    run. If `folder` holds a different study or that of another release, it is backed up, and that path is returned.
     """
     # Older files of the same study are replaced, and an outdated HTML report is deleted.
     from pyarrow import parquet
@@ -255,27 +255,44 @@ def _as_released(heading: str, findings: Findings) -> str:
 
 
 def _back_up_earlier_study(folder: Path, unfinished: Path, study: Mapping[str, Any]) -> Path | None:
-    """Back up the study that is stored in `folder`, if a different `study` is about to replace it.
+    """Back up the study in `folder`, if the `study` that replaces it has another question or another release.
 
     The backup is written to the staging folder `unfinished`. Returns the path that it will have in the end, or None
     without a backup. An outdated HTML report is deleted.
     """
     try:
-        stored = read_stored_study(folder)
-        earlier = None if stored is None else stored.to_dict()
-    except ValueError:
-        earlier = {"asked": study["asked"], "runs": "of nobody knows what"}
-    if earlier is None or all(earlier[key] == study[key] for key in ("runs", "asked")):
+        earlier = _read_identity(folder)
+    except ValueError:  # a damaged study is only replaced
+        earlier = {"quorbit": study["quorbit"], "asked": study["asked"], "runs": None}
+    if earlier is None or all(earlier[key] == study[key] for key in earlier):
         return None
     moved = None
-    if earlier["asked"] != study["asked"]:
-        moved = folder / f"earlier-{earlier['asked'][:8] or digest_of(earlier)[:8]}"
-        (unfinished / moved.name).mkdir()
-        for file in (folder / name for name in (STUDY_FILE, TABLE_FILE, PAGE_FILE)):
-            if file.is_file():
-                shutil.copy2(file, unfinished / moved.name)
-        if (folder / FIRST_RUNS).is_dir():
-            shutil.copytree(folder / FIRST_RUNS, unfinished / moved.name / FIRST_RUNS, symlinks=True)
+    if earlier["quorbit"] != study["quorbit"]:
+        # A later backup of this release's answer to the same question must not replace it.
+        moved = folder / f"earlier-{digest_of(earlier)[:8]}"
+    elif earlier["asked"] != study["asked"]:
+        moved = folder / f"earlier-{earlier['asked'][:8]}"
+    if moved is not None:
+        _copy_study(folder, unfinished / moved.name)
     # Delete the page first: an interruption then loses a page that can be rebuilt, but never leaves a stale one.
     (folder / PAGE_FILE).unlink(missing_ok=True)
     return moved
+
+
+def _read_identity(folder: Path) -> dict[str, Any] | None:
+    """Return the release and the hashes of the study in `folder`, or None without one. Raises ValueError."""
+    stored = read_stored_study(folder)
+    if stored is None:
+        return None
+    written = json.loads((folder / STUDY_FILE).read_bytes())
+    asked = stored.asked or digest_of(written)  # release 0.1.0 stored no hashes
+    return {"quorbit": written.get("quorbit"), "asked": asked, "runs": stored.runs}
+
+
+def _copy_study(folder: Path, target: Path) -> None:
+    target.mkdir()
+    for file in (folder / name for name in (STUDY_FILE, TABLE_FILE, PAGE_FILE)):
+        if file.is_file():
+            shutil.copy2(file, target)
+    if (folder / FIRST_RUNS).is_dir():
+        shutil.copytree(folder / FIRST_RUNS, target / FIRST_RUNS, symlinks=True)
