@@ -14,10 +14,10 @@ import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
-from quorbit.commands.forecasts import SHORTER, RunForecast, StudyForecast, advice_for_long_runs
+from quorbit.commands import study_runner
+from quorbit.commands.forecasts import RunForecast, StudyForecast
 from quorbit.commands.progress import ProgressLine
-from quorbit.study.plan import plan_study
-from quorbit.study.runs.row import OUT_OF_MEMORY, run_jobs
+from quorbit.study.runs.row import OUT_OF_MEMORY, append_rows, error_row, run_jobs
 from quorbit.study.runs.run_costs import RunCost, costs_file, read_costs
 from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter
@@ -165,7 +165,7 @@ def test_a_forecast_only_warns(each_slice, monkeypatch, tmp_path, capsys):
     monkeypatch.setattr("quorbit.commands.forecasts.AGAIN", 1e9)
     assert main(["run", "smoke", "--set", "duration_s=5", "--out", str(tmp_path)]) == 0
     said = capsys.readouterr().err
-    assert said.count("this run will take") == said.count(SHORTER) == 1
+    assert said.count("this run will take") == 1
 
 
 @pytest.mark.parametrize("burst_s", [8, 25, 70, 150])
@@ -203,30 +203,33 @@ def test_sigterm_stores_a_partial_result(monkeypatch, tmp_path):
 
 def test_a_study_says_its_cost_before_its_first_run_ends():
     stream = StringIO()
-    cheaper = advice_for_long_runs(plan_study(Path("smoke"), {}))
-    forecast = StudyForecast(ProgressLine("", stream), at_once=2, cheaper=cheaper)
+    forecast = StudyForecast(ProgressLine("", stream), at_once=2)
     costs = {"big": RunCost("big", 7200, 30 * GB, 16 * GB)}
     for passed_s in (6.0, 7.0):
         forecast.update(passed_s, 1, {"big": 10, "small": 9}, costs)
     assert stream.getvalue().splitlines() == [
         "19 more runs, about 10 h",
         '  a run of "big" takes about 2 h and 30 GB, but will be stopped at the limit of 16 GB',
-        f"  {SHORTER}",
         "  Ctrl-C stops the study, and the same command resumes it",
     ]
 
 
-MINING = ("consensus.protocol=longest_chain", "consensus.parameters.block_interval_s=10")
+def test_a_forecast_leaves_out_the_start_of_the_workers(monkeypatch, tmp_path):
+    clock = SimpleNamespace(now_s=0.0, monotonic=lambda: clock.now_s)
+    monkeypatch.setattr(study_runner, "time", clock)
 
+    def execute(groups, file):
+        clock.now_s += 100
+        yield
+        for (job,) in groups:
+            clock.now_s += 20
+            append_rows(file, [error_row(job, "not run", outside=False)])
+            yield
 
-def test_a_few_blocks_are_advised_only_where_no_forks_must_be_counted():
-    def advice(*settings, **given):
-        return advice_for_long_runs(plan_study(Path("smoke"), {"settings": (*MINING, *settings), **given}))
-
-    assert advice() == advice("duration_blocks=500") == SHORTER
-    assert not advice("duration_blocks=20")
-    assert not advice(metric="consensus.fork_rate.value")
-    assert not advice("fault.0={kind='byzantine', behaviour='silent', target='replica/0'}")
+    sweep, stream = Sweep.of({"one": load_scenario("smoke")}), StringIO()
+    groups, line = [sweep.jobs(number) for number in range(1, 8)], ProgressLine("", stream)
+    study_runner._run_missing_jobs(groups, Rows(tmp_path / "runs.jsonl"), execute, line, StudyForecast(line, 1))
+    assert stream.getvalue().startswith("6 more runs, about 2 min")
 
 
 @pytest.mark.validate
@@ -247,18 +250,17 @@ def forecast_lines(*walls_s):
     return stream.getvalue().splitlines()
 
 
-def test_a_forecast_is_repeated_without_its_advice_if_it_has_grown():
+def test_a_forecast_is_repeated_if_it_has_grown():
     assert forecast_lines(30, 120, 130, 600) == [
         "this run will take about 2 min and 0.22 GB",
-        "  a few blocks often give the same answer: see duration_blocks in docs/speed.md",
         "this run will take about 10 min and 0.22 GB",
     ]
 
 
 def test_a_narrow_terminal_wraps_a_forecast_between_words(monkeypatch):
     piped = forecast_lines(120)
-    monkeypatch.setenv("COLUMNS", "60")
+    monkeypatch.setenv("COLUMNS", "40")
     monkeypatch.setattr(sys, "stderr", SimpleNamespace(isatty=lambda: True))
     lines = forecast_lines(120)
-    assert max(map(len, lines)) <= 60 < max(map(len, piped))
+    assert max(map(len, lines)) <= 40 < max(map(len, piped))
     assert " ".join(lines).split() == " ".join(piped).split()

@@ -36,6 +36,7 @@ def on_cluster(
     """
     if groups:
         with connect(address) as client:
+            yield  # its workers run already
             for rows in _run_groups(client, groups, address, warn):
                 append_rows(file, rows)
                 yield

@@ -6,7 +6,7 @@ by cache key, so an interrupted study resumes where it stopped.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,7 +24,7 @@ from quorbit.world.build import start_of
 Execute = Callable[[Sequence[Sequence[Job]], Path], Iterator[None]]
 """A function that runs groups of jobs, each group in one worker, and appends their rows to a file as they finish.
 
-It yields periodically so that the caller can show progress.
+It yields once its workers have started, and then periodically, so that the caller can show progress.
 """
 
 
@@ -133,8 +133,11 @@ class Rows:
         ]
 
 
-def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> Iterator[int]:
-    """Run all jobs that have no stored result yet, periodically yielding the number of jobs that are done."""
+def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> Generator[int, None, None]:
+    """Run all jobs that have no stored result yet, and yield the number of jobs that are done.
+
+    It is yielded at once, and then whenever `execute` yields.
+    """
 
     def missing() -> list[list[Job]]:
         return [[job for job in group if job.key not in rows] for group in groups]

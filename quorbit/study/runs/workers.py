@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import multiprocessing
+import os
 from collections.abc import Generator, Iterator, Sequence
 from concurrent.futures import Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
@@ -22,7 +23,7 @@ _LARGE: Final = 500
 def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | None = None) -> Iterator[None]:
     """Run groups of jobs in local worker processes, and append each run's result to `file` as soon as it ends.
 
-    This generator yields about once per second, so that the caller can show progress.
+    This generator yields when a worker has started, and then about once per second.
     """
     # Killing the study loses only the runs in progress. If a worker dies, for example from lack of memory, the pool
     # ends. The jobs that were in progress are retried one by one, and a new pool goes on with the others.
@@ -40,12 +41,16 @@ def _run_in_pool(
     groups: Sequence[Sequence[Job]], file: Path, workers: int, modules: list[str]
 ) -> Generator[None, None, list[Sequence[Job]]]:
     """Run groups of jobs in a new pool, and return those that are unfinished because a worker died."""
+    started: list[Future[int]] = []
     futures: list[Future[list[Row]]] = []
     lost: set[Future[list[Row]]] = set()
     with _pool(min(workers, len(groups)), modules) as pool:
         with shield_children_from_ctrl_c(), suppress(BrokenProcessPool):
+            started.append(pool.submit(os.getpid))  # any trivial call shows that a worker is ready
             for group in groups:
                 futures.append(pool.submit(run_jobs, group, file))
+        wait(started)
+        yield
         waiting = set(futures)
         while waiting:
             done, waiting = wait(waiting, timeout=1)
