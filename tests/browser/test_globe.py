@@ -338,3 +338,26 @@ def test_a_station_is_labelled_unless_the_earth_hides_it(open_page: OpenPage) ->
     expect(page.locator("#labels span:visible")).to_have_text(["svalbard"])
     page.evaluate("location.hash = '#s=0&from=0,-1.5,5'")
     expect(page.locator("#labels span:visible")).to_have_text(["troll"])
+
+
+LABEL_EDGES = """(times_ms) => {
+  view.scene.held_ms.fill(0).set(times_ms.slice(0, 3));
+  view.scene.committed_ms.fill(times_ms[6]).set(times_ms.slice(3));
+  view.scene.finality_ms[0] = times_ms[6];
+  view.showBlock(0);
+  const ticks = document.getElementById("ticks"), whole = ticks.getBoundingClientRect();
+  const boxes = [...ticks.children].map((tick) => tick.getBoundingClientRect());
+  return [whole.left - 6, ...boxes.flatMap(({ left, right }) => [left, right]), whole.right + 6];
+}"""
+
+
+@pytest.mark.parametrize("width", [340, 1200])
+def test_long_labels_of_the_time_axis_do_not_overlap(open_page: OpenPage, width: int) -> None:
+    page = globe(open_page, "fibre", viewport={"width": width, "height": 800}).page
+    rng = np.random.default_rng(1)
+    bursts = [sorted(10 ** rng.uniform(1, 6) + 10 ** rng.uniform(-1, 3) * rng.random(7)) for _ in range(200)]
+    drawn = page.evaluate(f"(bursts) => bursts.map({LABEL_EDGES})", bursts)
+    assert len(set(map(tuple, drawn))) > 100
+    for edges in drawn:
+        assert edges == sorted(edges)
+        assert len(edges) >= 6, "two labels"

@@ -5,8 +5,10 @@
 const LONG_PAUSE = 0.7, GAP = 0.08;
 // Padding after the last time and on both sides of a gap, as a share of the time shown.
 const MARGIN = 0.04;
-// Minimum distance between two tick labels, and the largest position of the last label.
+// Minimum distance between two ticks of one piece, and the largest position of the last tick.
 const APART = 0.2, LAST = 0.93;
+// The width of a label's character, as a share of the axis on a narrow phone.
+const LETTER = 0.026;
 
 // Build the axis for sorted times in ms. `knots` pairs times with positions; every second interval between them is a
 // gap.
@@ -55,12 +57,20 @@ function ticksOf(axis) {
     const step = [1, 2, 5, 10].map((digit) => digit * power).find((each) => each >= least);
     const here = multiples(from_ms / unit_ms, to_ms / unit_ms, step).reverse();
     for (const value of here) {
-      const place = placeOf(axis, value * unit_ms), before = ticks[ticks.length - 1]?.place ?? 1 + APART;
-      if (place > LAST && ticks.length + here.length > 1 || before - place < 0.9 * APART) continue;
-      ticks.push({ place, text: value ? value.toLocaleString("en", { maximumFractionDigits: 6 }) + SPACE + unit : "0" });
+      const text = value ? value.toLocaleString("en", { maximumFractionDigits: 6 }) + SPACE + unit : "0";
+      const tick = tickAt(placeOf(axis, value * unit_ms), text), next = ticks[ticks.length - 1];
+      const isTooLate = tick.place > LAST && ticks.length + here.length > 1;
+      const isCrowded = next && tick.to + LETTER > next.from;
+      if (!isTooLate && !isCrowded) ticks.push(tick);
     }
   }
   return ticks;
+}
+
+// Return a tick with the positions between which its label lies: centred below it, but within the axis.
+function tickAt(place, text) {
+  const width = LETTER * text.length, from = Math.max(0, Math.min(place - width / 2, 1 - width));
+  return { place, text, from, to: from + width };
 }
 
 // Return the multiples of a step between two numbers, using a smaller step if there are none.

@@ -40,7 +40,11 @@ function drawAxis(axis) {
   const ticks = ticksOf(axis);
   $("marks").setAttribute("d", ticks.map(({ place }) => `M${place * CURVE_WIDTH},${CURVE_HEIGHT}v-6`).join(""));
   say("ticks", ...ticks.reverse().map(({ text }) => ["span", text]));
-  ticks.forEach(({ place }, index) => ($("ticks").children[index].style.left = `${100 * place}%`));
+  ticks.forEach(({ place, from, to }, index) => {
+    const { style } = $("ticks").children[index];
+    style.left = `${100 * place}%`;
+    style.transform = `translateX(${(100 * (from - place)) / (to - from)}%)`;
+  });
 }
 
 // Return the SVG path of the share of replicas reached over time. Large committees are thinned to a few hundred steps.
