@@ -114,6 +114,18 @@ def test_no_option_breaks_at_a_hyphen(open_page: OpenPage) -> None:
     assert shown.locator("span").evaluate_all("all => all.map(each => each.getClientRects().length)") == [1] * 29
 
 
+@pytest.mark.validate
+@pytest.mark.parametrize(("count", "folds"), [(2, []), (3, ["1 more warning"]), (5, ["3 more warnings"])])
+def test_warnings_after_the_second_are_folded(open_page: OpenPage, count: int, folds: list[str]) -> None:
+    warnings = [f"<{number}>" for number in range(count)]
+    page = open_page(report_page(replace(result_of("laboratory"), warnings=warnings), Path("runs/one"))).page
+    assert page.locator(".warning:visible").all_inner_texts() == warnings[:2]
+    assert page.locator("header summary").all_inner_texts() == folds
+    for fold in page.locator("header summary").all():
+        fold.click()
+    assert page.locator(".warning:visible").all_inner_texts() == warnings
+
+
 def wide_elements(page: Page) -> list[str]:
     """What a page cuts off without a hint: whatever is wider than the window, but for boxes that scroll and show it."""
     return page.evaluate("""() => [...document.querySelectorAll("main *")].filter((element) => {

@@ -104,7 +104,7 @@ def page_template(file: Path) -> Template:
     The template can use three extra filters. `prose` turns text in backticks into code, `whole` keeps numbers on one
     line with their units, and `options` does that for the options in a block of HTML.
     """
-    folder = FileSystemLoader(file.parent)
+    folder = FileSystemLoader([file.parent, Path(__file__).parent])
     pages = Environment(loader=folder, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)
     pages.filters["prose"] = _prose
     pages.filters["whole"] = _keep_units_together
