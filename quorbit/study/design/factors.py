@@ -45,6 +45,8 @@ class Factor(msgspec.Struct, frozen=True):
     """True if this factor's values (`levels`) are numbers, in ascending order."""
     named: bool = False
     """True if the user named this factor's values (`levels`). Such names are never capitalised."""
+    drawn: Factor | msgspec.UnsetType = msgspec.UNSET
+    """The same levels as figures show them, if that differs. Programs find a column by `label`, so that stays."""
 
     @classmethod
     def of_names(cls, heading: str, names: Iterable[str]) -> Factor:
@@ -71,6 +73,8 @@ class Design(msgspec.Struct, frozen=True):
     """The varied scenario keys with their values in TOML, by the name of the variant."""
     main: int = 0
     """The index of the factor that makes the rows of tables and the x axis of curves."""
+    client_places: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
+    """The places by which figures name clients, by their numbers."""
 
     def __post_init__(self) -> None:
         sizes = [len(factor.levels) for factor in self.factors]
@@ -93,6 +97,11 @@ class Design(msgspec.Struct, frozen=True):
     def others(self) -> list[int]:
         """The indices of all factors (varied settings) except the one that forms the x-axis."""
         return [index for index in range(len(self.factors)) if index != self.main]
+
+    def for_figures(self) -> Design:
+        """Return the design with each factor as axes and legends show it."""
+        factors = [factor if factor.drawn is msgspec.UNSET else factor.drawn for factor in self.factors]
+        return msgspec.structs.replace(self, factors=factors)
 
     def with_main(self, key: str = "") -> Design:
         """Return a copy of this study design that puts the varied setting `key` on the x-axis.

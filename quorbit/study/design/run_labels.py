@@ -76,6 +76,7 @@ def label_runs(runs: Mapping[str, Result]) -> tuple[list[str], list[str]]:
 
 def label_variant(design: Design, variant: str) -> str:
     """Return the label of a study's variant for a legend, which has no heading to name the varied settings."""
+    design = design.for_figures()
     varied = [index for index, factor in enumerate(design.factors) if len(factor.levels) > 1] or [design.main]
     return design.capitalise(", ".join(design.factors[at].spell_out(design.level(variant, at)) for at in varied))
 
@@ -165,7 +166,7 @@ def _describe_key(path: KeyPath, values: Sequence[Any], scenarios: Sequence[Scen
         return _Difference(label_of(key).noun, [label_of(key).phrase(value is not None) for value in values])
     texts = [None if value is None else _as_toml(value) for value in values]
     variants = [Variant(text, ((key, text),)) for text in dict.fromkeys(texts) if text is not None]
-    design = design_of(variants, scenarios=scenarios)
+    design = design_of(variants, scenarios=scenarios).for_figures()
     noun = design.axis.label.noun
     phrases = [f"{noun}: default" if text is None else design.axis.spell_out(design.level(text)) for text in texts]
     is_incidental = path[0] in _INCIDENTAL or _follows_others(key, scenarios)

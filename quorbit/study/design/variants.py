@@ -11,6 +11,8 @@ from itertools import product
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
+import msgspec
+
 from quorbit.scenario.host_values import HostLinks, links_of_group
 from quorbit.scenario.labels import Label
 from quorbit.scenario.models import Scenario, label_of
@@ -18,6 +20,7 @@ from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, table_number
 from quorbit.scenario.overrides import Setting, parse_value
 from quorbit.scenario.value_lists import values_of
 from quorbit.study.design.factors import Design, Factor, Level, name_value
+from quorbit.study.design.figure_names import find_client_places, name_host_group
 from quorbit.study.metrics.units import rescale_label
 
 Varied = str | tuple[str, ...]
@@ -112,7 +115,7 @@ def design_of(
             else (Factor.of_names(key, texts), texts)
         )
         if key not in labels and (table := _name_table(key, scenarios)):
-            factor = _of_one_table(factor, table)
+            factor = msgspec.structs.replace(_of_one_table(factor, table), drawn=_at_client_place(factor, scenarios))
         factors.append(factor)
         orders.append(order)
     indices = {
@@ -157,9 +160,8 @@ def _name_table(key: str, scenarios: Collection[Scenario]) -> str:
     tables = max((getattr(scenario, array) for scenario in scenarios), key=len, default=())
     if sum(not getattr(table, "of_dish", False) for table in tables) < 2:
         return ""
-    if array == "committee" and chosen.isdecimal():  # dropped tables count, so the number may not be the position
-        names = {table_number(each, at): one.name for each in scenarios for at, one in enumerate(each.committee)}
-        chosen = names.get(int(chosen)) or chosen
+    if array == "committee":
+        chosen = name_host_group(chosen, scenarios)
     return f"{_TABLE_NOUNS[array]} {chosen}" if chosen.isdecimal() else f'"{chosen}"'
 
 
@@ -168,6 +170,13 @@ def _of_one_table(factor: Factor, table: str) -> Factor:
     levels = [Level(each.text, f"{each.phrase} {where}", each.number) for each in factor.levels]
     text = factor.label.text.replace("Client load", "Load")
     return Factor(factor.key, replace(factor.label, text=f"{text} of {table}"), levels, factor.numeric)
+
+
+def _at_client_place(factor: Factor, scenarios: Collection[Scenario]) -> Factor | msgspec.UnsetType:
+    """Return a factor of one client as figures show it, if a place identifies that client."""
+    found = re.match(r"client[.\[](\d+)", factor.key)
+    place = found and find_client_places(scenarios).get(found[1])
+    return _of_one_table(factor, f"the client at {place}") if place else msgspec.UNSET
 
 
 def _make_factor(key: str, texts: Sequence[str], label: Label) -> tuple[Factor, list[str]]:

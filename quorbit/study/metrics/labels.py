@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import Final
 
 from quorbit.scenario.labels import PERCENT, Label, label_from_name
@@ -125,6 +126,13 @@ _PATTERNS: Final = {
     r"workload\.dropped\.(.+)": r"transactions dropped (\1)",
     r"compute\.work_ms\.(sign|verify|hash|execute)": r"CPU time to \1",
 }
+_AT_PLACE: Final = {
+    "submitted": "transactions submitted",
+    "final_share": "transactions finalised",
+    "latency_ms": "latency",
+    "confirmation_ms": "confirmation",
+}
+"""The names of a client's metrics before its place. They are short, to fit a legend."""
 _STATISTICS: Final = {
     "p50": "median {}",
     "mean": "mean {}",
@@ -180,6 +188,15 @@ def label_metric(key: str, unit: str) -> Label:
     elif key.endswith("chain_growth_per_s"):
         unit = "blocks/s"
     return Label(name[:1].upper() + name[1:], {"bytes": "B", "blocks": ""}.get(unit, unit))
+
+
+def name_at_place(key: str, client_places: Mapping[str, str]) -> str | None:
+    """Return a name such as "Median latency at Paris", or None unless `key` is a metric of one of these clients."""
+    found = re.fullmatch(r"running\.by_client\.(\d+)\.(\w+)(?:\.(\w+))?", key)
+    if found is None or found[1] not in client_places or found[2] not in _AT_PLACE:
+        return None
+    name = _STATISTICS[found[3] or "value"].format(_AT_PLACE[found[2]])
+    return f"{name.capitalize()} at {client_places[found[1]]}"
 
 
 def label_measured(name: str, statistic: str) -> Label:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
+import msgspec
 from matplotlib.figure import Figure
 from matplotlib.layout_engine import ConstrainedLayoutEngine
 from matplotlib.lines import Line2D
@@ -68,7 +69,8 @@ def chart(
     findings = findings.for_people()
     if findings.sensitivity:
         return draw_tornado(findings, width_in, x_scale or findings.x_scale, runs, footnotes=footnotes)
-    design = findings.design
+    design = findings.design.for_figures()
+    findings = msgspec.structs.replace(findings, design=design)
     curves = findings.x is not None or design.axis.numeric
     shown = group_like_metrics(findings, curves=curves)
     names, names_in = shorten_labels([design.axis.levels[level].text for level in findings.level_order], width_in)

@@ -14,12 +14,14 @@ from matplotlib.lines import Line2D
 from matplotlib.text import Annotation
 from matplotlib.ticker import FuncFormatter, LogLocator, MaxNLocator, NullLocator
 from matplotlib.transforms import ScaledTranslation
+from msgspec import UNSET
 
 from quorbit.report.figures.canvas import DIM, PAPER, RULE, SERIES, legend_labels, series_style, shorten_labels
 from quorbit.scenario.labels import PERCENT
 from quorbit.study.design.factors import AxisScale, Design
 from quorbit.study.findings import Findings, Measure
 from quorbit.study.metrics.families import family_of, label_family
+from quorbit.study.metrics.labels import name_at_place
 from quorbit.study.metrics.metric import SUCCESS, Metric
 from quorbit.study.metrics.units import DisplayUnit
 from quorbit.study.output.notable_runs import RunsByVariant
@@ -164,7 +166,8 @@ class Panel:
         """Return the heading and the unit of the axis of values."""
         (name, first), *others = self.measures.items()
         if not others:
-            return first.display(name)
+            heading, unit = first.display(name)
+            return unit.heading(self._name_metric(first)) if name == first.label else heading, unit
         label = label_family(Metric(first.metric))
         unit = DisplayUnit(1.0, label.unit)  # a heading that the user wrote may name this unit
         if label.unit == PERCENT or all(name == each.label for name, each in self.measures.items()):
@@ -215,11 +218,16 @@ class Panel:
             return {"linestyle": style["linestyle"]}
         return style if line else style | {"linestyle": ""}
 
+    def _name_metric(self, measure: Measure) -> str:
+        metric, places = Metric(measure.metric), self.findings.design.client_places
+        at_place = None if places is UNSET else name_at_place(metric.key, places)
+        return at_place or metric.label.text
+
     def _name_metrics(self, *, line: bool) -> None:
         """Add a legend of like metrics above the panel."""
         if len(self.measures) == 1:
             return
-        names = [Metric(each.metric).label.text if name == each.label else name for name, each in self.measures.items()]
+        names = [self._name_metric(each) if name == each.label else name for name, each in self.measures.items()]
         plain: dict[str, Any] = {"color": DIM}
         styles = [plain | self._style_of_metric(number, line=line) for number in range(len(names))]
         labels = legend_labels(shorten_labels(names, _LEGEND_FIGURE_IN)[0])
