@@ -121,6 +121,11 @@ class BlockTimes:
         has_quorum = stayed_up @ (committee.stakes or [1] * log.n) >= committee.quorum
         could_arrive = log.published & has_quorum & self._is_undisturbed(self._until_ns) & ~self._may_be_lost
         is_missing = is_larger & could_arrive & (self._waited_ms > self.timeout_ms)
+        # After a fault in a running chain, the first block has the backlog, which the next leader may deliver in time.
+        started_ns = self.reached_ns.min(initial=NEVER_NS)
+        after_faults = [(over_ns, NEVER_NS) for _, over_ns in passing_faults_ns(self._setup) if started_ns < over_ns]
+        if is_missing.sum() < FEW_VIEW_CHANGES:
+            is_missing &= ~overlaps(log.proposed_ns, self._until_ns, after_faults)
         # A replica may discard the block of an earlier view, whose arrival is then not recorded.
         seen_until_ns = np.array([log.view_changes_ns.get(View(block.view + 1), end_ns) for block in log.blocks])
         return float((seen_until_ns - log.proposed_ns)[is_missing].max(initial=0)) / MS

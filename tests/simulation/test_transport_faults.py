@@ -43,6 +43,22 @@ def test_a_transfer_that_outlasts_the_run_gives_a_lower_limit():
     assert "no quorum after 2,160 ms; try at least --set consensus.delta_ms=2200 duration_s=22" in warning
 
 
+@pytest.mark.validate
+def test_one_block_with_the_backlog_of_a_fault_gives_no_lower_limit():
+    tables = {
+        "duration_s": 25,
+        "consensus": {"protocol": "tendermint"},
+        "network": {"model": "full"},
+        "workload": {"transaction_bytes": 500},
+        "ground_stations": "cities",
+        "shell": [{"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 55}],
+        "committee": [{"on": "orbit", "count": 4}, {"on": "ground", "count": 3, "uplink_mbps": 2}],
+        "fault": [{"kind": "crash", "target": ["replica/0", "replica/1", "replica/2"], "window_s": [8, 14]}],
+        "client": [{"at": "gs/sydney", "transactions_per_s": 30}],
+    }
+    assert not advice_on_timeouts(simulate(make_scenario(tables)))
+
+
 def test_empty_blocks_that_are_late_get_one_remedy():
     (warning,) = advice_on_timeouts(run("streamlet", block_bytes=0, delta_ms=5, duration_s=0.5, kind="tcp"))
     assert "smaller blocks" not in warning
