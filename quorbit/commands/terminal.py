@@ -77,8 +77,7 @@ def report_user_errors(command: Callable[Arguments, int]) -> Callable[Arguments,
         except MemoryError:
             print("out of memory; make the scenario smaller, or use a machine with more memory", file=sys.stderr)
         except ScenarioError as error:
-            for problem in error.problems:
-                print(problem, file=sys.stderr)
+            print(error, file=sys.stderr)
         except UnreadableRunError as error:  # a large table is read when it is first used
             print(error, file=sys.stderr)
         finally:

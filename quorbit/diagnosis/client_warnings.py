@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from quorbit.scenario.fault_kinds import FAULTS
-from quorbit.world.missing_routes import advise_on_coverage, describe_uncovered_stations
+from quorbit.world.missing_routes import describe_uncovered_stations
 from quorbit.world.network_objects import build_delay_map
 
 if TYPE_CHECKING:
@@ -126,12 +126,11 @@ def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, 
     if world.all_delays.at(0).reachable[n + client, targets].any():
         if late:
             return f"they queue on slow links or wait for a route{suspects}"
-        advice = advise_on_coverage(setup.scenario) if table.at.startswith("gs/") else ""
-        return f"it lost its route in the run{suspects or advice}"
+        return f"it lost its route in the run{suspects}"
     if world.topology is None or table.at.startswith("net/"):
         key = "terrestrial" if isinstance(network.terrestrial, Path) else "file" if network.file else None
         return lacks + (f", and network.{key} gives it no link to a replica" if key and not outages else suspects)
-    blind = describe_uncovered_stations(setup.scenario, [table.at], world.topology)
+    blind = describe_uncovered_stations([table.at], world.topology)
     return f"{lacks}; at the start {blind or 'no chain of links leads from it to a replica'}{suspects}"
 
 

@@ -24,7 +24,9 @@ from quorbit.diagnosis.cuts import (
     lost_hosts,
     overlaps,
     passing_faults_ns,
+    routes_at,
     sides_at,
+    sides_of,
 )
 from quorbit.diagnosis.run_length import advise_length
 from quorbit.diagnosis.stall_warnings import find_short_run
@@ -33,7 +35,13 @@ from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.throughput import count_backlog
 from quorbit.network.arrays import NEVER_NS
-from quorbit.world.missing_routes import explain_missing_isls, largest_connected_group
+from quorbit.scenario.quantities import in_short
+from quorbit.world.missing_routes import (
+    PAIRS_NAMED,
+    describe_uncovered_stations,
+    explain_missing_isls,
+    largest_connected_group,
+)
 from quorbit.world.run_settings import protocol_parameters
 from quorbit.world.stakes import format_stake
 
@@ -91,11 +99,13 @@ def find_stop(
     # A fault that began long after the last commit is named only if no earlier one explains the stop.
     for since_ns in sorted({lasting_begins_ns(setup, each)[-1] for each in (by_ns - 1, metrics.duration_ns - 1)}):
         if (stop := _stop_for_good(setup, metrics, at_s, since_ns)) is not None:
-            return stop._replace(is_proven=True)
+            earlier = _too_few_routes(setup, metrics, since_ns) if since_ns else None
+            return (stop if earlier is None else Stop(at_s, earlier))._replace(is_proven=True)
     if before_ns and (may_idle or last_ns <= _familiar_pause_ns(setup, metrics)):
         return None
     patience_ns = _patience_ns(setup, metrics, at_ns, by_ns)
-    if (cause := _too_few_routes(setup, metrics)) is not None or (patience_ns is None and not before_ns):
+    cause = _too_few_routes(setup, metrics, metrics.duration_ns)
+    if cause is not None or (patience_ns is None and not before_ns):
         return Stop(at_s, cause or Cause())
     is_busy = busy_share > (at_ns / metrics.duration_ns if before_ns else SATURATED)
     if patience_ns is None or (is_busy and before_ns):  # busy processors may yet finish a first block
@@ -326,19 +336,34 @@ def _too_few_leaders(setup: Setup, metrics: BlockMetrics, gone: Collection[int])
     )
 
 
-def _too_few_routes(setup: Setup, metrics: BlockMetrics) -> Cause | None:
-    """Return a cause if nothing was committed, and no quorum was connected at the start."""
+def _too_few_routes(setup: Setup, metrics: BlockMetrics, until_ns: int) -> Cause | None:
+    """Return a cause if nothing was committed, and no quorum was connected at the start, or too few leaders."""
     world, committee = setup.world, setup.committee
-    counted = committee.stakes is None and not committee.planes and not setup.facts.reverts
-    if metrics.block_log.commits or world.network.contacts is not None or not counted:
+    counted = committee.stakes is None and not committee.planes
+    if metrics.block_log.commits or world.network.contacts is not None or setup.facts.reverts:
         return None
-    if (together := largest_connected_group(world.delays.at(0).reachable)) >= committee.quorum:
-        return None
+    if not counted or (together := largest_connected_group(world.delays.at(0).reachable)) >= committee.quorum:
+        return _too_few_routed_leaders(setup, metrics, until_ns)
     few = f"{together} of {committee.n} replicas are" if together > 1 else "no two replicas are"
     text = f"{few} connected at the start, and a quorum is {committee.quorum}"
     if (found := explain_missing_isls(world.scenario, world.delays.endpoints, world.topology)) is not None:
         return Cause(f"{found[0]}, so {text}", found[1], lacks_isls=True)
     return Cause(text, "quorbit sky shows the links")
+
+
+def _too_few_routed_leaders(setup: Setup, metrics: BlockMetrics, until_ns: int) -> Cause | None:
+    """Return a cause if the rotation needs replicas that had no route at the start, nor just before `until_ns`."""
+    world, voters = setup.world, voters_at(setup, metrics)
+    if world.all_delays.detour_ns(0) is not None:  # all routes exist, and need not be computed
+        return None
+    first, last = (sides_of(setup, routes_at(setup, at_ns)) for at_ns in (0, max(0, until_ns - 1)))
+    apart = set.intersection(*(_outside_strongest(sides, voters, _votes(setup), ()) for sides in (first, last)))
+    if not has_quorum(setup, voters, first, ()) or (cause := _too_few_leaders(setup, metrics, apart)) is None:
+        return None
+    names = [world.hosts[host] for host in sorted(apart)]
+    blind = "" if world.topology is None else describe_uncovered_stations(names, world.topology)
+    why = blind or f"no route joins {in_short(names, PAIRS_NAMED)} to the other replicas"
+    return cause._replace(text=f"at the start {why}; {cause.text}")
 
 
 def _committees(setup: Setup) -> Sequence[Sequence[int]]:

@@ -131,6 +131,13 @@ class Usual:
     """What the key means, if its label does not say enough."""
 
 
+@dataclass(frozen=True)
+class Holds:
+    """Says in a few words what a scenario's table is for. A table with usual keys needs it, because errors list it."""
+
+    words: str
+
+
 def usual_of(model: type[BaseModel], name: str) -> Usual | None:
     """Return the mark of a usual key, or None for any other."""
     return next((mark for mark in model.model_fields[name].metadata if isinstance(mark, Usual)), None)

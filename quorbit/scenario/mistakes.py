@@ -1,10 +1,9 @@
 """Scenario errors: each mistake is one message with its file, line, key and value."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date
-from itertools import zip_longest
 from pathlib import Path
 from typing import Final
 
@@ -20,14 +19,31 @@ class ScenarioError(Exception):
     """Raised for an invalid scenario.
 
     `problems` has one message per mistake, in file order. `keys` has the paths of the keys concerned. `reasons`
-    has the messages without the remedies that their mistakes state separately.
+    has the messages without the remedies that their mistakes state separately. Each message is one line, whereas
+    the error's text has an indented line for each item of its `listings`, of which there is at most one per message.
     """
 
-    def __init__(self, problems: Iterable[str], keys: Iterable[KeyPath] = (), reasons: Iterable[str] = ()) -> None:
-        self.problems = tuple(map(printable_text, problems))
+    def __init__(
+        self,
+        problems: Iterable[str],
+        keys: Iterable[KeyPath] = (),
+        reasons: Iterable[str] = (),
+        listings: Iterable[Sequence[str]] = (),
+    ) -> None:
+        items = iter(listings)
+        messages = [list(map(printable_text, (problem, *next(items, ())))) for problem in problems]
+        self.problems = tuple(_on_one_line(first, rest) for first, *rest in messages)
         self.keys = tuple(keys)
         self.reasons = tuple(map(printable_text, reasons)) or self.problems
+        self._text = "\n".join("\n    ".join(lines) for lines in messages)
         super().__init__("\n".join(self.problems))
+
+    def __str__(self) -> str:
+        return self._text
+
+
+def _on_one_line(text: str, listing: Sequence[str]) -> str:
+    return f"{text} {', '.join(listing)}" if listing else text
 
 
 @dataclass(frozen=True)
@@ -39,6 +55,8 @@ class Mistake:
     value: object = ABSENT
     remedy: str = ""
     """Advice to follow `text` in an error, if it suits only a user who has written the key."""
+    listing: Sequence[str] = ()
+    """The items that the end of `text` announces."""
 
     @property
     def subject(self) -> str:
@@ -87,10 +105,11 @@ class Sources:
     def error(self, mistakes: Iterable[Mistake], sentences: Iterable[str] = ()) -> ScenarioError:
         """Build a ScenarioError that lists the `mistakes` in file order, and then the extra messages `sentences`."""
         ordered = sorted(mistakes, key=self.order)
-        reasons = [*map(self.sentence, ordered), *sentences]
-        pairs = zip_longest(reasons, (mistake.remedy for mistake in ordered))
-        problems = ["; ".join(filter(None, pair)) for pair in pairs]
-        return ScenarioError(problems, [mistake.path for mistake in ordered], reasons)
+        others = list(sentences)
+        problems = ["; ".join(filter(None, (self.sentence(each), each.remedy))) for each in ordered]
+        reasons = [_on_one_line(self.sentence(each), each.listing) for each in ordered]
+        listings = [each.listing for each in ordered]
+        return ScenarioError(problems + others, [each.path for each in ordered], reasons + others, listings)
 
     def sentence(self, mistake: Mistake) -> str:
         """Format a mistake with its origin: `x.toml:12: shell[0].inclination_deg = 190: must be between 0 and 180

@@ -327,6 +327,8 @@ class Places:
             if hint := suggest_city(name):
                 return f'no ground station or city is called "{name}"{hint}'
             remedy = "to add it, give a [[ground_station]] this name, latitude_deg and longitude_deg"
+            if not self.station_names:
+                return f'no ground station or built-in city is called "{name}"; {remedy}'
             return f"{unknown_name_message(name, 'ground station', self.station_names)}; {remedy}"
         return unknown_name_message(name, "ground station", self.station_names)
 

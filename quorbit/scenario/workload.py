@@ -110,7 +110,10 @@ class Client(Table):
     """Replica that the client submits to, such as replica/3. nearest is the replica with the least delay when a
     transaction is sent, whether it is up or not."""
     transactions_per_s: Annotated[
-        Positive | None, Usual("10", "in place of that in [workload]"), Label("Client load"), Varied("Block size")
+        Positive | None,
+        Usual("10", "its load; leave out workload.transactions_per_s"),
+        Label("Client load"),
+        Varied("Block size"),
     ] = None
     """Mean number of transactions per second, as a Poisson process. A client needs this or a `trace`."""
     trace: Annotated[DataFile | None, Label("Transaction file")] = None

@@ -48,12 +48,13 @@ def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | No
         return MissingRoutes(f"{lacking}; gossip relays broadcasts to all replicas, but no message to a single one")
     together = largest_connected_group(relayed)
     sparse = topology is not None and 2 * together <= count
-    blind = "" if topology is None else describe_uncovered_stations(scenario, delays.endpoints, topology)
+    blind = "" if topology is None else describe_uncovered_stations(delays.endpoints, topology)
+    covering = blind and advise_on_coverage(scenario)
     advice = ""
     without_isls = explain_missing_isls(scenario, delays.endpoints, topology) if sparse else None
     if without_isls is not None:
         advice = "; {}, so {}".format(*without_isls)
-    elif sparse and not (blind and advise_on_coverage(scenario)) and (keys := keys_for_waiting(scenario)):
+    elif sparse and not covering and (keys := keys_for_waiting(scenario)):
         advice = f"; with {keys} messages wait for a contact"
     elif scenario.network.delay_file is not None and (reachable | reachable.T).all():
         advice = _BOTH_DIRECTIONS
@@ -62,7 +63,8 @@ def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | No
         if together > 1
         else "no two replicas are connected"
     )
-    return MissingRoutes(f"{lacking}; {connected}{blind and f'; {blind}'}{advice}", without_isls is not None)
+    warning = f"{lacking}; {connected}{blind and f'; {blind}'}{covering}{advice}"
+    return MissingRoutes(warning, without_isls is not None)
 
 
 def explain_missing_isls(
@@ -118,12 +120,12 @@ def _join_if_valid(scenario: Scenario, settings: Sequence[str]) -> str:
     return " and ".join(settings)
 
 
-def describe_uncovered_stations(scenario: Scenario, endpoints: Sequence[str], topology: Topology) -> str:
-    """Return a message that names the stations among `endpoints` that see no satellite at the start.
+def describe_uncovered_stations(endpoints: Sequence[str], topology: Topology, at_s: float = 0.0) -> str:
+    """Return a message that names the stations among `endpoints` that see no satellite at `at_s`.
 
     The message also names the scenario key that limits their view. Return "" if every station sees a satellite.
     """
-    members, satellite_km = set(endpoints), topology.constellation.positions_itrs_km(0.0)
+    members, satellite_km = set(endpoints), topology.constellation.positions_itrs_km(at_s)
     blind = [
         endpoint
         for place, endpoint in enumerate(f"gs/{station.name}" for station in topology.stations)
@@ -133,7 +135,7 @@ def describe_uncovered_stations(scenario: Scenario, endpoints: Sequence[str], to
         return ""
     range_km = topology.rules.gsl.max_range_km
     where = "above the elevation_mask_deg" if range_km is None else f"within network.gsl_max_range_km = {range_km:g}"
-    return f"no satellite is {where} of {in_short(blind, PAIRS_NAMED)}{advise_on_coverage(scenario)}"
+    return f"no satellite is {where} of {in_short(blind, PAIRS_NAMED)}"
 
 
 def advise_on_coverage(scenario: Scenario) -> str:

@@ -1,5 +1,7 @@
 """A file that is written without the manual: hints for guessed keys, the heading, and advice on coverage."""
 
+import pickle
+
 import pytest
 
 from quorbit import Result, simulate
@@ -47,14 +49,15 @@ def test_a_guess_gets_the_usual_keys_once_and_no_spelling(table, guess, right):
 @pytest.mark.parametrize(
     ("tables", "expected"),
     [
-        ({"crash": [{}]}, "[[fault]] (kind, target, count, window_s)"),
+        ({"crash": [{}]}, "[[fault]]: a crash, outage or attack (kind, target, count, window_s)"),
         ({"ground_stations": [{"name": "Tokyo"}]}, "must be written as [[ground_station]]"),
         ({"fault": [], "faults": [{}]}, 'faults: unknown key, did you mean "fault"?'),
-        ({"fault": [{"type": "loss"}]}, "[begin]), rate = 0.1 (messages affected)\n"),
+        ({"fault": [{"type": "loss"}]}, "[begin])\n    rate = 0.1 (messages affected)\n"),
         ({"fault": [{"type": "crash"}]}, "[begin])\n"),
         ({"fault": [{"target": 3}]}, 'for example, "replica/3"'),
         ({"network": {"uplink_mbps": 3}}, "it belongs in [[committee]]"),
         ({"committee": [{"on": "orbit", "uplink_mbps": "10Mbps"}]}, "must be a number or a list"),
+        ({"client": [{"at": "gs/Munich"}]}, 'no ground station or built-in city is called "Munich"; to add it'),
         ({"network": {"uplink": 3}}, "uplink_mbps in [[committee]]"),
         ({"network": {"duration_s": 3}}, "it belongs at the top of the file"),
         ({"consensus": {"delta_s": 3}}, 'did you mean "delta_ms"?'),
@@ -73,6 +76,22 @@ def test_the_mistakes_in_a_misnamed_table_come_with_it(tmp_path, header):
     assert f":4: fault: must be written as [[fault]], not {header}" in str(raised.value)
     assert ":5: fault[0].type: unknown key" in str(raised.value)
     assert ':6: fault[0].target = "node/1"' in str(raised.value)
+
+
+def test_only_the_listed_keys_get_lines_of_their_own():
+    with pytest.raises(ScenarioError) as raised:
+        make_scenario(IRIDIUM | {"a\n\x1b": 1})
+    error = pickle.loads(pickle.dumps(raised.value))
+    first, *listed = str(error).split("\n    ")
+    assert first.endswith("a\\n\\x1b: unknown key; usual keys here:")
+    assert max(map(len, listed)) < 116
+    assert error.problems == error.reasons == (f"{first} {', '.join(listed)}",)
+
+
+def test_the_uplink_of_a_client_is_not_that_of_the_replicas():
+    for text in (told({"client": [{"uplink_mbps": 1}]}), told({}, ["client.0.uplink_mbps=1"])):
+        assert "gsl_rate_mbps.up" in text
+        assert "committee" not in text
 
 
 def examples(model, without=()):
@@ -128,11 +147,30 @@ def test_a_range_is_advised_only_where_it_closes_the_gaps(change):
     assert not advise_on_coverage(make_scenario(IRIDIUM, [change]))
 
 
+def run_in_cities(last, duration_s, **more):
+    tables = {"ground_stations": ["London", "New York", "Sao Paulo", last], "committee": [{"on": "ground"}]}
+    return simulate(make_scenario(IRIDIUM | tables | {"duration_s": duration_s} | more))
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("city", "duration_s", "count"), [("Nairobi", 15, 0), ("Nairobi", 20, 1), ("Tokyo", 20, 1)])
+def test_the_range_is_named_once_if_a_replica_meets_a_gap(city, duration_s, count):
+    result = run_in_cities(city, duration_s, consensus={"protocol": "pbft", "parameters": {"block_interval_ms": 1000}})
+    assert "".join(result.warnings).count("gsl_max_range_km=2500") == count
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("faults", [[], [{"kind": "crash", "target": "gs/Tokyo", "window_s": [10]}]])
+def test_a_leader_without_a_satellite_is_named_even_if_it_crashes_later(faults):
+    detail = run_in_cities("Tokyo", 12, fault=faults).outcome.detail
+    assert detail.startswith("at the start no satellite is above the elevation_mask_deg of gs/Tokyo; the protocol")
+
+
 @pytest.mark.validate
 def test_the_advised_range_closes_iridiums_gaps():
     clients = [{"at": f"gs/{city}", "transactions_per_s": 5} for city in ("Sydney", "Nairobi")]
     tables = IRIDIUM | {"client": clients, "duration_s": 20}
-    assert sum("network.gsl_max_range_km=2500" in each for each in simulate(make_scenario(tables)).warnings) == 2
+    assert sum("network.gsl_max_range_km=2500" in each for each in simulate(make_scenario(tables)).warnings) == 1
     stations = [{"name": f"at{deg}", "latitude_deg": deg, "longitude_deg": 0} for deg in range(-90, 91, 15)]
     world = build_world(make_scenario(tables | {"ground_station": stations}, ["network.gsl_max_range_km=2500"]))
     assert not any(each.longest_gap_s for each in world.topology.coverages(86_400))

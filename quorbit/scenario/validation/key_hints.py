@@ -8,14 +8,16 @@ from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.base import Table
 from quorbit.scenario.checks.protocol import parameters_of
 from quorbit.scenario.labels import unit_of_name, usual_of, without_unit
-from quorbit.scenario.models import Consensus, Fault, Scenario
+from quorbit.scenario.models import CommitteeTable, Consensus, Fault, Scenario
 from quorbit.scenario.network_keys import pattern_of
 from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.validation.table_types import SHELL_KINDS, inner_tables, key_types, single_table, table_in_array
 from quorbit.scenario.validation.usual_keys import possible_keys, table_header
+from quorbit.scenario.workload import Client
 
 _CLOSE: Final = 0.85
 """The likeness from which a key counts as misspelt. Different keys with the same unit often reach 0.8."""
+_CLIENT_RATE: Final = "; a client at a [[ground_station]] sends at that table's gsl_rate_mbps.up"
 
 
 class Hint(NamedTuple):
@@ -38,6 +40,8 @@ def hint_for_key(key: str, model: type[Table], keys: Mapping[str, object]) -> Hi
 
 def hint_for_override(key: str, model: type[Table], path: KeyPath, tables: Mapping[str, object]) -> Hint | None:
     """Suggest the dotted key for an unknown `key` that an override has put into the table at `path`, if any."""
+    if model is Client and key in CommitteeTable.model_fields:
+        return None
     is_specific = "_" in key or bool(_misplaced_key_hint(key, model))
     meant = () if model is Fault else _find_dotted_key(key, path, tables, anywhere=is_specific)
     if not meant:
@@ -113,6 +117,8 @@ def _misplaced_key_hint(key: str, model: type[Table]) -> str:
         return f"; it belongs to pattern = {' or '.join(patterns)}"
     if model is Fault:  # its `duration_s` is not that of the run
         return ""
+    if model is Client and key in CommitteeTable.model_fields:  # there it would change the replicas
+        return _CLIENT_RATE if key.endswith("_mbps") else ""
     if key in Scenario.model_fields and (usual_of(Scenario, key) or inner_tables(Scenario, key)):
         return "; it belongs at the top of the file, above all tables"
     for name in Scenario.model_fields:

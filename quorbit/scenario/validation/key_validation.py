@@ -4,7 +4,7 @@ The result is a draft: a model that lacks the keys that failed validation. Acces
 `UnreadableError`, so later checks do not report the same mistake again.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
@@ -53,7 +53,7 @@ class Reader:
     mistakes: list[Mistake] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     _tables: Mapping[str, object] = field(default_factory=dict)
-    _listed: set[str] = field(default_factory=set)
+    _listed: set[tuple[str, ...]] = field(default_factory=set)
 
     def scenario(self, tables: Mapping[str, object]) -> Scenario:
         """Validate the parsed TOML `tables` and return a `Scenario`. Invalid keys are reported and left unset."""
@@ -139,7 +139,8 @@ class Reader:
 
     def _table_or_mistake(self, model: type[Table], value: object, path: KeyPath) -> object:
         if not isinstance(value, Mapping):
-            return self._fail(path, f"must be a table; {list_usual_keys(model, {})}", value)
+            heading, usual = list_usual_keys(model, {})
+            return self._fail(path, f"must be a table; {heading}", value, usual)
         return self.table(model, value, path)
 
     def _unknown_keys(self, model: type[Table], keys: Mapping[str, object], path: KeyPath) -> None:
@@ -152,16 +153,18 @@ class Reader:
         if any(each[: len(path) + 1] == (*path, key) for each in self.overridden):
             hint = hint_for_override(key, model, path, self._tables) or hint
         text = f"unknown key{hint.text}"
-        if not hint.suffices and (usual := list_usual_keys(model, keys)) not in self._listed:
+        heading, usual = ("", ()) if hint.suffices else list_usual_keys(model, keys)
+        listing = () if usual in self._listed else usual
+        if listing:
             self._listed.add(usual)
-            text += f" {usual}" if hint.is_question else f"; {usual}"
-        self._fail((*path, key), text, ABSENT)
+            text += f" {heading}" if hint.is_question else f"; {heading}"
+        self._fail((*path, key), text, ABSENT, listing)
         # At the top level, loading would have expanded a value such as a list of cities.
         if path and hint.suffices and (meant := find_meant_key(key, model, keys)):
             self._value(key_types(model)[meant], keys[key], (*path, key))
 
-    def _fail(self, path: KeyPath, text: str, value: object) -> object:
-        self.mistakes.append(Mistake(path, text, value))
+    def _fail(self, path: KeyPath, text: str, value: object, listing: Sequence[str] = ()) -> object:
+        self.mistakes.append(Mistake(path, text, value, listing=listing))
         return ABSENT
 
 

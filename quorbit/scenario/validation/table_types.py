@@ -41,6 +41,8 @@ def table_in_array(hint: object) -> object:
 
 def single_table(hint: object) -> type[Table] | None:
     """Return the table class if a type hint describes one (possibly optional) scenario table, else None."""
+    while get_origin(hint) is Annotated:
+        hint = get_args(hint)[0]
     kinds = [kind for kind in get_args(hint) or (hint,) if kind is not NoneType]
     return kinds[0] if len(kinds) == 1 and isinstance(kinds[0], type) and issubclass(kinds[0], Table) else None
 

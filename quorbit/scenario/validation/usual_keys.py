@@ -7,7 +7,7 @@ from quorbit.scenario.base import Table
 from quorbit.scenario.checks.faults import KINDS_BY_KEY
 from quorbit.scenario.checks.protocol import parameters_of
 from quorbit.scenario.fault_kinds import FAULTS
-from quorbit.scenario.labels import find_label, usual_of, without_unit
+from quorbit.scenario.labels import Holds, find_label, usual_of, without_unit
 from quorbit.scenario.models import Consensus, Fault, Scenario
 from quorbit.scenario.validation.table_types import inner_tables, key_types, table_in_array
 
@@ -25,19 +25,17 @@ def possible_keys(model: type[Table], keys: Mapping[str, object]) -> list[str]:
     return [name for name in model.model_fields if name not in KINDS_BY_KEY or kind in KINDS_BY_KEY[name]]
 
 
-def list_usual_keys(model: type[Table], keys: Mapping[str, object]) -> str:
-    """Describe the usual keys of a table in which the user has written `keys`."""
+def list_usual_keys(model: type[Table], keys: Mapping[str, object]) -> tuple[str, tuple[str, ...]]:
+    """Return a heading, and a line for each usual key of a table in which the user has written `keys`."""
     usual = list(_describe_usual(model, keys))
     if not usual:
-        return "keys here: " + ", ".join(name + _explain(model, name) for name in model.model_fields)
-    text = f"usual keys here: {', '.join(usual)}"
+        return "keys here:", tuple(name + _explain(model, name) for name in model.model_fields)
     if model is Scenario:
-        tables = [f"{table_header(name)} ({_summarise(name)})" for name in model.model_fields if _inner(model, name)]
-        return f"{text}; usual tables: {', '.join(tables)}"
+        usual += [_summarise(name) for name in model.model_fields if _inner(model, name)]
     protocol = str(keys.get("protocol", Consensus.model_fields["protocol"].default))
     if model is Consensus and protocol in BUILT_IN:
-        return f"{text}; [consensus.parameters] of {protocol} has {', '.join(parameters_of(protocol))}"
-    return text
+        usual += [f"parameters.{name} (of {protocol})" for name in parameters_of(protocol)]
+    return "usual keys here:", tuple(usual)
 
 
 def _describe_usual(model: type[Table], keys: Mapping[str, object]) -> Iterator[str]:
@@ -60,7 +58,10 @@ def _usual_names(model: type[Table]) -> list[str]:
 
 
 def _summarise(name: str) -> str:
-    return ", ".join(_usual_names(inner_tables(Scenario, name)[0]))
+    """Describe one of a scenario's tables: what it holds, and its usual keys."""
+    (holds,) = (mark for mark in Scenario.model_fields[name].metadata if isinstance(mark, Holds))
+    names = ", ".join(_usual_names(inner_tables(Scenario, name)[0]))
+    return f"{table_header(name)}: {holds.words} ({names})"
 
 
 def _explain(model: type[Table], name: str, words: str = "") -> str:
