@@ -8,12 +8,11 @@ The estimate agrees with the count whatever the network does. Unlike `fork_rates
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from quorbit.bounds.fork_rates import find_cut_off_miners, why_no_theory
+from quorbit.bounds.fork_rates import has_own_timing, why_no_races, why_unsteady
 from quorbit.measure.block_log import NOT_YET
 from quorbit.network.arrays import SECOND_NS, FloatArray, IntArray
 from quorbit.world.run_settings import protocol_parameters
@@ -21,9 +20,6 @@ from quorbit.world.run_settings import protocol_parameters
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
     from quorbit.world.run_settings import Setup
-
-SLOWEST_BLOCKS: Final = 2
-"""The number of blocks during whose spread the routes are searched for a gap in contact."""
 
 
 class ForkEstimate(NamedTuple):
@@ -43,13 +39,20 @@ class MinedBlocks(NamedTuple):
     end_ns: int
 
 
-def estimate_forks_of_run(setup: Setup, metrics: BlockMetrics) -> ForkEstimate | None:
-    """Return None if the run has no complete height, or if more than its usual delays makes blocks stale.
+def why_no_estimate(setup: Setup) -> str:
+    """Return why a run's own blocks cannot give its rates, or "" if they can."""
+    scenario = setup.scenario
+    if why := why_no_races(scenario, setup.protocol) or why_unsteady(scenario, scenario.active_faults):
+        return why
+    if has_own_timing(scenario, setup.protocol):
+        return "the delays of blocks do not show build_ms, slots or a host group's own parameters"
+    return ""
 
-    Faults and gaps in contact are rare events, of which a few blocks say no more than their count does.
-    """
+
+def estimate_forks_of_run(setup: Setup, metrics: BlockMetrics) -> ForkEstimate | None:
+    """Return None if the run has no complete height, or for the reason that `why_no_estimate` gives."""
     log, end_ns = metrics.block_log, metrics.duration_ns
-    if not log.blocks or setup.scenario.active_faults or why_no_theory(setup.scenario, setup.protocol):
+    if not log.blocks or why_no_estimate(setup):
         return None
     blocks = MinedBlocks(
         height=np.array([block.height for block in log.blocks]),
@@ -59,8 +62,6 @@ def estimate_forks_of_run(setup: Setup, metrics: BlockMetrics) -> ForkEstimate |
     )
     weights = np.array(setup.committee.weights)
     power = weights / weights.sum()
-    if find_cut_off_miners(setup.world, power, _slowest_times_ns(blocks, power)).any():
-        return None
     interval_s = protocol_parameters(setup.scenario, setup.protocol).block_interval_s
     return estimate_forks(blocks, power, interval_s, _steady_since_ns(setup, metrics))
 
@@ -116,14 +117,3 @@ def _heights_reached_ns(blocks: MinedBlocks) -> IntArray:
     for height, received_ns in zip(blocks.height.tolist(), blocks.received_ns, strict=True):
         np.minimum(reached_ns[height], received_ns, out=reached_ns[height])
     return reached_ns
-
-
-def _slowest_times_ns(blocks: MinedBlocks, power: FloatArray) -> Iterator[int]:
-    """Yield the start and the middle of the slowest blocks' spread.
-
-    If any block met a gap in contact, these did. Routes at more times would cost much on a large constellation.
-    """
-    taken_ns = blocks.received_ns.max(axis=1, initial=0, where=power > 0) - blocks.found_ns
-    for row in np.argsort(taken_ns, kind="stable")[-SLOWEST_BLOCKS:]:
-        yield int(blocks.found_ns[row])
-        yield min(blocks.end_ns, int(blocks.found_ns[row] + taken_ns[row] // 2))

@@ -16,14 +16,13 @@ from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.replica import Replica
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.result_structs import ReportPart
-from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray
+from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.network.delivery.faults import Duplicate
 from quorbit.network.spreading import DISSEMINATIONS
-from quorbit.scenario import Scenario
+from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.shared_parameters import has_own_parameters
 from quorbit.world.contact_waits import longest_wait_s
-from quorbit.world.gossip_peers import with_relays
 from quorbit.world.run_settings import protocol_parameters
 
 if TYPE_CHECKING:
@@ -35,6 +34,7 @@ MAX_ERROR_OF_MEAN: Final = 0.1
 """Share by which the mean delay may overstate the probability of a rival block, which each delay gives by itself."""
 NOTABLE_CPU_SHARE: Final = 0.05
 """CPU time counts as delay once a block's takes more than this share of the routes' mean delay."""
+_OWN_RULES: Final = "the protocol finds or chooses blocks in its own way"
 
 
 class Prediction(ReportPart, frozen=True, kw_only=True):
@@ -75,11 +75,12 @@ def mean_delay_s(world: World, weights: FloatArray, duration_ns: int) -> float |
 
 def why_no_theory(scenario: Scenario, protocol: type[Replica]) -> str:
     """Return why the theory does not cover a scenario's protocol or faults, or "" if it does."""
-    if why := why_no_races(scenario, protocol):
-        return why
-    parameters = protocol_parameters(scenario, protocol)
-    timed = any(getattr(parameters, key, 0) for key in ("build_ms", "slot_ms"))
-    if timed or has_own_parameters(scenario):
+    if not _mines_like_longest_chain(protocol):
+        return _OWN_RULES
+    for fault in scenario.active_faults:
+        if _disturbs_blocks(fault) and not fault.of_dish:
+            return f"the formula leaves out the fault {fault.kind}"
+    if has_own_timing(scenario, protocol):
         return (
             "the formula leaves out build_ms, slots and a host group's own parameters; quorbit run predicts with them"
         )
@@ -91,28 +92,36 @@ def why_no_theory(scenario: Scenario, protocol: type[Replica]) -> str:
 def why_no_races(scenario: Scenario, protocol: type[Replica]) -> str:
     """Return why blocks go stale for other reasons than races between miners, or "" if they do not."""
     if not _mines_like_longest_chain(protocol):
-        return "the protocol finds or chooses blocks in its own way"
-    for fault in scenario.active_faults:
-        kind = FAULTS[fault.kind]
-        if fault.of_dish:
-            continue  # it only delays blocks, since a transport sends them again
-        if kind.stops_nodes or (kind.harms in ("messages", "relays") and kind is not Duplicate):
-            return f"the formula leaves out the fault {fault.kind}"
+        return _OWN_RULES
+    return why_unsteady(scenario, filter(_disturbs_blocks, scenario.active_faults))
+
+
+def why_unsteady(scenario: Scenario, faults: Iterable[Fault]) -> str:
+    """Return why one of `faults` is no lasting or repeating property of the network, or "" if all are."""
+    for fault in faults:
+        if FAULTS[fault.kind].harms == "replicas":
+            return f"the fault {fault.kind} acts on the miners themselves"
+        lasts = fault.end_s is None and fault.begin_s <= (scenario.at_s or 0.0)
+        if not lasts and fault.every_s is None:
+            return f"the fault {fault.kind} begins late or ends, and does not repeat"
     return ""
+
+
+def has_own_timing(scenario: Scenario, protocol: type[Replica]) -> bool:
+    """Return True with `build_ms`, slots or a host group's own parameters, which only sample blocks allow for."""
+    parameters = protocol_parameters(scenario, protocol)
+    return any(getattr(parameters, key, 0) for key in ("build_ms", "slot_ms")) or has_own_parameters(scenario)
+
+
+def _disturbs_blocks(fault: Fault) -> bool:
+    """Return True if `fault` stops, drops or delays blocks in a way that the routes do not show."""
+    kind = FAULTS[fault.kind]
+    return kind.stops_nodes or (kind.harms in ("messages", "relays") and kind is not Duplicate)
 
 
 def _mines_like_longest_chain(protocol: type) -> bool:
     methods = (name for name, value in vars(LongestChain).items() if callable(value) and not isinstance(value, type))
     return all(getattr(protocol, name, None) is getattr(LongestChain, name) for name in methods)
-
-
-def find_cut_off_miners(world: World, power: FloatArray, times_ns: Iterable[int]) -> BoolArray:
-    """Mark the miners that at one of these times have no route to most of the power."""
-    found = np.zeros(len(power), dtype=np.bool_)
-    for at_ns in map(world.all_delays.acquired_ns, times_ns):
-        if world.delays.detour_ns(at_ns) is None:  # two searches usually show that all hosts are connected
-            found |= with_relays(world.scenario, world.delays.at(at_ns).reachable) @ power <= 0.5
-    return found & (power > 0)
 
 
 def why_routes_defy_theory(setup: Setup, interval_s: float) -> str:

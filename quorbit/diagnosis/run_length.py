@@ -76,6 +76,26 @@ def find_missed_events(
         )
 
 
+def span_of_gaps_s(setup: Setup) -> float:
+    """Return the time within which a network's gaps in contact show. Listed contacts may end with the run."""
+    scenario = setup.scenario
+    follows_orbits = setup.world.network.orbits is not None and not scenario.network.bookings
+    return max(scenario.run_s, ORBIT_S) if follows_orbits else scenario.run_s
+
+
+def find_missed_gaps(setup: Setup) -> RunCaveat | None:
+    """Return a caveat if a run whose miners lose contact at times is too short for a fair share of these gaps."""
+    scenario, needed_s = setup.scenario, span_of_gaps_s(setup)
+    if scenario.run_s >= needed_s:
+        return None
+    return RunCaveat(
+        kind=MISSED_EVENTS,
+        summary="the run is too short to show what gaps in contact cost on average",
+        detail="",
+        remedy=f"set duration_s={needed_s:.0f}{' instead of duration_blocks' if given_blocks(scenario) else ''}",
+    )
+
+
 def _recurring_events(setup: Setup) -> Iterator[tuple[str, float]]:
     """Yield the name of each kind of event, and the time in seconds within which it shows."""
     scenario = setup.scenario

@@ -53,8 +53,8 @@ from quorbit.node.wire import Envelope
 from quorbit.result.build_result import EngineReport, build_result
 from quorbit.scenario.features import Feature
 from quorbit.time_units import three_digits
-from quorbit.virtual.reruns.sample_blocks import with_predicted_losses
 from quorbit.virtual.reruns.sample_monitor import UNMONITORED, SampleMonitor
+from quorbit.virtual.reruns.stale_estimates import with_predicted_losses
 from quorbit.world.fault_effects import fault_effects
 from quorbit.world.fault_windows import merge_intervals
 from quorbit.world.run_settings import Setup

@@ -61,9 +61,10 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     that was sent to nobody counts only if it was mined, because its miner has lost that work."""
     fork_rate: Annotated[Rate, DW13, LESS]
     """Share of heights, up to the highest final one, that have two or more blocks, without blocks that were sent to
-    nobody. For a longest chain, 1-e^(-λD) is predicted."""
+    nobody. For a longest chain, `predicted` is 1-e^(-λD), or the estimate if host groups have one."""
     stale_rate: Annotated[Rate, GERVAIS16, LESS]
-    """Share of blocks, up to the highest final height, that are stale. For a longest chain, λD/(1+λD) is predicted."""
+    """Share of blocks, up to the highest final height, that are stale. For a longest chain, `predicted` is
+    λD/(1+λD), or the estimate if host groups have one."""
     max_reorg_depth: Annotated[int, Unit("blocks"), LESS]
     """Largest number of blocks that a replica abandoned at one change of its tip."""
     finality_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS]
@@ -122,6 +123,11 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     downtime: Annotated[Downtime | None, LESS] = None
     """How many replicas were down, and for how long the others lacked a quorum. A replica that an outage only
     disconnects does not count as down."""
+    why_not_estimated: str | None = None
+    """Why a longest chain has no estimated stale rate. If sample blocks have failed, a warning says it instead."""
+    unsampled_gaps: Annotated[int | None, LESS] = None
+    """Number of miners that lose contact at times, during the run or within an orbit; only if the estimated stale rate
+    has no sample blocks from these gaps."""
     by_committee: Mapping[str, CommitteeShare] | None = None
     """The stake and the losses of each host group, by its name or else its number from 0. Runs that
     were stored by 1.0.0 or earlier do not have it."""

@@ -44,10 +44,10 @@ def _compares_groups(consensus: ConsensusMetrics) -> bool:
 
 
 def leads_with_estimate(consensus: ConsensusMetrics) -> bool:
-    """Return True if some estimated stale rate is too rare to count, and no count speaks against its estimate."""
+    """Return True if some estimated stale rate is too rare to count, and neither counts nor gaps speak against it."""
     rates = [consensus.stale_rate, *(share.stale_rate for share in (consensus.by_committee or {}).values())]
     rates = [rate for rate in rates if rate.estimated is not None]
-    if all(rate.count >= ENOUGH_STALE for rate in rates):
+    if consensus.unsampled_gaps or all(rate.count >= ENOUGH_STALE for rate in rates):
         return False
     return not any(contradicts_estimate(rate.count, rate.of, rate.estimated or 0.0, len(rates)) for rate in rates)
 
@@ -70,6 +70,8 @@ def describe_stale_blocks(result: Result) -> Iterator[Line]:
     yield from groups
     figure, after = rate_parts(rate, "blocks")[0], f" of the blocks went stale{describe_interval(consensus)}."
     yield Line("In the whole chain, ", figure, after) if groups else Line("", figure.capitalize(), after)
+    if consensus.why_not_estimated:
+        yield Line(f"The stale rate is not estimated: {consensus.why_not_estimated}.")
 
 
 def _describe_attackers(consensus: ConsensusMetrics) -> Iterator[Line]:

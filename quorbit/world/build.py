@@ -128,6 +128,13 @@ class World:
         delays, all_delays = _delay_maps(scenario, self.hosts, len(self.committee_tables), self.topology, outages)
         return replace(world, delays=delays, all_delays=all_delays)
 
+    def without_outages(self) -> "World":
+        """Return this network with the routes that it would have without faults."""
+        if not outages_of(self.scenario, self._routed_episodes):
+            return self
+        delays, all_delays = _delay_maps(self.scenario, self.hosts, len(self.committee_tables), self.topology, [])
+        return replace(self, delays=delays, all_delays=all_delays)
+
     @property
     def hosts(self) -> tuple[str, ...]:
         """The endpoint of each host: every replica that ever votes, and every follower."""

@@ -37,8 +37,16 @@ def stratify(setup: Setup, *, by_group: bool) -> IntArray:
     return np.unique(kinds, axis=1, return_inverse=True)[1].reshape(-1)
 
 
+def stratify_miners(setup: Setup, *, by_group: bool) -> IntArray:
+    """Return each host's stratum, within which the same faults hit all. A dish already differs by its rates."""
+    strata, world = stratify(setup, by_group=by_group), setup.world
+    targets = (world.target(fault.targets) for fault in world.faults if not (fault.idle or fault.of_dish))
+    hit = (np.isin(np.arange(len(strata)), sorted(target.replicas)) for target in targets)
+    return np.unique(np.vstack([strata, *hit]), axis=1, return_inverse=True)[1].reshape(-1)
+
+
 def has_rare_miners(setup: Setup, blocks: float) -> bool:
     """Return True if miners differ, and a run of so many `blocks` has too few from some of them."""
-    power = np.bincount(stratify(setup, by_group=False), setup.committee.weights)
+    power = np.bincount(stratify_miners(setup, by_group=False), setup.committee.weights)
     power = power[power > 0]
     return len(power) > 1 and bool(blocks * power.min() / power.sum() < FEWEST_BLOCKS)

@@ -13,6 +13,7 @@ from quorbit.report.answer import answer
 from quorbit.report.number_format import format_estimate
 from quorbit.report.run_tables import cells, facts_table
 from quorbit.report.summary import summary_table
+from quorbit.virtual.reruns import sample_blocks
 from tests.bounds.test_fork_rates import mining
 
 S = 10**9
@@ -41,20 +42,115 @@ def test_a_height_forks_at_most_once():
     assert estimate_forks(BLOCKS, POWER, 0.1).fork_rate == 1
 
 
+SLOW = {"kind": "slow", "delay_ms": 300, "target": "replica/0"}
+NAMED = [{"name": "hit", "on": "laboratory", "count": 1}, {"on": "laboratory", "count": 2}]
+CALM = {"protocol": "longest_chain", "delta_ms": 5000, "parameters": {"block_interval_s": 30}}
+
+
+def calm(fault, **more):
+    return simulate(mining(**{"miners": 3, "consensus": CALM, "duration_s": 600, "fault": [fault]} | more))
+
+
 @pytest.mark.parametrize(
-    "fault",
-    [{"kind": "crash"}, {"kind": "slow", "delay_ms": 300}, {"kind": "byzantine", "behaviour": "selfish_mining"}],
-    ids=lambda fault: fault["kind"],
+    ("fault", "why"),
+    [
+        ({"kind": "crash"}, "acts on the miners themselves"),
+        ({"kind": "byzantine", "behaviour": "selfish_mining"}, "acts on the miners themselves"),
+        (SLOW | {"window_s": [0, 50]}, "begins late or ends, and does not repeat"),
+        (SLOW | {"window_s": [50]}, "begins late or ends, and does not repeat"),
+    ],
+    ids=["crash", "attacker", "passing", "late"],
 )
-def test_faults_and_attackers_have_only_the_count(fault):
-    consensus = simulate(mining(miners=3, fault=[fault | {"target": "replica/0"}])).consensus
-    assert consensus.stale_rate.of
-    assert consensus.stale_rate.estimated is consensus.fork_rate.estimated is None
+def test_a_run_without_an_estimate_says_why(fault, why):
+    result = calm(fault | {"target": "replica/0"})
+    assert result.consensus.stale_rate.estimated is result.consensus.fork_rate.estimated is None
+    assert f"The stale rate is not estimated: the fault {fault['kind']} {why}." in answer(result).details
+
+
+def test_a_miner_that_is_always_slow_counts_although_it_finds_no_block():
+    result = calm(SLOW, delay_ms=1, committee=[{"on": "laboratory", "count": 2, "weight": [1, 999]}])
+    assert result.consensus.stale_rate.estimated == pytest.approx(2 * 0.001 * 0.301 / 30, rel=0.05)
+    assert result.consensus.stale_rate.predicted is None
+
+
+def test_a_repeated_fault_costs_a_group_its_share_of_the_time():
+    """Samples would be 27 s apart, and so all meet the same part of this period."""
+    faults = SLOW | {"every_s": 27, "window_s": [0, 9]}, SLOW | {"delay_ms": 100}
+    repeated, lasting = (calm(each, committee=NAMED).consensus.by_committee["hit"].stale_rate for each in faults)
+    assert repeated.estimated == pytest.approx(lasting.estimated, rel=0.1)
+
+
+def test_loss_without_a_transport_leaves_the_estimate_of_the_chain():
+    result = calm({"kind": "loss", "rate": 0.2, "target": "hit"}, committee=NAMED)
+    assert result.consensus.stale_rate.estimated > 0.01
+    assert result.consensus.by_committee["hit"].stale_rate.estimated is None
+    assert any("no transport sends them again" in each for each in result.warnings)
+
+
+def test_a_fault_that_repeats_too_often_for_the_samples_does_not_cost_the_run(monkeypatch):
+    monkeypatch.setattr(sample_blocks, "episodes_of", lambda *_: make_scenario({"duration_s": -1}))
+    result = calm(SLOW | {"every_s": 27, "window_s": [0, 9]}, committee=NAMED)
+    assert any("repeats too often" in each for each in result.warnings)
+
+
+def test_an_outage_is_no_gap_in_contact():
+    result = calm({"kind": "outage", "target": "replica/0", "every_s": 70, "window_s": [0, 10]}, duration_s=1200)
+    assert result.consensus.stale_rate.estimated
+    assert result.consensus.unsampled_gaps is None
+
+
+def test_the_estimate_needs_no_final_block():
+    result = simulate(mining(miners=3, duration_s=8))
+    assert not result.consensus.committed_blocks
+    assert not result.warnings
+    assert answer(result).details[0].startswith("An estimated")
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("mask_deg", "more", "is_found"),
+    [
+        (13, {}, True),
+        (13, {"committee": [{"on": "ground", "name": "all"}]}, True),
+        (0, {}, False),
+        (13, {"network": {"isl_terminals": 4, "reconfiguration_interval_s": 5}}, False),
+    ],
+    ids=["gaps", "named", "none", "too_costly"],
+)
+def test_a_run_that_meets_none_of_the_gaps_is_told_of_them(mask_deg, more, is_found):
+    cities = ("London", "New York", "Tokyo", "Singapore", "Sydney")
+    tables = {
+        "constellation": "iridium",
+        "at_s": 1200,
+        "duration_blocks": 20,
+        "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 5}},
+        "ground_station": [{"name": city, "elevation_mask_deg": mask_deg} for city in cities],
+        "committee": [{"on": "ground"}],
+    }
+    result = simulate(make_scenario(tables | more))
+    assert result.consensus.stale_rate.estimated < 0.02
+    assert any(each.kind == "missed_events" for each in result.caveats or ()) is is_found
+    assert answer(result).headline.startswith("An estimated") is not is_found
+
+
+@pytest.mark.validate
+def test_samples_under_a_dish_do_not_warm_connections_for_one_another():
+    tables = {
+        "shell": [{"planes": 12, "satellites_per_plane": 12, "altitude_km": 2000, "inclination_deg": 60}],
+        "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 10}},
+        "ground_stations": ["London", "New York", "Tokyo"],
+        "ground_station": [{"name": "Sydney", "dish": "starlink"}],
+        "committee": [{"on": "ground"}],
+        "network": {"model": "full", "update_interval_s": np.inf, "reconfiguration_interval_s": np.inf},
+        "workload": {"block_bytes": 200_000},
+    }
+    sampled, own = (simulate(make_scenario(tables | {"duration_blocks": each})).consensus for each in (20, 80))
+    assert sampled.stale_rate.estimated == pytest.approx(own.stale_rate.estimated, rel=0.1)
 
 
 @pytest.mark.validate
 @pytest.mark.parametrize("network", [{}, {"store_and_forward": True}], ids=["lost", "stored"])
-def test_gaps_in_contact_have_only_the_count(network):
+def test_a_run_that_meets_gaps_in_contact_keeps_its_estimate(network):
     tables = {
         "duration_blocks": 20,
         "shell": [{"planes": 1, "satellites_per_plane": 1, "altitude_km": 8000, "inclination_deg": 53, "isl": "none"}],
@@ -63,9 +159,10 @@ def test_gaps_in_contact_have_only_the_count(network):
         "committee": [{"on": "ground", "count": 1, "weight": 9}, {"on": "orbit", "count": 1}],
         "network": network,
     }
-    rate = simulate(make_scenario(tables)).consensus.stale_rate
-    assert rate.of
-    assert rate.estimated is None
+    result = simulate(make_scenario(tables))
+    assert result.consensus.stale_rate.estimated > 0.02
+    assert result.consensus.unsampled_gaps == 1
+    assert not any(each.kind == "missed_events" for each in result.caveats or ())
 
 
 @pytest.fixture(scope="module")

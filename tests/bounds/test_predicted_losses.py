@@ -143,7 +143,7 @@ def test_equal_miners_have_about_the_rate_of_the_renewal_argument(count):
 
 
 @pytest.mark.validate
-def test_a_rate_that_a_few_outages_would_decide_is_not_predicted():
+def test_a_rate_that_a_few_outages_decide_is_kept_with_a_warning():
     """The miners stay in contact with one another, but at times lose the gateways, and so the peers that relay."""
     tables = {
         "chain": "bitcoin",
@@ -154,7 +154,7 @@ def test_a_rate_that_a_few_outages_would_decide_is_not_predicted():
         "committee": [{"name": "producers", "on": "orbit"}],
     }
     result = simulate(make_scenario(tables))
-    assert result.consensus.by_committee["producers"].stale_rate.predicted is None
+    assert result.consensus.by_committee["producers"].stale_rate.predicted > 0
     assert any("rest on a few sample blocks" in warning for warning in result.warnings)
 
 

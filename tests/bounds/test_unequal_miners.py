@@ -65,11 +65,12 @@ def test_a_stratum_that_adds_little_need_not_be_precise():
     assert not rests_on_few_samples(stale, power, strata)
 
 
-def test_a_rare_miner_whose_cpu_hardly_keeps_up_has_only_the_count():
+def test_a_rare_miner_whose_cpu_hardly_keeps_up_leaves_a_rough_estimate():
     result = run([FAST, SLOW | {"compute": {"verify_us": 1.8e6}}], interval_s=2)
-    assert result.consensus.stale_rate.estimated is None
+    assert result.consensus.stale_rate.estimated > 0
     assert refusals(result) == [
-        "the stale rate is not estimated: blocks queue at the miners' CPUs; count it in a longer run"
+        "some miners differ and find few blocks, so the stale rate is only roughly estimated:"
+        " blocks queue at the miners' CPUs; count it in a longer run"
     ]
 
 
@@ -79,13 +80,13 @@ def test_a_run_that_has_counted_enough_is_not_told_to_count():
     assert refusals(result) == ["no host group's stale rate is estimated: blocks queue at the miners' CPUs"]
 
 
-def test_a_run_that_listed_delays_keep_too_short_has_an_estimate_once_it_is_longer(tmp_path):
+def test_a_run_that_listed_delays_keep_too_short_has_samples_once_it_is_longer(tmp_path):
     pairs = list(permutations(range(10), 2))
     rows = [f"{at_s},{a},{b},{ms}\n" for at_s, ms in ((0, 10), (50, 12)) for a, b in pairs]
     (tmp_path / "delays.csv").write_text("".join(["at_s,source,target,one_way_ms\n", *rows]))
     network = {"model": "matrix", "file": str(tmp_path / "delays.csv"), "transport": {"kind": "tcp", "warm": True}}
     short, longer = (run([FAST, SLOW | {"uplink_mbps": 0.04}], blocks, network=network) for blocks in (20, 40))
-    assert short.consensus.stale_rate.estimated is None
+    assert short.consensus.stale_rate.estimated > 0
     assert refusals(short)[0].endswith("lengthen it")
     assert not refusals(longer)
     assert longer.consensus.stale_rate.estimated == pytest.approx(84 / 2012, rel=0.15), "the count of a long run"

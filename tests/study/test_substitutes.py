@@ -196,6 +196,21 @@ def test_a_count_that_contradicts_the_estimate_leads_and_says_so():
     assert caveat.text in study.seen.remarks()
 
 
+def test_the_count_leads_if_one_run_knows_of_gaps_in_contact(default):
+    first, *others = default.rows
+    first = msgspec.structs.replace(first, numbers=first.numbers | {"consensus.unsampled_gaps": 1})
+    seen = default.plan.analyse([first, *others]).for_people()
+    assert make_tables(seen)[0].header[1:] == ["Stale rate (%)", "Estimated stale rate (%)"]
+    assert any("can miss gaps in contact" in each for each in seen.remarks())
+
+
+def test_the_estimate_leads_if_no_run_is_long_enough_for_a_count(default):
+    short = {"ok": False, "outcome": "undecided"}
+    numbers = ({ESTIMATED: row.numbers[ESTIMATED], "outcome.needed_s": 60} for row in default.rows)
+    rows = [msgspec.structs.replace(row, numbers=next(numbers), **short) for row in default.rows]
+    assert default.plan.analyse(rows).for_people().metric == ESTIMATED
+
+
 def test_a_count_that_is_unlikely_alone_is_expected_among_many_variants():
     rows = [
         Row(key="", variant=str(at), repetition=1, ok=True, numbers=rates(0.02, count, 100))

@@ -50,7 +50,7 @@ def prefers_latency(scenarios: Iterable[Scenario], metrics: Iterable[str]) -> bo
 
 
 def choose_substitutes(findings: Findings, rows: Sequence[Row]) -> Substitution:
-    """Replace each metric whose substitute the runs have, unless it is a count that was asked for or that disagrees."""
+    """Replace each metric whose substitute the runs have, unless it is a count that was asked for or is safer."""
     chosen = Substitution({}, [], [])
     for key in _list_candidates(findings):
         if not has_substitute(key, rows, wants_latency=findings.wants_latency):
@@ -58,7 +58,7 @@ def choose_substitutes(findings: Findings, rows: Sequence[Row]) -> Substitution:
         is_count = Metric(key).is_counted_fork_rate
         if is_count and findings.wants_count and (findings.theory or findings.shown_columns):
             continue  # the user has laid out the table
-        doubts = _describe_contradictions(key, findings, rows) if is_count else []
+        doubts = _describe_doubts(key, findings, rows) if is_count else []
         chosen.notes.extend(doubts)
         chosen.beside.extend((SUBSTITUTES[key], key))
         if is_count and (doubts or findings.wants_count):
@@ -84,6 +84,8 @@ def has_substitute(key: str, rows: Sequence[Row], *, wants_latency: bool) -> boo
     values = [row.value_of(substitute) for row in rows if row.value_of(metric) is not None]
     if key in _LATENCIES:
         return wants_latency and any(each is not None for each in values)
+    if metric.is_counted_fork_rate and not values:  # unlike the count, the estimate needs no final block
+        return any(row.value_of(substitute) is not None for row in rows)
     return bool(values) and None not in values
 
 
@@ -94,13 +96,17 @@ def _list_candidates(findings: Findings) -> list[str]:
     return list(dict.fromkeys(keys))
 
 
-def _describe_contradictions(key: str, findings: Findings, rows: Sequence[Row]) -> list[Caveat]:
-    names = find_contradictions(key, rows)
-    if not names:
+def _describe_doubts(key: str, findings: Findings, rows: Sequence[Row]) -> list[Caveat]:
+    """Return a note if the count `key` must lead although the runs have estimates."""
+    noun = Metric(key).label.noun
+    if names := list(dict.fromkeys(row.variant for row in rows if "consensus.unsampled_gaps" in row.numbers)):
+        kind, clause = "contact_gaps", f"the estimated {noun} can miss gaps in contact, so rely on the count"
+    elif names := find_contradictions(key, rows):
+        kind, clause = "contradicted", f"the counted {noun} contradicts its estimate, so rely on the count"
+    else:
         return []
-    clause = f"the counted {Metric(key).label.noun} contradicts its estimate, so rely on the count"
     text = as_line(findings.design, clause, names)
-    return [Caveat("contradicted", names, clause, text, marked=False, per_metric=True)]
+    return [Caveat(kind, names, clause, text, marked=False, per_metric=True)]
 
 
 def find_contradictions(key: str, rows: Sequence[Row]) -> list[str]:

@@ -7,7 +7,7 @@ stratum of miners through the same network, and `bounds/stale_races.py` evaluate
 from __future__ import annotations
 
 import math
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 import numpy as np
 
-from quorbit.bounds.fork_rates import find_cut_off_miners, why_no_races
+from quorbit.bounds.contact_gaps import find_cut_off_miners
+from quorbit.bounds.fork_rates import why_no_races
 from quorbit.bounds.simulated_races import MiningRules
 from quorbit.bounds.stale_races import NEVER_S, Losses, Samples, predict_losses
 from quorbit.consensus.effects import Broadcast, Held, SetTimer
@@ -24,15 +25,22 @@ from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChain
 from quorbit.consensus.replica import Recovered, Replica
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_log import NOT_YET
-from quorbit.measure.stale_shares import ENOUGH_STALE
 from quorbit.measure.throughput import FULL
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
-from quorbit.scenario.dishes import SLOT_S
+from quorbit.node.random_streams import python_random
+from quorbit.scenario import Fault, ScenarioError
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.virtual.assemble import assemble
-from quorbit.virtual.reruns.sample_checks import are_crowded, are_lost, rests_on_few_samples, waits_for_cpus
-from quorbit.virtual.reruns.sample_monitor import UNMONITORED, SampleMonitor, SamplesStoppedError
+from quorbit.virtual.reruns.sample_checks import (
+    are_crowded,
+    are_lost,
+    drops_samples,
+    rests_on_few_samples,
+    waits_for_cpus,
+)
+from quorbit.virtual.reruns.sample_monitor import UNMONITORED, SampleMonitor
 from quorbit.world.fault_windows import episodes_of
-from quorbit.world.host_strata import has_rare_miners, stratify
+from quorbit.world.host_strata import stratify_miners
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
@@ -57,10 +65,13 @@ MOST_INTERMITTENT_POWER: Final = 0.25
 """With more power than this out of contact, the other miners' chain no longer wins almost always."""
 _EVENTS_PER_CHECK: Final = 20
 """Few, because on a moving network a single event may compute all routes."""
+_ROUGH: Final = (
+    "the estimated stale rates rest on a few sample blocks, such as those that met an outage; take the mean of a study"
+)
 
 
-class _NoEstimateError(Exception):
-    """Says why a few blocks, sampled or mined, do not give the stale rate."""
+class NoEstimateError(Exception):
+    """Says why sample blocks do not give the stale rate."""
 
     def __init__(self, why: str, remedy: str = "count it in a longer run") -> None:
         super().__init__(why)
@@ -75,84 +86,89 @@ class _Planned(NamedTuple):
     power: float
 
 
-def with_predicted_losses(result: Result, setup: Setup, monitor: SampleMonitor) -> Result:
-    """Return `result` with the rates of sample blocks, if its scenario asks for them or its own blocks are too few.
-
-    If they are interrupted, the result is partial, and has no estimates.
-    """
-    own = result.consensus
-    is_short = own.stale_rate.estimated is not None and has_rare_miners(setup, own.proposed_blocks)
-    if is_short:
-        result = _with_estimates(result, None, None)
-    by_group = _asks_for_prediction(setup)
-    if result.partial or not own.committed_blocks or not (by_group or is_short):
-        return result
-    try:
-        rules = _checked_rules(result, setup)
-    except _NoEstimateError as error:
-        return _with_refusal(result, error, by_group=by_group)
-    try:
-        samples, losses = _sample_losses(result, setup, rules, monitor, by_group=by_group)
-    except SamplesStoppedError:
-        return _as_interrupted(result, by_group=by_group)
-    except _NoEstimateError as error:  # the run's own blocks are no better
-        return _with_refusal(_with_estimates(result, None, None), error, by_group=by_group)
+def with_sampled_rates(result: Result, setup: Setup, monitor: SampleMonitor, *, by_group: bool) -> Result:
+    """Return `result` with the rates of sample blocks. Raises `NoEstimateError` or `SamplesStoppedError`."""
+    rules, strata = _checked_rules(result, setup), stratify_miners(setup, by_group=by_group)
+    count = _count_per_stratum(setup, by_group=by_group)
+    samples, intermittent = _take_samples(result, setup, rules, strata, count, monitor)
+    losses = predict_losses(samples, rules, intermittent, monitor.begin("evaluated", len(samples.miner)))
+    groups = np.array(setup.world.groups) if by_group else np.zeros_like(strata)
+    # Only the rates that the result has must be precise.
+    parts = (((groups == group) & ~intermittent)[samples.miner] for group in np.unique(groups))
+    if any(rests_on_few_samples(losses.stale[own], samples.power[own], strata[samples.miner[own]]) for own in parts):
+        result = msgspec.structs.replace(result, warnings=[*result.warnings, _ROUGH])
+    found = result.consensus
+    if intermittent.any():  # these samples have covered the gaps
+        found = msgspec.structs.replace(found, unsampled_gaps=None)
     if not by_group:  # `predicted` remains the formula's
-        return _with_estimates(result, *_rates_of_chain(samples, losses))
-    return msgspec.structs.replace(result, consensus=_with_losses(own, samples, losses, np.array(setup.world.groups)))
+        return with_estimates(msgspec.structs.replace(result, consensus=found), *_rates_of_chain(samples, losses))
+    return msgspec.structs.replace(result, consensus=_with_losses(found, samples, losses, groups))
 
 
 def _checked_rules(result: Result, setup: Setup) -> MiningRules:
-    """Return the settings that decide races. Raises `_NoEstimateError` if sample blocks would miss other causes."""
+    """Return the settings that decide races. Raises `NoEstimateError` if sample blocks would miss other causes."""
     if why := why_no_races(setup.scenario, setup.protocol):
-        raise _NoEstimateError(why, remedy="")
+        raise NoEstimateError(why, remedy="")
+    if drops_samples(setup.scenario):
+        raise NoEstimateError("a fault drops sample blocks, and no transport sends them again")
     rules = _rules_of(setup)
     if rules is None:
-        raise _NoEstimateError("the miners break ties in different ways", remedy="")
+        raise NoEstimateError("the miners break ties in different ways", remedy="")
     if waits_for_cpus(result, setup, rules, _mean_payload(result)):
-        raise _NoEstimateError("blocks queue at the miners' CPUs")
+        raise NoEstimateError("blocks queue at the miners' CPUs")
     return rules
 
 
-def _sample_losses(
-    result: Result, setup: Setup, rules: MiningRules, monitor: SampleMonitor, *, by_group: bool
-) -> tuple[Samples, Losses]:
-    strata, mines = stratify(setup, by_group=by_group), rules.power > 0
-    count = SAMPLES if by_group else FEW_SAMPLES
+def _take_samples(
+    result: Result, setup: Setup, rules: MiningRules, strata: IntArray, count: int, monitor: SampleMonitor
+) -> tuple[Samples, BoolArray]:
+    """Send `count` sample blocks from each stratum. Also return a mask of the miners that lose contact."""
+    mines = rules.power > 0
     needed_s = count * _round_s(result, rules, strata)
     world = _sampled_world(setup.world, needed_s)
     intermittent = _find_intermittent(world, rules.power, monitor)
-    if intermittent.any():
+    if intermittent.any() or result.consensus.unsampled_gaps:
         world = _sampled_world(setup.world, INTERMITTENT_S, INTERMITTENT_S)
         intermittent |= _find_intermittent(world, rules.power, monitor)
-    elif setup.scenario.client:
+    if setup.scenario.client and not intermittent.any():
         world = _world_with_clients(setup.world, result, needed_s)
     if rules.power[intermittent].sum() > MOST_INTERMITTENT_POWER:
-        raise _NoEstimateError("over a quarter of the power is out of contact at times", remedy="")
+        raise NoEstimateError("over a quarter of the power is out of contact at times", remedy="")
 
-    def take_samples(world: World) -> Samples:
+    def send(world: World) -> Samples:
+        world = _with_whole_periods(world, count)
         planned = _schedule_samples(world, rules, strata, intermittent, count)
         return _send_samples(world, setup, planned, _mean_payload(result), mines, intermittent, monitor)
 
-    samples = take_samples(world)
+    samples = send(world)
     if not intermittent.any() and are_crowded(samples, strata, mines):
-        samples = take_samples(_with_wider_spacing(world))
+        samples = send(_with_wider_spacing(world))
     if are_lost(samples, mines & ~intermittent):
-        raise _NoEstimateError("some blocks reach a miner very late or never")
-    losses = predict_losses(samples, rules, intermittent, monitor.begin("evaluated", len(samples.miner)))
-    groups = np.array(setup.world.groups)[samples.miner] if by_group else np.zeros_like(samples.miner)
-    for group in np.unique(groups):  # only the rates that the result has must be precise
-        own = (groups == group) & ~intermittent[samples.miner]
-        if rests_on_few_samples(losses.stale[own], samples.power[own], strata[samples.miner[own]]):
-            raise _NoEstimateError("it would rest on a few sample blocks, such as those that met an outage")
-    return samples, losses
+        raise NoEstimateError("some blocks reach a miner very late or never")
+    return samples, intermittent
+
+
+def _fault_period_s(world: World) -> float:
+    """Return the longest period of the faults that the samples must cover evenly, or 0."""
+    periods_s = (fault.every_s or 0.0 for fault in world.scenario.active_faults)
+    return 0.0 if _is_timed(world) else max(periods_s, default=0.0)
+
+
+def _with_whole_periods(world: World, count: int) -> World:
+    """Lengthen a world until `count` evenly spaced samples are also evenly spaced within the period of its faults."""
+    if not (period_s := _fault_period_s(world)):
+        return world
+    periods = math.ceil(SAMPLED_SHARE * world.scenario.duration_s / period_s)
+    while math.gcd(periods, count) > 1:
+        periods += 1
+    return _with_duration(world, periods * period_s / SAMPLED_SHARE)
 
 
 def _with_wider_spacing(world: World) -> World:
     if world.scenario.client:  # they may overload a link, and no spacing would then help
-        raise _NoEstimateError("blocks queue behind one another and the clients' transactions")
+        raise NoEstimateError("blocks queue behind one another and the clients' transactions")
     if _is_timed(world):
-        raise _NoEstimateError("the run is too short to send sample blocks one after another", "lengthen it")
+        raise NoEstimateError("the run is too short to send sample blocks one after another", "lengthen it")
     return _sampled_world(world, WIDER_SPACING * world.scenario.duration_s)
 
 
@@ -160,10 +176,12 @@ def _schedule_samples(
     world: World, rules: MiningRules, strata: IntArray, intermittent: BoolArray, count: int
 ) -> list[_Planned]:
     planned = sorted(_plan_samples(rules.power, strata, intermittent, world.network.duration_ns, count))
-    if not any(fault.of_dish for fault in world.scenario.fault):
-        return planned
-    in_slots = sorted(_across_dish_slots(planned, strata, rules))
-    return [each for each in in_slots if each.at_ns < world.network.duration_ns]
+    # Without this shift, all runs of a study would meet a brief fault, or all would miss it.
+    shift_s = python_random(rules.seed, "sample blocks").random() * _fault_period_s(world) / count
+    planned = [each._replace(at_ns=each.at_ns + round(shift_s * SECOND_NS)) for each in planned]
+    if rules.slot_s and any(fault.every_s for fault in world.scenario.active_faults):
+        planned = sorted(_in_slots(planned, rules))
+    return [each for each in planned if each.at_ns < world.network.duration_ns]
 
 
 def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, float]:
@@ -175,7 +193,7 @@ def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, fl
     assert rules is not None, "the run itself has predicted rates"
     duration_s, intermittent = rules.interval_s * count, np.zeros(setup.hosts, dtype=np.bool_)
     world = _sampled_world(setup.world, duration_s, duration_s)
-    strata, mines = stratify(setup, by_group=True), rules.power > 0
+    strata, mines = stratify_miners(setup, by_group=True), rules.power > 0
     per_stratum = math.ceil(count * len(np.unique(groups[mines])) / len(np.unique(strata[mines])))
     planned = sorted(_plan_samples(rules.power, strata, intermittent, world.network.duration_ns, per_stratum))
     samples = _send_samples(world, setup, planned, _mean_payload(result), mines, intermittent, UNMONITORED)
@@ -185,38 +203,16 @@ def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, fl
     return {name: rate for name, share in (shares or {}).items() if (rate := share.stale_rate.predicted)}
 
 
-def count_samples(setup: Setup) -> int:
-    """Return the number of sample blocks that follow a run, without those of miners that lose contact."""
-    scenario, by_group = setup.scenario, _asks_for_prediction(setup)
-    if why_no_races(scenario, setup.protocol):
+def count_planned(setup: Setup, *, by_group: bool) -> int:
+    """Return the number of sample blocks, without those of miners that lose contact."""
+    if why_no_races(setup.scenario, setup.protocol) or drops_samples(setup.scenario):
         return 0
-    blocks = scenario.duration_s / setup.config.parameters_of(0, setup.protocol).block_interval_s
-    if not by_group and (scenario.active_faults or not has_rare_miners(setup, blocks)):
-        return 0
-    strata = stratify(setup, by_group=by_group)[np.array(setup.committee.weights) > 0]
-    return (SAMPLES if by_group else FEW_SAMPLES) * len(np.unique(strata))
+    strata = stratify_miners(setup, by_group=by_group)[np.array(setup.committee.weights) > 0]
+    return _count_per_stratum(setup, by_group=by_group) * len(np.unique(strata))
 
 
-def _asks_for_prediction(setup: Setup) -> bool:
-    if not issubclass(setup.protocol.Parameters, LongestChainParameters) or setup.config.adversaries:
-        return False
-    parameters = setup.config.parameters_of(0, setup.protocol)
-    named = any(table.name or table.parameters for table in setup.scenario.committee)
-    return bool(named or parameters.build_ms or parameters.slot_ms)
-
-
-def _with_refusal(result: Result, error: _NoEstimateError, *, by_group: bool) -> Result:
-    """Add a warning that says why there is no estimate. A run that has counted enough needs no remedy."""
-    subject = "no host group's stale rate is estimated" if by_group else "the stale rate is not estimated"
-    needs_remedy = error.remedy and result.consensus.stale_rate.count < ENOUGH_STALE
-    warning = f"{subject}: {error}; {error.remedy}" if needs_remedy else f"{subject}: {error}"
-    return msgspec.structs.replace(result, warnings=[*result.warnings, warning])
-
-
-def _as_interrupted(result: Result, *, by_group: bool) -> Result:
-    error = _NoEstimateError("the run was stopped after its own blocks, during the sample blocks", remedy="")
-    refused = _with_refusal(_with_estimates(result, None, None), error, by_group=by_group)
-    return msgspec.structs.replace(refused, partial=True)
+def _count_per_stratum(setup: Setup, *, by_group: bool) -> int:
+    return SAMPLES if by_group or setup.scenario.active_faults else FEW_SAMPLES
 
 
 def _rules_of(setup: Setup) -> MiningRules | None:
@@ -252,7 +248,15 @@ def _is_timed(world: World) -> bool:
     scenario, network = world.scenario, world.scenario.network
     is_listed = (network.file and not world.delays.constant) or network.bookings
     has_trace = any(client.trace for client in scenario.client)
-    return bool(is_listed) or has_trace or any(not fault.of_dish for fault in scenario.active_faults)
+    return bool(is_listed) or has_trace or not all(_goes_on(fault, world) for fault in scenario.active_faults)
+
+
+def _goes_on(fault: Fault, world: World) -> bool:
+    """Return True if `fault` acts alike in a world of another duration. Routes know only the run's own outages."""
+    if fault.of_dish:
+        return True
+    is_rare = fault.during is not None or (fault.every_s or 0.0) > world.scenario.duration_s
+    return FAULTS[fault.kind].harms == "messages" and not is_rare
 
 
 def _sampled_world(world: World, least_s: float, most_s: float = np.inf) -> World:
@@ -284,7 +288,11 @@ def _with_duration(world: World, duration_s: float) -> World:
     if _is_timed(world):
         return world
     scenario = world.scenario.model_copy(update={"duration_s": duration_s})
-    return replace(world, scenario=scenario, episodes=episodes_of(scenario, world.directory, world.constellation))
+    try:
+        episodes = episodes_of(scenario, world.directory, world.constellation)
+    except ScenarioError:
+        raise NoEstimateError("a fault repeats too often for the time that sample blocks need") from None
+    return replace(world, scenario=scenario, episodes=episodes)
 
 
 def _mean_payload(result: Result) -> Payload:
@@ -320,17 +328,12 @@ def _plan_samples(
         yield from (_Planned(at_ns, miner, power[miner] / count) for at_ns in times_ns)
 
 
-def _across_dish_slots(planned: Sequence[_Planned], strata: IntArray, rules: MiningRules) -> Iterator[_Planned]:
-    """Move each stratum's samples to evenly spaced times within a dish's slot, so that a fair share meets its gap."""
-    counts, seen = Counter(int(strata[each.miner]) for each in planned), Counter[int]()
-    for each in planned:
-        stratum = int(strata[each.miner])
-        at_s = SLOT_S * (each.at_ns / SECOND_NS // SLOT_S + (seen[stratum] + 0.5) / counts[stratum])
-        seen[stratum] += 1
-        if rules.slot_s:  # a block is then published at a fixed time within the chain's own slot
-            at_s = at_s // rules.slot_s * rules.slot_s + float(rules.build_s[each.miner])
+def _in_slots(planned: Sequence[_Planned], rules: MiningRules) -> Iterator[_Planned]:
+    """Move each sample to the time in its slot at which blocks are published. That decides if a brief fault hits it."""
+    for number, each in enumerate(planned, start=1):
+        at_s = each.at_ns / SECOND_NS // rules.slot_s * rules.slot_s + float(rules.build_s[each.miner])
         # Each sample keeps an instant of its own, since blocks are matched with samples by their order.
-        yield each._replace(at_ns=round(at_s * SECOND_NS) + seen.total())
+        yield each._replace(at_ns=round(at_s * SECOND_NS) + number)
 
 
 def _send_samples(
@@ -410,7 +413,7 @@ def _rates_of_chain(samples: Samples, losses: Losses) -> tuple[float, float]:
     return stale, min(1.0, losses.forks_per_stale_block * stale / (1 - stale))
 
 
-def _with_estimates(result: Result, stale: float | None, forks: float | None) -> Result:
+def with_estimates(result: Result, stale: float | None, forks: float | None) -> Result:
     change, found = msgspec.structs.replace, result.consensus
     stale_rate, fork_rate = change(found.stale_rate, estimated=stale), change(found.fork_rate, estimated=forks)
     return change(result, consensus=change(found, stale_rate=stale_rate, fork_rate=fork_rate))

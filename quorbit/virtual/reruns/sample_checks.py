@@ -9,14 +9,17 @@ import numpy as np
 from quorbit.bounds.simulated_races import MiningRules
 from quorbit.bounds.stale_races import NEVER_S, Samples
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
+from quorbit.network.delivery.faults import Duplicate, Slow
+from quorbit.scenario.fault_kinds import FAULTS
 
 if TYPE_CHECKING:
     from quorbit.consensus.messages import Payload
     from quorbit.result.model import Result
+    from quorbit.scenario import Scenario
     from quorbit.world.run_settings import Setup
 
 MOST_SAMPLING_ERROR: Final = 0.25
-"""The largest standard error, as a share of a rate, with which that rate is still estimated."""
+"""The largest standard error, as a share of a rate, with which that rate needs no warning."""
 MOST_EXECUTION_WAIT: Final = 0.1
 """The share of a block's mean delay that it may wait for the execution of others."""
 MOST_CHECKING: Final = 0.5
@@ -36,6 +39,13 @@ def waits_for_cpus(result: Result, setup: Setup, rules: MiningRules, payload: Pa
     wait_s = execution_s / rules.interval_s * execution_s
     delay_s = (result.propagation.mean_weighted_ms or 0.0) / 1e3 + rules.build_s.mean()
     return bool(checking_s > MOST_CHECKING * rules.interval_s or wait_s > MOST_EXECUTION_WAIT * delay_s)
+
+
+def drops_samples(scenario: Scenario) -> bool:
+    """Return True if a fault drops blocks for good. Miners fetch those as parents, but samples form no chain."""
+    kinds = (FAULTS[fault.kind] for fault in scenario.active_faults if not fault.of_dish)
+    drops = any(kind.harms in ("messages", "relays") and kind not in (Slow, Duplicate) for kind in kinds)
+    return drops and scenario.network.transport.kind == "none"
 
 
 def are_lost(samples: Samples, steady: BoolArray) -> bool:
