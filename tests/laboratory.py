@@ -69,6 +69,8 @@ def world_over(plan: DelayMap, scenario: Scenario) -> Any:
         groups=tuple(number for number, block in enumerate(scenario.committee) for _ in range(block.count or 0)),
         hosts=plan.endpoints,
         leaders={},
+        topology=None,
+        without_outages=lambda: world_over(plan, scenario),
         faults=scenario.fault,
     )
 

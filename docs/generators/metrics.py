@@ -30,7 +30,9 @@ That order is the chain in a result:
 
 A *summary* is {{count, mean, p50, p90, p99, max}}; a percentile of m values is the ⌈p·m⌉-th smallest. A *rate* is
 {{value, low, high, count, of}}. `low` and `high` are the ends of its 95 % interval (Wilson's). If theory expects a
-value, the rate also has `predicted`. The column *better* says whether studies rank lower or higher values first.
+value, the rate also has `predicted`. A longest chain's stale rates and fork rate also have `estimated`: what a long run
+would count, [judged by the delays of blocks](../trust.md#estimated-stale-rates).
+The column *better* says whether studies rank lower or higher values first.
 """
 _TABLES: Final = """\
 ## The tables

@@ -149,19 +149,21 @@ def test_samples_under_a_dish_do_not_warm_connections_for_one_another():
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("network", [{}, {"store_and_forward": True}], ids=["lost", "stored"])
-def test_a_run_that_meets_gaps_in_contact_keeps_its_estimate(network):
+@pytest.mark.parametrize(
+    ("network", "blocks", "gaps"), [({}, 120, 1), ({"store_and_forward": True}, 20, None)], ids=["own", "sampled"]
+)
+def test_a_run_that_meets_gaps_in_contact_keeps_its_estimate(network, blocks, gaps):
     tables = {
-        "duration_blocks": 20,
+        "duration_blocks": blocks,
         "shell": [{"planes": 1, "satellites_per_plane": 1, "altitude_km": 8000, "inclination_deg": 53, "isl": "none"}],
         "ground_stations": ["London"],
-        "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 1000}},
+        "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 20_000 / blocks}},
         "committee": [{"on": "ground", "count": 1, "weight": 9}, {"on": "orbit", "count": 1}],
         "network": network,
     }
     result = simulate(make_scenario(tables))
     assert result.consensus.stale_rate.estimated > 0.02
-    assert result.consensus.unsampled_gaps == 1
+    assert result.consensus.unsampled_gaps == gaps
     assert not any(each.kind == "missed_events" for each in result.caveats or ())
 
 
