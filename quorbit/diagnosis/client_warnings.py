@@ -124,7 +124,9 @@ def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, 
         return f"{lacks} because of the {own[0]}"
     suspects = f"; the {outages[0][0]} may be the cause" if outages else ""
     if world.all_delays.at(0).reachable[n + client, targets].any():
-        return ("they queue on slow links or wait for a route" if late else "it lost its route in the run") + suspects
+        if late:
+            return f"they queue on slow links or wait for a route{suspects}"
+        return f"it lost its route in the run{suspects}"
     if world.topology is None or table.at.startswith("net/"):
         key = "terrestrial" if isinstance(network.terrestrial, Path) else "file" if network.file else None
         return lacks + (f", and network.{key} gives it no link to a replica" if key and not outages else suspects)
