@@ -31,6 +31,8 @@ class MissingRoutes(NamedTuple):
     warning: str
     lacks_isls: bool = False
     """True if the warning blames a constellation without ISLs."""
+    advises_range: bool = False
+    """True if it names the range that closes the gaps in coverage."""
 
 
 def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | None) -> MissingRoutes | None:
@@ -64,7 +66,7 @@ def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | No
         else "no two replicas are connected"
     )
     warning = f"{lacking}; {connected}{blind and f'; {blind}'}{covering}{advice}"
-    return MissingRoutes(warning, without_isls is not None)
+    return MissingRoutes(warning, without_isls is not None, bool(covering))
 
 
 def explain_missing_isls(

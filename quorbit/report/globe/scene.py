@@ -27,6 +27,7 @@ from quorbit.report.globe.packed_columns import LARGEST_CODE, PackedColumns
 from quorbit.report.membership_rows import epoch_starts_s
 from quorbit.report.number_format import format_targets
 from quorbit.report.stored_report_parts import ProtocolNotes, stored_notes, voting_of
+from quorbit.report.summary import run_name
 from quorbit.result.columns import COLUMNS
 from quorbit.scenario.merge.run_length import joins_flight
 from quorbit.scenario.quantities import seconds
@@ -147,7 +148,7 @@ def scene_of(result: Result, world: World | None = None) -> Scene:
     world = result.sky if world is None else world
     run = SceneRun.of(result)
     until_s = shown_s(world, run.until_s, run.blocks["proposed_ns"].to_numpy())
-    return SceneBuilder(world, until_s, notes=stored_notes(result)).scene(run)
+    return SceneBuilder(world, until_s, notes=stored_notes(result), title=run_name(result)).scene(run)
 
 
 class SceneBuilder:
@@ -157,7 +158,7 @@ class SceneBuilder:
     """
 
     def __init__(
-        self, world: World, until_s: float, *, alone: bool = False, notes: ProtocolNotes | None = None
+        self, world: World, until_s: float, *, alone: bool = False, notes: ProtocolNotes | None = None, title: str = ""
     ) -> None:
         """Prepare the positions and links that the globe shows for the first `until_s` seconds.
 
@@ -176,6 +177,7 @@ class SceneBuilder:
         quorum, self._view_name = (None, NUMBERED) if alone else voting_of(world, notes)
         self._model = world.network
         self._about = _scenario_manifest(world, quorum) | {
+            "title": title or world.scenario.title or world.scenario.consensus.protocol,
             "start": world.date.isoformat(),
             "satellites": network.satellites,
             "satellites_shown": int((drawn < network.satellites).sum()),
@@ -213,7 +215,7 @@ def shown_s(world: World, until_s: float, proposed_ns: IntArray) -> float:
 
 
 def _scenario_manifest(world: World, quorum: float | None) -> dict[str, Any]:
-    """Return the scenario details that the globe page needs, such as title, protocol and faults, as JSON data."""
+    """Return the scenario details that the globe page needs, such as protocol and faults, as JSON data."""
     scenario = world.scenario
     faults = [
         {
@@ -227,7 +229,6 @@ def _scenario_manifest(world: World, quorum: float | None) -> dict[str, Any]:
     has_phase = joins_flight(scenario) and scenario.network.update_interval_s <= scenario.run_s
     return {
         "schema": SCENE_SCHEMA,
-        "title": scenario.title or scenario.consensus.protocol,
         "protocol": scenario.consensus.protocol,
         "quorum": quorum,
         "has_epochs": scenario.consensus.epochs is not None,
