@@ -23,6 +23,7 @@ def study_of(vary, values, caveats):
             ok=True,
             numbers={FINALITY: value * noise},
             caveats=some,
+            layout="one",
             warnings=[each.warning for each in some],
         )
         for one, value, some in zip(variants, values, caveats, strict=True)

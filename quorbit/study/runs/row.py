@@ -32,7 +32,7 @@ from quorbit.study.metrics.success import judge_success
 from quorbit.study.published_statistics import Probe
 from quorbit.study.runs.failure_causes import is_outside
 from quorbit.study.runs.run_costs import CostReporter
-from quorbit.study.runs.run_key import user_code
+from quorbit.study.runs.run_key import digest_of, user_code
 from quorbit.virtual.reruns.cross_check import run_cross_check
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
@@ -44,6 +44,8 @@ old files."""
 OUT_OF_MEMORY: Final = "it did not finish, because its memory reached the limit; use fewer --workers, or shorter runs"
 MOST_CLIENTS: Final = 100
 """Number of clients whose own metrics a row keeps. Each adds about ten columns to a study's table of runs."""
+_NOT_LAYOUT: Final = {"name", "operator", "altitude_km", "isl_rate_gbps", "epoch"}
+"""The keys of a shell that treat a cluster of its satellites like any others."""
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True):
@@ -74,6 +76,8 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     """True if a partition blocked or delayed messages at some time. With a transport, it drops none."""
     leader_hits: Mapping[str, bool | None] = {}
     """For each fault target of numbered replicas, whether it led before any fault; None without a stable leader."""
+    layout: str = ""
+    """A hash of the shells' planes and links, which decide how close a cluster is; empty in rows before format 8."""
     outcome: str = ""
     """The kind of the result's outcome, such as "stopped"; empty without a result, and in rows of 1.0.0 or earlier."""
     outcome_detail: str = ""
@@ -276,6 +280,7 @@ def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
         mined=result.consensus.reversals is not None,
         partitioned=any(FAULTS[fault.kind].divides and fault.effect.count for fault in result.faults),
         leader_hits=leader_hits(result),
+        layout=digest_of([each.model_dump(mode="json", exclude=_NOT_LAYOUT) for each in result.scenario.shell]),
         digest=result.digest,
         cpu_s=result.engine.cpu_s,
         batched=result.engine.is_batched,

@@ -5,20 +5,24 @@ A bias is relative: trouble that both variants share favours neither.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from quorbit.diagnosis.caveats import CLUSTERED
-from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
+from quorbit.result.outcome import HEALTHY, SPLIT, STOPPED, UNDECIDED, UNSAFE
 from quorbit.study.design.factors import Design
+from quorbit.study.metrics.defaults import FINALITY, STALL
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row
-from quorbit.study.verdict.caveats import COMPLETE, Caveats, Runs, is_open
+from quorbit.study.verdict.caveats import COMPLETE, Caveats, Runs, is_open, share_layout
 from quorbit.study.verdict.spared_leaders import SPARED_LEADER, is_spared
 
 ALIKE_SHARES: Final = 0.95
 """A variant finished about as many of its blocks or transactions as another from this ratio of their shares on."""
-_SHARED_KINDS: Final = frozenset(("stopped", "short", "partitioned", "overloaded"))
+STEADY_SPREAD: Final = 1.1
+"""Finality is steady if its 90th percentile is within this factor of the median. A queue that grows gives up to 1.8."""
+_SHARED_KINDS: Final = frozenset(("stopped", "short", "partitioned"))
 """The kinds of doubts that favour a variant only over one without them."""
 
 
@@ -67,8 +71,10 @@ class Biases:
         return not self.favours(winner, loser) and self.of(loser, winner) is not Bias.EITHER_WAY
 
     def _is_closer(self, name: str, other: str) -> bool:
-        """Return True if only `name` is clustered, unless the placement is the very thing that is compared."""
-        if CLUSTERED not in self._troubles[name].doubts - self._troubles[other].doubts:
+        """Return True if `name` has a cluster that `other` does not share, unless placements are what is compared."""
+        if CLUSTERED not in self._troubles[name].doubts:
+            return False
+        if CLUSTERED in self._troubles[other].doubts and share_layout([self._runs[name], self._runs[other]]):
             return False
         design = self._design
         levels = zip(design.factors, design.variants[name], design.variants[other], strict=True)
@@ -82,10 +88,26 @@ class Biases:
             return True
         if SPARED_LEADER in own.doubts and is_spared(self._runs[name], self._runs[other]):
             return True
-        for shares in self._finished:
-            if shares.get(name, 1.0) < min(COMPLETE, ALIKE_SHARES * shares.get(other, 1.0)):
-                return True
-        return False
+        if "overloaded" in own.doubts:
+            if ".finality_ms." in self._metric.key and _has_steady_blocks(self._runs[name]):
+                return False
+            # Two growing waits keep their order only if the longer one also grows faster.
+            return not self._finishes_less(other, name)
+        return self._finishes_less(name, other)
+
+    def _finishes_less(self, name: str, other: str) -> bool:
+        return any(each.get(name, 1.0) < min(COMPLETE, ALIKE_SHARES * each.get(other, 1.0)) for each in self._finished)
+
+
+def _has_steady_blocks(rows: Sequence[Row]) -> bool:
+    """Return True if blocks go on at one speed. An overload then waits in the mempool, where finality does not look."""
+    for row in rows:
+        slow_ms = row.numbers.get("consensus.finality_ms.p90")
+        if row.outcome != HEALTHY or row.numbers.get(STALL) or slow_ms is None:
+            return False
+        if slow_ms > STEADY_SPREAD * row.numbers[FINALITY]:
+            return False
+    return True
 
 
 def has_faults(row: Row) -> bool:

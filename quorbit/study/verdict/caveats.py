@@ -354,8 +354,16 @@ def _collect_run_caveats(metric: Metric, runs: Runs) -> Iterator[Caveat]:
                 found.setdefault((caveat.footnote, caveat.kind), (caveat, {}))[1][name] = None
     for (text, _), (caveat, names) in found.items():
         # Distances do not decide what a block costs.
-        is_doubt = caveat.kind == CLUSTERED and len(names) < len(runs) and not metric.key.endswith("_per_block")
+        is_doubt = caveat.kind == CLUSTERED and not metric.key.endswith("_per_block")
+        if len(names) == len(runs) and share_layout(list(runs.values())):
+            is_doubt = False
         yield Caveat(caveat.kind, list(names), caveat.summary, text, comparable=not is_doubt)
+
+
+def share_layout(variants: Sequence[Sequence[Row]]) -> bool:
+    """Return True if all these variants' runs are known to have the same layout of satellites."""
+    layouts = {row.layout for rows in variants for row in rows if row.caveats}
+    return len(variants) == 1 or (len(layouts) == 1 and "" not in layouts)
 
 
 def _find_reversals(runs: Runs) -> Iterator[Caveat]:
