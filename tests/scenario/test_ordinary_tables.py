@@ -210,6 +210,7 @@ def test_transactions_after_the_run_are_reported_as_unused(write):
         ("at_s\n0\n1683029999\n", ':3: at_s "1683029999" must be seconds from the start, like the times'),
         ("at_s\n1.68303E+09\n1.68303E+09\n", ':3: at_s "1.68303E+09" must be written with all its digits'),
         ("at_s\n1.68303e+09\n1.68303e+09\n", ':3: at_s "1.68303e+09" must be written with all its digits'),
+        ("date,clock\n2026-09-21,10:00:01\n", ':2: date "2026-09-21" must be a date with its time of day'),
         ("timestamp\n250\n", ':2: timestamp "250" must be a date or a Unix time; for times from the start, call'),
         ("date\n01/02/2026 10:00\n", ':2: date "01/02/2026 10:00" may have the day or the month first'),
         ("at_s\n1.68303E+12\n", ':2: at_s "1.68303E+12" must be'),

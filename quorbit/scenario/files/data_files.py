@@ -4,6 +4,7 @@ Delays are returned as integer nanoseconds. An invalid file raises a `TableError
 """
 
 import math
+import re
 from array import array
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -45,6 +46,8 @@ _TRACE_STAMP: Final = Column(
 )
 """The time as public exports name it. It is read only in a file without `_TRACE_TIME`."""
 _TRACE_SIZE: Final = Column("bytes", also=("size", "byte"), fallbacks=("length",), units=BYTES)
+_DAY: Final = re.compile(r"\d+[-/.]\w+[-/.]\d+")
+_DAY_NS: Final = 86_400 * 10**9
 _SPREADSHEET_STEP_NS: Final = 1000 * 10**9
 """A Unix time that was saved as 1.683029E+09, or shorter, is a multiple of this."""
 _REGION_COLUMNS: Final = (Column("region", needed=True), *(rate_column(each, needed=True) for each in RATES.values()))
@@ -144,6 +147,8 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
         raise TableError(path, header.line, "has no rows under its header")
     times_ns = np.frombuffer(at_ns, np.int64)
     if times.absolute:
+        if _DAY.fullmatch(written) and not (times_ns % _DAY_NS).any():
+            raise table.refusal(line, header.names[at], written, "a date with its time of day, in one column")
         if "E+" in written.upper() and not (times_ns % _SPREADSHEET_STEP_NS).any():
             raise table.refusal(
                 line, header.names[at], written, "written with all its digits; it was rounded when the file was saved"
