@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from quorbit.bounds.fork_rates import has_own_timing, why_no_races, why_unsteady
+from quorbit.bounds.fork_rates import has_own_timing, whole_periods_ns, why_no_races, why_unsteady
 from quorbit.measure.block_log import NOT_YET
 from quorbit.network.arrays import SECOND_NS, FloatArray, IntArray
 from quorbit.world.run_settings import protocol_parameters
@@ -63,7 +63,9 @@ def estimate_forks_of_run(setup: Setup, metrics: BlockMetrics) -> ForkEstimate |
     weights = np.array(setup.committee.weights)
     power = weights / weights.sum()
     interval_s = protocol_parameters(setup.scenario, setup.protocol).block_interval_s
-    return estimate_forks(blocks, power, interval_s, _steady_since_ns(setup, metrics))
+    periods_ns = whole_periods_ns(setup.scenario) or end_ns
+    since_ns = max(_steady_since_ns(setup, metrics), end_ns - periods_ns)
+    return estimate_forks(blocks, power, interval_s, since_ns)
 
 
 def _steady_since_ns(setup: Setup, metrics: BlockMetrics) -> int:

@@ -104,7 +104,30 @@ def why_unsteady(scenario: Scenario, faults: Iterable[Fault]) -> str:
         lasts = fault.end_s is None and fault.begin_s <= (scenario.at_s or 0.0)
         if not lasts and fault.every_s is None:
             return f"the fault {fault.kind} begins late or ends, and does not repeat"
+        if fault.every_s and not fault.of_dish and _repeating_s(scenario, fault) < fault.every_s:
+            return f"the run is shorter than a period of the fault {fault.kind}"
     return ""
+
+
+def _repeating_s(scenario: Scenario, fault: Fault) -> float:
+    """Return for how long a fault repeats within the run. Its first period ends with its first window."""
+    assert fault.end_s is not None
+    assert fault.every_s is not None
+    first_s = fault.end_s - fault.every_s - (scenario.at_s or 0.0)
+    return scenario.duration_s - max(0.0, first_s)
+
+
+def whole_periods_ns(scenario: Scenario, tail_s: float = 0.0) -> int | None:
+    """Return the length of the rarest fault's whole periods before a run's last `tail_s`; None if no fault repeats.
+
+    In any other span, the fault has too large or too small a share. A dish's pauses are too brief for that to matter.
+    """
+    faults = [fault for fault in scenario.active_faults if fault.every_s and not fault.of_dish]
+    if not faults:
+        return None
+    period_s = max(fault.every_s or 0.0 for fault in faults)
+    span_s = min(_repeating_s(scenario, fault) for fault in faults) - tail_s
+    return round(max(1, span_s // period_s) * period_s * SECOND_NS)
 
 
 def has_own_timing(scenario: Scenario, protocol: type[Replica]) -> bool:

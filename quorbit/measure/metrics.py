@@ -128,6 +128,9 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     unsampled_gaps: Annotated[int | None, LESS] = None
     """Number of miners that lose contact at times, during the run or within an orbit; only if the estimated stale rate
     has no sample blocks from these gaps."""
+    rare_miner_blocks: Annotated[float | None, Unit("blocks"), MORE] = None
+    """Number of blocks that the rarest kind of miner could expect; only if these are too few for the estimated stale
+    rate, and it has no sample blocks."""
     by_committee: Mapping[str, CommitteeShare] | None = None
     """The stake and the losses of each host group, by its name or else its number from 0. Runs that
     were stored by 1.0.0 or earlier do not have it."""

@@ -44,10 +44,10 @@ def _compares_groups(consensus: ConsensusMetrics) -> bool:
 
 
 def leads_with_estimate(consensus: ConsensusMetrics) -> bool:
-    """Return True if some estimated stale rate is too rare to count, and neither counts nor gaps speak against it."""
+    """Return True if some estimated stale rate is too rare to count, and nothing in the run speaks against it."""
     rates = [consensus.stale_rate, *(share.stale_rate for share in (consensus.by_committee or {}).values())]
     rates = [rate for rate in rates if rate.estimated is not None]
-    if consensus.unsampled_gaps or all(rate.count >= ENOUGH_STALE for rate in rates):
+    if consensus.unsampled_gaps or consensus.rare_miner_blocks or all(rate.count >= ENOUGH_STALE for rate in rates):
         return False
     return not any(contradicts_estimate(rate.count, rate.of, rate.estimated or 0.0, len(rates)) for rate in rates)
 

@@ -47,6 +47,11 @@ def stratify_miners(setup: Setup, *, by_group: bool) -> IntArray:
 
 def has_rare_miners(setup: Setup, blocks: float) -> bool:
     """Return True if miners differ, and a run of so many `blocks` has too few from some of them."""
+    share = rarest_share(setup)
+    return share < 1 and blocks * share < FEWEST_BLOCKS
+
+
+def rarest_share(setup: Setup) -> float:
+    """Return the share of the power in the smallest stratum of miners."""
     power = np.bincount(stratify_miners(setup, by_group=False), setup.committee.weights)
-    power = power[power > 0]
-    return len(power) > 1 and bool(blocks * power.min() / power.sum() < FEWEST_BLOCKS)
+    return float(power[power > 0].min() / power.sum())

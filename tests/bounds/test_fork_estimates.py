@@ -93,6 +93,28 @@ def test_a_fault_that_repeats_too_often_for_the_samples_does_not_cost_the_run(mo
     assert any("repeats too often" in each for each in result.warnings)
 
 
+def test_a_fault_that_is_rarer_than_the_run_has_no_estimate():
+    consensus = calm(SLOW | {"target": "all", "every_s": 3000, "window_s": [0, 400]}).consensus
+    assert consensus.why_not_estimated == "the run is shorter than a period of the fault slow"
+
+
+@pytest.mark.validate
+def test_a_part_of_a_period_does_not_weigh_on_the_estimate():
+    """The fault covers a third of the time, but half of this run."""
+    fault = SLOW | {"target": "all", "every_s": 90_000, "window_s": [0, 30_000]}
+    more = {"delay_ms": 1, "workload": {"transactions_per_s": 0}}
+    repeated = calm(fault, duration_s=120_000, **more).consensus.stale_rate.estimated
+    lasting = calm(SLOW | {"target": "all"}, **more).consensus.stale_rate.estimated
+    assert repeated == pytest.approx(lasting / 3, rel=0.1)
+
+
+def test_the_count_leads_if_a_rare_miner_has_neither_blocks_nor_samples():
+    committee = [{"on": "laboratory", "count": 3, "weight": [1, 50, 50]}]
+    result = calm({"kind": "partition", "target": "replica/0"}, committee=committee)
+    assert result.consensus.rare_miner_blocks < 1
+    assert not answer(result).headline.startswith("An estimated")
+
+
 def test_an_outage_is_no_gap_in_contact():
     result = calm({"kind": "outage", "target": "replica/0", "every_s": 70, "window_s": [0, 10]}, duration_s=1200)
     assert result.consensus.stale_rate.estimated

@@ -204,6 +204,13 @@ def test_the_count_leads_if_one_run_knows_of_gaps_in_contact(default):
     assert any("can miss gaps in contact" in each for each in seen.remarks())
 
 
+@pytest.mark.parametrize(("blocks", "leads"), [(0.2, False), (5, True)])
+def test_the_estimate_leads_only_if_all_runs_together_have_enough_blocks_of_a_rare_miner(default, blocks, leads):
+    rare = {"consensus.rare_miner_blocks": blocks}
+    rows = [msgspec.structs.replace(row, numbers=row.numbers | rare) for row in default.rows]
+    assert (default.plan.analyse(rows).for_people().metric == ESTIMATED) == leads
+
+
 def test_the_estimate_leads_if_no_run_is_long_enough_for_a_count(default):
     short = {"ok": False, "outcome": "undecided"}
     numbers = ({ESTIMATED: row.numbers[ESTIMATED], "outcome.needed_s": 60} for row in default.rows)

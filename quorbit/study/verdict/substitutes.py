@@ -13,6 +13,7 @@ from quorbit.study.findings import Caveat, Findings
 from quorbit.study.metrics.defaults import COUNTED_STALE, FINALITY, PAUSE, PROPAGATION, RUNNING_FINALITY, STALL
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row
+from quorbit.world.host_strata import FEWEST_BLOCKS
 
 _LATENCIES: Final = {
     FINALITY: "consensus.transaction_latency_ms.p50",
@@ -101,12 +102,24 @@ def _describe_doubts(key: str, findings: Findings, rows: Sequence[Row]) -> list[
     noun = Metric(key).label.noun
     if names := list(dict.fromkeys(row.variant for row in rows if "consensus.unsampled_gaps" in row.numbers)):
         kind, clause = "contact_gaps", f"the estimated {noun} can miss gaps in contact, so rely on the count"
+    elif names := _find_rare_miners(rows):
+        kind, clause = "rare_miners", f"some miners found too few blocks to estimate the {noun}, so rely on the count"
     elif names := find_contradictions(key, rows):
         kind, clause = "contradicted", f"the counted {noun} contradicts its estimate, so rely on the count"
     else:
         return []
     text = as_line(findings.design, clause, names)
     return [Caveat(kind, names, clause, text, marked=False, per_metric=True)]
+
+
+def _find_rare_miners(rows: Sequence[Row]) -> list[str]:
+    """Return the variants whose runs together have too few blocks of some miners, and no sample blocks."""
+    blocks: dict[str, float] = {}
+    for row in rows:
+        if SUBSTITUTES[COUNTED_STALE] in row.numbers:
+            expected = row.numbers.get("consensus.rare_miner_blocks", FEWEST_BLOCKS)
+            blocks[row.variant] = blocks.get(row.variant, 0.0) + expected
+    return [name for name, count in blocks.items() if count < FEWEST_BLOCKS]
 
 
 def find_contradictions(key: str, rows: Sequence[Row]) -> list[str]:

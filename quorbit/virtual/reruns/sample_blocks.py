@@ -16,7 +16,7 @@ import msgspec
 import numpy as np
 
 from quorbit.bounds.contact_gaps import find_cut_off_miners
-from quorbit.bounds.fork_rates import why_no_races
+from quorbit.bounds.fork_rates import whole_periods_ns, why_no_races
 from quorbit.bounds.simulated_races import MiningRules
 from quorbit.bounds.stale_races import NEVER_S, Losses, Samples, predict_losses
 from quorbit.consensus.effects import Broadcast, Held, SetTimer
@@ -175,13 +175,18 @@ def _with_wider_spacing(world: World) -> World:
 def _schedule_samples(
     world: World, rules: MiningRules, strata: IntArray, intermittent: BoolArray, count: int
 ) -> list[_Planned]:
-    planned = sorted(_plan_samples(rules.power, strata, intermittent, world.network.duration_ns, count))
+    span_ns = duration_ns = world.network.duration_ns
+    periods_ns = whole_periods_ns(world.scenario, (1 - SAMPLED_SHARE) * world.scenario.duration_s)
+    if periods_ns and _is_timed(world):  # such a world cannot be lengthened to whole periods
+        span_ns = min(duration_ns, round(periods_ns / SAMPLED_SHARE))
+    planned = sorted(_plan_samples(rules.power, strata, intermittent, span_ns, count))
     # Without this shift, all runs of a study would meet a brief fault, or all would miss it.
     shift_s = python_random(rules.seed, "sample blocks").random() * _fault_period_s(world) / count
-    planned = [each._replace(at_ns=each.at_ns + round(shift_s * SECOND_NS)) for each in planned]
+    begin_ns = round(SAMPLED_SHARE * (duration_ns - span_ns) + shift_s * SECOND_NS)
+    planned = [each._replace(at_ns=begin_ns + each.at_ns) for each in planned]
     if rules.slot_s and any(fault.every_s for fault in world.scenario.active_faults):
         planned = sorted(_in_slots(planned, rules))
-    return [each for each in planned if each.at_ns < world.network.duration_ns]
+    return [each for each in planned if each.at_ns < duration_ns]
 
 
 def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, float]:

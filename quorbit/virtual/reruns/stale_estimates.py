@@ -17,7 +17,7 @@ from quorbit.diagnosis.run_length import find_missed_gaps, span_of_gaps_s
 from quorbit.measure.stale_shares import ENOUGH_STALE
 from quorbit.virtual.reruns.sample_blocks import NoEstimateError, count_planned, with_estimates, with_sampled_rates
 from quorbit.virtual.reruns.sample_monitor import SampleMonitor, SamplesStoppedError
-from quorbit.world.host_strata import has_rare_miners
+from quorbit.world.host_strata import has_rare_miners, rarest_share
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
@@ -49,6 +49,9 @@ def with_predicted_losses(result: Result, setup: Setup, monitor: SampleMonitor) 
         return _as_interrupted(result, by_group=by_group)
     except NoEstimateError as error:
         result = _with_refusal(result, error, by_group=by_group)
+        if is_short:
+            expected = own.proposed_blocks * rarest_share(setup)
+            result = replace(result, consensus=replace(result.consensus, rare_miner_blocks=expected))
     return _with_missed_gaps(result, setup)
 
 
