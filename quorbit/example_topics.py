@@ -50,7 +50,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         "forks": 300,
         "raft": 60,
         "protocols": 600,
-        "silent_replicas": 900,
+        "silent_replicas": 1500,
         "who_leads": 300,
         "contact_gaps": 1800,
         "few_satellites": 200,
