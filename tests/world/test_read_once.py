@@ -59,5 +59,5 @@ def test_a_file_that_has_changed_is_read_again(tmp_path: Path, opened: Counter[s
     make_scenario(tables(tmp_path))
     file.write_text("at_s,bytes\n-.1,200\n")
     os.utime(file, ns=(1, 1))
-    with pytest.raises(ScenarioError, match="must be a number of seconds, 0 or more"):
+    with pytest.raises(ScenarioError, match="must be seconds from the start, 0 or more"):
         make_scenario(tables(tmp_path))

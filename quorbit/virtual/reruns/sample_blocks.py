@@ -127,7 +127,7 @@ def _take_samples(
     needed_s = count * _round_s(result, rules, strata)
     world = _sampled_world(setup.world, needed_s)
     intermittent = _find_intermittent(world, rules.power, monitor)
-    if intermittent.any() or result.consensus.unsampled_gaps:
+    if intermittent.any():
         world = _sampled_world(setup.world, INTERMITTENT_S, INTERMITTENT_S)
         intermittent |= _find_intermittent(world, rules.power, monitor)
     if setup.scenario.client and not intermittent.any():

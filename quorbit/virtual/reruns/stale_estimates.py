@@ -43,7 +43,8 @@ def with_predicted_losses(result: Result, setup: Setup, monitor: SampleMonitor) 
     try:
         if has_estimate:
             result = _with_gaps(result, setup, monitor)
-        if by_group or is_short:
+        # Samples of gaps take a simulated day, which only a scenario that asks for them should pay.
+        if by_group or (is_short and not result.consensus.unsampled_gaps):
             result = with_sampled_rates(result, setup, monitor, by_group=by_group)
     except SamplesStoppedError:
         return _as_interrupted(result, by_group=by_group)
