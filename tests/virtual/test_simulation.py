@@ -207,7 +207,7 @@ def test_what_only_real_nodes_report_is_defined_too() -> None:
     )
     report = engine.to_dict()
     assert list(differences(report, schema)) == []
-    assert set(report) == set(schema["properties"]) - {"ruled_out", "out_of_memory"}
+    assert set(report) == set(schema["properties"]) - {"ruled_out", "out_of_memory", "scenario_file"}
     assert (report["invalid"], report["lateness_ms"]["max"]) == (None, "inf")
 
 
