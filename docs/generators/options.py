@@ -14,7 +14,7 @@ from quorbit.node.__main__ import argument_parser
 _INTRODUCTION: Final = """\
 # Options of every command
 
-With `--help`, each command prints its part of this page. [Commands](commands.md) has the rules that they share.
+With `-h` or `--help`, each command prints its part of this page. [Commands](commands.md) has the rules that they share.
 "…" after a value means that the option takes several, as in `--set seed=2 duration_s=10`.
 
 These options stand before any command:"""
@@ -68,7 +68,7 @@ def _format_tables(sections: _Sections) -> Iterator[str]:
         rows = [
             " | ".join(each.replace("|", "\\|") for each in (f"`{one}`", _as_markdown(text)))
             for one, text in cells
-            if one != "--help"
+            if not one.endswith("--help")
         ]
         if heading:
             yield re.sub(r"--.*", r"`\g<0>`", heading) + ":"

@@ -172,7 +172,9 @@ def test_samples_under_a_dish_do_not_warm_connections_for_one_another():
 
 @pytest.mark.validate
 @pytest.mark.parametrize(
-    ("network", "blocks", "gaps"), [({}, 120, 1), ({"store_and_forward": True}, 20, 1)], ids=["many_blocks", "rare_miner"]
+    ("network", "blocks", "gaps"),
+    [({}, 120, 1), ({"store_and_forward": True}, 20, 1)],
+    ids=["many_blocks", "rare_miner"],
 )
 def test_a_run_that_meets_gaps_in_contact_keeps_its_estimate(network, blocks, gaps):
     tables = {

@@ -101,7 +101,7 @@ def test_an_outage_is_not_blamed_for_what_is_lost_without_it(target, window_s):
 @pytest.mark.parametrize(
     "change",
     [
-        {"fault.0": {"kind": "slow", "target": "mine", "delay_ms": 1000}},
+        {"fault.0": {"kind": "slow", "target": "mine", "delay_ms": 1000, "window_s": [1]}},
         {"fault.0": {"kind": "crash", "target": "mine", "window_s": [1]}},
         {"committee.1.parameters.build_ms": 5000, "committee.1.compute.execute_us": 400_000},
     ],
@@ -155,7 +155,7 @@ def test_the_outage_of_a_client_is_not_said_to_cut_replicas_off():
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize(("when", "dilutes"), [({}, True), ({"every_s": 60}, False), ({"window_s": [1]}, False)])
+@pytest.mark.parametrize(("when", "dilutes"), [({}, True), ({"every_s": 6000}, False), ({"window_s": [1]}, False)])
 def test_the_advice_of_a_longer_run_says_if_that_dilutes_a_fault(when, dilutes):
     mine = {"name": "mine", "on": "terrestrial", "count": 1, "cities": {"Nairobi": 1}, "weight": 1}
     fault = {"kind": "slow", "target": "mine", "delay_ms": 1000, "window_s": [1, 30]} | when
