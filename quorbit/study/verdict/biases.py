@@ -63,7 +63,7 @@ class Biases:
     def favours(self, name: str, other: str) -> bool:
         return self.of(name, other) is not Bias.NONE
 
-    def are_level(self, one: str, other: str) -> bool:
+    def are_unbiased(self, one: str, other: str) -> bool:
         return not (self.favours(one, other) or self.favours(other, one))
 
     def may_lose(self, loser: str, winner: str) -> bool:

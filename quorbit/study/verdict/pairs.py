@@ -92,15 +92,15 @@ def find_pairs(comparison: Comparison, factors: Iterable[int], *, is_exact: bool
 
 
 def find_soundest(comparison: Comparison, names: Sequence[str]) -> list[str]:
-    """Return the variant with a bias against the fewest others, and those that are level with it."""
+    """Return the variant with a bias against the fewest others, and those without any bias beside it."""
     biases = comparison.biases
     soundest = min(names, key=lambda name: sum(biases.favours(name, other) for other in names), default="")
-    return [name for name in names if biases.are_level(name, soundest)]
+    return [name for name in names if biases.are_unbiased(name, soundest)]
 
 
 def holds(comparison: Comparison, pair: Pair) -> bool:
     """Return True if no bias could reverse a pair's word: there is none, or it favours the clear loser."""
-    if comparison.biases.are_level(*pair.names):
+    if comparison.biases.are_unbiased(*pair.names):
         return True
     winner, loser = comparison.best_first(pair.names)
     return (pair.word.is_clear or pair.is_large) and comparison.biases.may_lose(loser, winner)
