@@ -23,7 +23,7 @@ from quorbit.report.stall_causes import (
 )
 from quorbit.report.time_sentences import describe_length
 from quorbit.result.outcome import SPLIT
-from quorbit.result.run_stalls import find_faults, find_stalling_faults, stalls_of
+from quorbit.result.run_stalls import find_faults, find_stalling_faults, stalls_cover_lead_in, stalls_of
 from quorbit.result.stable_leader import replicas_with
 from quorbit.scenario.assumptions import limits
 from quorbit.scenario.fault_kinds import FAULTS
@@ -41,9 +41,11 @@ def has_unusual_stall(result: Result) -> bool:
 
 
 def is_stalled_from_outside(result: Result) -> bool:
-    """Return True if a fault or missing routes met the longest stall, so that the load did not make it."""
+    """Return True if a fault or missing routes met the longest stall, so that it may be the cause of a backlog."""
     stalls = stalls_of(result)
     longest = longest_of(stalls.finished)
+    if longest.times_s[1] <= (result.engine.lead_in_s or 0.0):  # the backlog's growth is measured later
+        return False
     lacked_routes = stalls.route_gaps or stalls.unrouted_leaders
     return bool(lacked_routes or find_stalling_faults(result, longest, longest.begin_ns - stalls.usual_ns))
 
@@ -75,7 +77,10 @@ def describe_stalls(result: Result) -> Iterator[Line]:
         pace = f"a commit every {slow} instead of every {time_text(median_ms)}"
         yield Line(subject, f"slowed down for {together}", f", {since}, to {pace}{causes}.")
         return
-    pauses_of = f" of the run's {describe_length(result)}, in {len(pauses):,} long pauses between commits."
+    span = describe_length(result)
+    if stalls_cover_lead_in(result):
+        span = f"{format_duration(result.engine.virtual_s, digits=3)} with its lead-in"
+    pauses_of = f" of the run's {span}, in {len(pauses):,} long pauses between commits."
     yield Line(subject, f"stalled for {together}", pauses_of)
     yield Line(f"The longest stall lasted {length}{when}")
 

@@ -51,9 +51,22 @@ def stalls_of(result: Result) -> Stalls:
     # A migration would read the largest table whenever a run is opened.
     honest = result.replicas["honest"].to_numpy()
     committed_ns = result.arrivals["committed_ns"].fill_null(NOT_YET).to_numpy().reshape(result.voters.shape)
-    since_ns, until_ns = Period.of_seconds((result.engine.lead_in_s or 0.0, result.engine.virtual_s))
+    since_s = 0.0 if stalls_cover_lead_in(result) else result.engine.lead_in_s or 0.0
+    since_ns, until_ns = Period.of_seconds((since_s, result.engine.virtual_s))
     found_ns = pauses_ns(committed_ns, honest[result.voters], result.consensus.finality_ms, until_ns, since_ns)
     return measure_stalls(result, without_lead_in(found_ns, until_ns, since_ns), lambda *_: [], lambda *_: [], None)
+
+
+def stalls_cover_lead_in(result: Result) -> bool:
+    """Return True if a fault or a timeout may have held up a lead-in that starts the flight.
+
+    Such a lead-in waits for its blocks, so it would hide the only stall of a protocol that keeps its leader. A window's
+    lead-in is no real start of the chain.
+    """
+    if result.scenario.at_s or not result.engine.lead_in_s:
+        return False
+    end_ns = result.engine.lead_in_s * SECOND_NS
+    return bool(result.active_faults) or any(at_ns < end_ns for at_ns in _find_common_timeouts_ns(result).values())
 
 
 def measure_stalls(
@@ -63,7 +76,7 @@ def measure_stalls(
     find_leaders: LeaderFinder,
     waits: TransactionWaits | None,
 ) -> Stalls:
-    """Find the stalls among the pauses after the lead-in, whose lengths are given in order of time."""
+    """Find the stalls among a run's last pauses, whose lengths are given in order of time."""
     outcome, find_gaps = result.outcome, cache(find_gaps)
     timeouts_ns = _find_common_timeouts_ns(result)
     evidence = _collect_evidence(result, find_gaps, timeouts_ns, waits)
@@ -120,7 +133,7 @@ def _ordinary_wait_ns(scenario: Scenario) -> float:
 
 def _find_common_timeouts_ns(result: Result) -> dict[int, int]:
     """Return when most replicas had entered each view after a timeout. One that times out alone holds up nobody."""
-    if not result.consensus.view_changes:
+    if not (result.consensus.view_changes or result.engine.lead_in_s):
         return {}
     by_view = defaultdict(list)
     for each in result.events.select(["at_ns", "event", "view"]).to_pylist():

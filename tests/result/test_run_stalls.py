@@ -300,3 +300,28 @@ def test_a_rare_wait_for_the_block_interval_is_no_stall(tmp_path):
     result = run_quiet(tmp_path, [2, 4, 6, 8, 8.2, 13], [crash([2], 0)], block_interval_ms=1000)
     assert result.consensus.transaction_latency_ms.max > 4 * result.consensus.transaction_latency_ms.p50
     assert result.stalls.count == 0
+
+
+COUNTED = {"duration_blocks": 8, "duration_s": 30}
+
+
+@pytest.mark.parametrize(("away", "faults"), [([], [crash([0], 0)]), ([0], [])], ids=["crashed", "unrouted"])
+def test_a_lead_in_does_not_hide_the_wait_for_a_first_leader(away, faults):
+    counted, timed = (run(away, [(0.001, 30)], fault=faults, **length) for length in (COUNTED, {"duration_s": 1}))
+    assert counted.stalls.longest_ms == pytest.approx(timed.stalls.longest_ms)
+    assert 300 < counted.stalls.longest_ms < 1e3 * counted.engine.lead_in_s
+    assert stalls_of(replace(counted, stalls=None)).longest_ms == pytest.approx(counted.stalls.longest_ms)
+
+
+def test_stalls_in_a_lead_in_are_a_part_of_the_whole_run():
+    result = run([], protocol="simplex", consensus={"delta_ms": 200}, fault=[crash([1], 0)], **COUNTED)
+    assert f"of the run's {result.engine.virtual_s:.3g} s with its lead-in" in answer(result).text
+
+
+@pytest.mark.validate
+def test_a_stall_in_the_lead_in_is_not_blamed_for_an_overload():
+    load = {"transactions_per_s": 2000, "block_max_bytes": 2500}
+    result = run([], consensus={"delta_ms": 2000}, fault=[crash([0], 0)], workload=load, **COUNTED)
+    assert result.stalls.longest_ms > 750 * result.engine.virtual_s
+    assert "did not keep up" in answer(result).headline
+    assert not any("no block became final" in each for each in result.warnings)
