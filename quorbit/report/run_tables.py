@@ -39,7 +39,7 @@ from quorbit.report.number_format import (
 )
 from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import count_blocks, unsent_blocks
-from quorbit.result.run_stalls import stalls_cover_lead_in
+from quorbit.result.run_stalls import has_stall_in_lead_in
 from quorbit.result.stable_leader import lasting_leaders, sole_leader
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, format_duration, unit_of
@@ -223,7 +223,7 @@ def lead_in_rows(result: Result) -> Iterator[tuple[str, str]]:
     if lead_in_s := result.engine.lead_in_s:
         length = format_duration(lead_in_s, digits=None if result.engine.counted_blocks is None else 3)
         flight = f", at {result.scenario.flown_s:,.10g} s of flight" if result.scenario.at_s else ""
-        counted_by = "only stalls count" if stalls_cover_lead_in(result) else "no metric counts"
+        counted_by = "only stalls count" if has_stall_in_lead_in(result) else "no metric counts"
         yield "Lead-in", f"{length}, which {counted_by}; times of events count from its start{flight}"
 
 

@@ -23,7 +23,7 @@ from quorbit.report.stall_causes import (
 )
 from quorbit.report.time_sentences import describe_length
 from quorbit.result.outcome import SPLIT
-from quorbit.result.run_stalls import find_faults, find_stalling_faults, stalls_cover_lead_in, stalls_of
+from quorbit.result.run_stalls import find_faults, find_stalling_faults, has_stall_in_lead_in, stalls_of
 from quorbit.result.stable_leader import replicas_with
 from quorbit.scenario.assumptions import limits
 from quorbit.scenario.fault_kinds import FAULTS
@@ -78,7 +78,7 @@ def describe_stalls(result: Result) -> Iterator[Line]:
         yield Line(subject, f"slowed down for {together}", f", {since}, to {pace}{causes}.")
         return
     span = describe_length(result)
-    if stalls_cover_lead_in(result):
+    if has_stall_in_lead_in(result):
         span = f"{format_duration(result.engine.virtual_s, digits=3)} with its lead-in"
     pauses_of = f" of the run's {span}, in {len(pauses):,} long pauses between commits."
     yield Line(subject, f"stalled for {together}", pauses_of)

@@ -12,8 +12,10 @@ from msgspec.structs import replace
 
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.latency_windows import LatencyWindow, TransactionWaits
-from quorbit.measure.pauses import STALL_FACTOR, pauses_ns, without_lead_in
+from quorbit.measure.pauses import STALL_FACTOR, pauses_ns
+from quorbit.measure.running_chain import proposed_since
 from quorbit.measure.stalls import (
+    NOTABLE_FACTOR,
     Period,
     RouteGap,
     StallEvidence,
@@ -23,8 +25,8 @@ from quorbit.measure.stalls import (
     longest_of,
     total_ns,
 )
-from quorbit.measure.statistics import MS
-from quorbit.network.arrays import SECOND_NS, IntArray
+from quorbit.measure.statistics import MS, Summary, summary
+from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
 from quorbit.network.delivery.faults import Duplicate, Slow
 from quorbit.result.outcome import UNDECIDED
 from quorbit.scenario.shared_parameters import parameters_by_group, waits_for_transactions
@@ -51,36 +53,38 @@ def stalls_of(result: Result) -> Stalls:
     # A migration would read the largest table whenever a run is opened.
     honest = result.replicas["honest"].to_numpy()
     committed_ns = result.arrivals["committed_ns"].fill_null(NOT_YET).to_numpy().reshape(result.voters.shape)
-    since_s = 0.0 if stalls_cover_lead_in(result) else result.engine.lead_in_s or 0.0
-    since_ns, until_ns = Period.of_seconds((since_s, result.engine.virtual_s))
-    found_ns = pauses_ns(committed_ns, honest[result.voters], result.consensus.finality_ms, until_ns, since_ns)
-    return measure_stalls(result, without_lead_in(found_ns, until_ns, since_ns), lambda *_: [], lambda *_: [], None)
+    return measure_stalls(result, committed_ns, honest[result.voters], lambda *_: [], lambda *_: [], None)
 
 
-def stalls_cover_lead_in(result: Result) -> bool:
-    """Return True if a fault or a timeout may have held up a lead-in that starts the flight.
-
-    Such a lead-in waits for its blocks, so it would hide the only stall of a protocol that keeps its leader. A window's
-    lead-in is no real start of the chain.
-    """
-    if result.scenario.at_s or not result.engine.lead_in_s:
-        return False
-    end_ns = result.engine.lead_in_s * SECOND_NS
-    return bool(result.active_faults) or any(at_ns < end_ns for at_ns in _find_common_timeouts_ns(result).values())
+def has_stall_in_lead_in(result: Result) -> bool:
+    since_ns = _counted_period(result).begin_ns
+    return any(each.begin_ns < since_ns for each in stalls_of(result).periods)
 
 
 def measure_stalls(
     result: Result,
-    lengths_ns: IntArray,
+    committed_ns: IntArray,
+    honest: BoolArray,
     find_gaps: GapFinder,
     find_leaders: LeaderFinder,
     waits: TransactionWaits | None,
 ) -> Stalls:
-    """Find the stalls among a run's last pauses, whose lengths are given in order of time."""
-    outcome, find_gaps = result.outcome, cache(find_gaps)
+    """Find the stalls between the commits of a whole run, whose times are indexed [block, replica]."""
+    outcome, find_gaps, counted = result.outcome, cache(find_gaps), _counted_period(result)
     timeouts_ns = _find_common_timeouts_ns(result)
-    evidence = _collect_evidence(result, find_gaps, timeouts_ns, waits)
-    pauses = list_pauses(lengths_ns, round(result.engine.virtual_s * SECOND_NS))
+    later_ms = _finality_after_late_start_ms(result, committed_ns)
+    evidence = _collect_evidence(result, later_ms or result.running.finality_ms, find_gaps, timeouts_ns, waits)
+
+    def lacks_routes(pause: Period, usual_ns: int) -> bool:
+        return bool(find_gaps(pause, usual_ns) or find_leaders(pause, usual_ns, timeouts_ns))
+
+    lengths_ns = pauses_ns(committed_ns, honest, later_ms or result.consensus.finality_ms, counted.end_ns)
+    pauses = []
+    for pause in list_pauses(lengths_ns, counted.end_ns):
+        if pause.begin_ns >= counted.begin_ns or _holds_up_lead_in(result, pause, evidence, lacks_routes):
+            pauses.append(pause)
+        elif pause.end_ns >= counted.begin_ns:
+            pauses.append(Period(counted.begin_ns, pause.end_ns))
     unfinished = pauses.pop() if outcome.ends_in_pause else None
     if unfinished and outcome.kind == UNDECIDED and outcome.at_s is None and not evidence.has_cause(unfinished, 0):
         unfinished = None  # the run was only too short for a first commit
@@ -97,8 +101,48 @@ def measure_stalls(
     return replace(stalls, route_gaps=gaps or None, unrouted_leaders=leaders or None)
 
 
+def _counted_period(result: Result) -> Period:
+    end_s = result.engine.virtual_s
+    return Period.of_seconds((min(result.engine.lead_in_s or 0.0, end_s), end_s))
+
+
+def _finality_after_late_start_ms(result: Result, committed_ns: IntArray) -> Summary | None:
+    """Return the finality of the blocks proposed after the first commit, if the wait for it inflates the median."""
+    overall_ms, counted = result.consensus.finality_ms, _counted_period(result)
+    if overall_ms is None or result.consensus.reversals is not None:  # mined blocks differ that much by chance
+        return None
+    first_ns = int(committed_ns.min(where=committed_ns != NOT_YET, initial=counted.end_ns))
+    later = proposed_since(result.blocks, max(first_ns, counted.begin_ns))
+    later_ms = summary(later["finality_ns"].drop_null().to_numpy() / MS)
+    return later_ms if later_ms is not None and NOTABLE_FACTOR * later_ms.p50 < overall_ms.p50 else None
+
+
+def _holds_up_lead_in(
+    result: Result, pause: Period, evidence: StallEvidence, lacks_routes: Callable[[Period, int], bool]
+) -> bool:
+    """Return True if a pause of the lead-in waited for a timeout, a quorum, the end of a fault or a route.
+
+    A lead-in waits for its blocks, so it would hide the only stall of a protocol that keeps its leader. Its other
+    pauses are warm-up, such as TCP's slow start. A window's lead-in is no real start of the chain.
+    """
+    if result.scenario.at_s:
+        return False
+    faults = find_harmful_faults(result, *pause)
+    ends_ns = [end_s * SECOND_NS for fault in faults for _, end_s in fault.times_s(math.inf)]
+    if any(pause.begin_ns <= at_ns < pause.end_ns for at_ns in (*evidence.timeouts_ns, *ends_ns)):
+        return True
+    if pause.clip(evidence.quorum_gaps):
+        return True
+    usual_ns = 0 if evidence.finality_ms is None else round(evidence.finality_ms.p50 * MS)
+    return pause.length_ns > STALL_FACTOR * usual_ns and lacks_routes(pause, usual_ns)  # routes are costly
+
+
 def _collect_evidence(
-    result: Result, find_gaps: GapFinder, timeouts_ns: Mapping[int, int], waits: TransactionWaits | None
+    result: Result,
+    finality_ms: Summary | None,
+    find_gaps: GapFinder,
+    timeouts_ns: Mapping[int, int],
+    waits: TransactionWaits | None,
 ) -> StallEvidence:
     def has_cause(pause: Period, usual_ns: int) -> bool:
         since_ns = pause.begin_ns - usual_ns
@@ -113,7 +157,7 @@ def _collect_evidence(
     consensus = result.consensus
     lacks_waits = waits is None and waits_for_transactions(result.scenario)
     return StallEvidence(
-        finality_ms=result.running.finality_ms,
+        finality_ms=finality_ms,
         mining_interval_ms=None if consensus.reversals is None else consensus.mining_interval_ms or 0.0,
         transactions=[LatencyWindow(**each) for each in result.transactions.to_pylist()] if lacks_waits else None,
         waits=waits,

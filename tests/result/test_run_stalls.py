@@ -325,3 +325,38 @@ def test_a_stall_in_the_lead_in_is_not_blamed_for_an_overload():
     assert result.stalls.longest_ms > 750 * result.engine.virtual_s
     assert "did not keep up" in answer(result).headline
     assert not any("no block became final" in each for each in result.warnings)
+
+
+def over_tcp(**transport):
+    return {"model": "fixed", "delay_ms": 20, "transport": {"kind": "tcp", **transport}}
+
+
+def test_a_harmless_fault_does_not_make_the_slow_start_of_a_lead_in_a_stall():
+    settings = {"consensus": {"delta_ms": 2000}, "workload": {"block_bytes": 4_000_000}, "fault": [crash([3], 0)]}
+    settings["network"] = over_tcp(restart_after_idle=False)
+    assert run([], duration_s=2, **settings).stalls.count == 1
+    assert run([], **settings, **COUNTED).stalls.count == 0
+
+
+CUT_OFF = {"kind": "partition", "target": ["replica/2", "replica/3"], "window_s": [0, 1], "every_s": 1000}
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("away", "faults"), [([2, 3], []), ([0], []), ([], [CUT_OFF])], ids=["quorum", "leader", "cut"]
+)
+def test_a_lead_in_does_not_hide_a_wait_that_ends_before_the_timeout(away, faults):
+    settings = {"consensus": {"delta_ms": 5000}, "network": over_tcp(), "fault": faults}
+    counted, timed = (run(away, [(0.001, 1)], **settings, **length) for length in (COUNTED, {"duration_s": 5}))
+    assert timed.consensus.view_changes == 0
+    assert counted.stalls.longest_ms == pytest.approx(timed.stalls.longest_ms)
+    assert counted.stalls.longest_ms > 900
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("length", [COUNTED, {"duration_s": 6}], ids=["counted", "timed"])
+def test_blocks_that_wait_for_the_first_commit_do_not_shorten_that_stall(length):
+    result = run([2, 3], [(0.001, 5)], protocol="autobahn", **length)
+    assert np.median(result.blocks["finality_ns"].drop_null()) > 1000 * MS
+    assert result.stalls.longest_ms > 4800
+    assert result.stalls.unusual
