@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import math
 import os
 import signal
+import weakref
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from io import StringIO
 from pathlib import Path
 from typing import Any
@@ -399,3 +402,18 @@ def test_a_run_that_was_cut_short_is_not_told_to_be_shorter():
     machine.clock.before(10**9, lambda *_: machine.clock.stop())
     outcome = result_of(machine, run_events(machine, None, None, 10, None)).outcome
     assert (outcome.kind, outcome.remedy) == ("undecided", "repeat it, and let it run to its end")
+
+
+def test_a_finished_run_is_freed_without_a_full_collection(request):
+    request.addfinalizer(partial(gc.set_threshold, *gc.get_threshold()))
+    gc.set_threshold(700)
+    replicas = []
+
+    class Tracked(Pbft):
+        def __init__(self, seat):
+            super().__init__(seat)
+            replicas.append(weakref.ref(self))
+
+    simulate(load_scenario("smoke", ["duration_s=0.2", "consensus.protocol=pbft"]), protocol=Tracked)
+    gc.collect(0)
+    assert {each() for each in replicas} == {None}
