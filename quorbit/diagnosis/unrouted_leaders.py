@@ -35,7 +35,7 @@ def find_unrouted_leaders(
         # A leader that lost its route only later had already failed for another reason.
         onset_ns = min(end_ns - begin_ns, ONSET_BLOCKS * usual_ns)
         probes_ns = [begin_ns + probe * onset_ns // ONSET_PROBES for probe in range(ONSET_PROBES)]
-        leader = _leader_of(setup, whole, next_view - 1)
+        leader = leader_of(setup, whole, next_view - 1)
         if leader is not None and any(_lacks_only_routes(setup, leader, each) for each in probes_ns):
             found.add(leader)
         begin_ns = end_ns
@@ -46,12 +46,12 @@ def _find_awaited(setup: Setup, whole: BlockMetrics, stall: Period, usual_ns: in
     """Return the leader that went on after a stall without a timeout, if it had no route at its start and middle."""
     log, middle_ns = whole.block_log, stall.begin_ns + stall.length_ns // 2
     later = np.flatnonzero(log.proposed_ns > middle_ns)
-    leader = _leader_of(setup, whole, log.blocks[later[0]].view) if len(later) else None
+    leader = leader_of(setup, whole, log.blocks[later[0]].view) if len(later) else None
     probes_ns = (min(stall.begin_ns + ONSET_BLOCKS * usual_ns, middle_ns), middle_ns)
     return [leader] if leader is not None and all(_lacks_only_routes(setup, leader, each) for each in probes_ns) else []
 
 
-def _leader_of(setup: Setup, whole: BlockMetrics, view: int) -> int | None:
+def leader_of(setup: Setup, whole: BlockMetrics, view: int) -> int | None:
     """Return the only replica that proposed in a view, or else was due to; None if there are several."""
     proposers = {block.proposer for block in whole.block_log.blocks if block.view == view} or set(setup.proposers(view))
     return proposers.pop() if len(proposers) == 1 else None

@@ -53,7 +53,7 @@ def stalls_of(result: Result) -> Stalls:
     # A migration would read the largest table whenever a run is opened.
     honest = result.replicas["honest"].to_numpy()
     committed_ns = result.arrivals["committed_ns"].fill_null(NOT_YET).to_numpy().reshape(result.voters.shape)
-    return measure_stalls(result, committed_ns, honest[result.voters], lambda *_: [], lambda *_: [], None)
+    return measure_stalls(result, committed_ns, honest[result.voters])
 
 
 def has_stall_in_lead_in(result: Result) -> bool:
@@ -65,9 +65,10 @@ def measure_stalls(
     result: Result,
     committed_ns: IntArray,
     honest: BoolArray,
-    find_gaps: GapFinder,
-    find_leaders: LeaderFinder,
-    waits: TransactionWaits | None,
+    find_gaps: GapFinder = lambda *_: [],
+    find_leaders: LeaderFinder = lambda *_: [],
+    waits_for_faults: Callable[[Period], bool] = lambda _: False,
+    waits: TransactionWaits | None = None,
 ) -> Stalls:
     """Find the stalls between the commits of a whole run, whose times are indexed [block, replica]."""
     outcome, find_gaps, counted = result.outcome, cache(find_gaps), _counted_period(result)
@@ -75,13 +76,16 @@ def measure_stalls(
     later_ms = _finality_after_late_start_ms(result, committed_ns)
     evidence = _collect_evidence(result, later_ms or result.running.finality_ms, find_gaps, timeouts_ns, waits)
 
-    def lacks_routes(pause: Period, usual_ns: int) -> bool:
+    def lacks_replicas(pause: Period, usual_ns: int) -> bool:
+        in_flight = Period(pause.begin_ns - usual_ns, pause.end_ns)
+        if find_harmful_faults(result, *in_flight) and waits_for_faults(in_flight):
+            return True
         return bool(find_gaps(pause, usual_ns) or find_leaders(pause, usual_ns, timeouts_ns))
 
     lengths_ns = pauses_ns(committed_ns, honest, later_ms or result.consensus.finality_ms, counted.end_ns)
     pauses = []
     for pause in list_pauses(lengths_ns, counted.end_ns):
-        if pause.begin_ns >= counted.begin_ns or _holds_up_lead_in(result, pause, evidence, lacks_routes):
+        if pause.begin_ns >= counted.begin_ns or _holds_up_lead_in(result, pause, evidence, lacks_replicas):
             pauses.append(pause)
         elif pause.end_ns >= counted.begin_ns:
             pauses.append(Period(counted.begin_ns, pause.end_ns))
@@ -118,23 +122,21 @@ def _finality_after_late_start_ms(result: Result, committed_ns: IntArray) -> Sum
 
 
 def _holds_up_lead_in(
-    result: Result, pause: Period, evidence: StallEvidence, lacks_routes: Callable[[Period, int], bool]
+    result: Result, pause: Period, evidence: StallEvidence, lacks_replicas: Callable[[Period, int], bool]
 ) -> bool:
-    """Return True if a pause of the lead-in waited for a timeout, a quorum, the end of a fault or a route.
+    """Return True if a pause of the lead-in waited for a timeout, a quorum or a leader.
 
     A lead-in waits for its blocks, so it would hide the only stall of a protocol that keeps its leader. Its other
     pauses are warm-up, such as TCP's slow start. A window's lead-in is no real start of the chain.
     """
     if result.scenario.at_s:
         return False
-    faults = find_harmful_faults(result, *pause)
-    ends_ns = [end_s * SECOND_NS for fault in faults for _, end_s in fault.times_s(math.inf)]
-    if any(pause.begin_ns <= at_ns < pause.end_ns for at_ns in (*evidence.timeouts_ns, *ends_ns)):
+    if any(pause.begin_ns <= at_ns < pause.end_ns for at_ns in evidence.timeouts_ns):
         return True
     if pause.clip(evidence.quorum_gaps):
         return True
     usual_ns = 0 if evidence.finality_ms is None else round(evidence.finality_ms.p50 * MS)
-    return pause.length_ns > STALL_FACTOR * usual_ns and lacks_routes(pause, usual_ns)  # routes are costly
+    return pause.length_ns > STALL_FACTOR * usual_ns and lacks_replicas(pause, usual_ns)  # routes are costly
 
 
 def _collect_evidence(

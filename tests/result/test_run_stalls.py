@@ -331,23 +331,31 @@ def over_tcp(**transport):
     return {"model": "fixed", "delay_ms": 20, "transport": {"kind": "tcp", **transport}}
 
 
-def test_a_harmless_fault_does_not_make_the_slow_start_of_a_lead_in_a_stall():
-    settings = {"consensus": {"delta_ms": 2000}, "workload": {"block_bytes": 4_000_000}, "fault": [crash([3], 0)]}
+BRIEFLY = {"window_s": [0, 0.03], "every_s": 1000}
+
+
+@pytest.mark.parametrize("timing", [{}, pytest.param(BRIEFLY | {"window_s": [0, 0.2]}, marks=pytest.mark.validate)])
+def test_a_harmless_fault_does_not_make_the_slow_start_of_a_lead_in_a_stall(timing):
+    settings = {"consensus": {"delta_ms": 2000}, "workload": {"block_bytes": 4_000_000}}
+    settings["fault"] = [crash([3], 0) | timing]
     settings["network"] = over_tcp(restart_after_idle=False)
     assert run([], duration_s=2, **settings).stalls.count == 1
     assert run([], **settings, **COUNTED).stalls.count == 0
 
 
-CUT_OFF = {"kind": "partition", "target": ["replica/2", "replica/3"], "window_s": [0, 1], "every_s": 1000}
+CUT_OFF = {"kind": "partition", "target": ["replica/2", "replica/3"], **BRIEFLY}
+SLOW_LEADER = {"kind": "slow", "target": "replica/0", "delay_ms": 2000, **BRIEFLY}
 
 
 @pytest.mark.validate
 @pytest.mark.parametrize(
-    ("away", "faults"), [([2, 3], []), ([0], []), ([], [CUT_OFF])], ids=["quorum", "leader", "cut"]
+    ("away", "faults"),
+    [([2, 3], []), ([0], []), ([], [CUT_OFF]), ([], [SLOW_LEADER])],
+    ids=["quorum", "leader", "cut", "slow"],
 )
 def test_a_lead_in_does_not_hide_a_wait_that_ends_before_the_timeout(away, faults):
     settings = {"consensus": {"delta_ms": 5000}, "network": over_tcp(), "fault": faults}
-    counted, timed = (run(away, [(0.001, 1)], **settings, **length) for length in (COUNTED, {"duration_s": 5}))
+    counted, timed = (run(away, [(0.001, 1)], **settings, **length) for length in (COUNTED, {"duration_s": 10}))
     assert timed.consensus.view_changes == 0
     assert counted.stalls.longest_ms == pytest.approx(timed.stalls.longest_ms)
     assert counted.stalls.longest_ms > 900
