@@ -21,8 +21,9 @@ from public_surface import listing, promises, surface
 
 RELEASES = Path(__file__).parent
 STORED = {
-    "run_with_clients": "run scenarios/staying_jolteon.toml",
-    "run_with_forks": "run scenarios/forks_longest_chain.toml",
+    "run_with_limit": "run scenarios/narrow_hotstuff.toml --cross-check",
+    "run_with_stall": "run scenarios/stalling_jolteon.toml",
+    "run_without_title": "run scenarios/executing_longest_chain.toml",
     "study": "sweep study.toml --workers 1",
     "emulation": "emulate smoke --set duration_s=2 network.model=full -- true",
 }

@@ -18,7 +18,14 @@ from quorbit import load_scenario
 from quorbit.emulate.emulation_result import EmulationResult
 
 RELEASES = Path(__file__).parent
-EARLIER = {"1.1.0": "492c1ab", "1.2.0": "d7510b1", "1.3.0": "70831b1", "1.4.0": "d9e8544", "1.5.0": "5b3fc41"}
+EARLIER = {
+    "1.1.0": "492c1ab",
+    "1.2.0": "d7510b1",
+    "1.3.0": "70831b1",
+    "1.4.0": "d9e8544",
+    "1.5.0": "5b3fc41",
+    "1.6.0": "04b7148",
+}
 ETHEREUM = "ethereum --set committee.producers.count=4 duration_s=250 consensus.parameters.slots_per_epoch=4"
 SWEEP = "--vary consensus.delta_ms=4000,5000 --repeat 1 --workers 1"
 COMMANDS = {

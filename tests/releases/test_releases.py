@@ -20,7 +20,7 @@ from tests.releases.outcomes import SEEDS, outcome, write_by_line
 from tests.releases.played_commands import check, check_program, parts_of
 
 RELEASES = Path(__file__).parent
-OLDEST, NEWEST = "c8e8b30", "1.6.0"
+OLDEST, NEWEST = "c8e8b30", "1.7.0"
 PINS = RELEASES / "first_seeds.json"
 """Today's numbers with the first seed, for the scenarios in which they differ from the release's."""
 
@@ -142,7 +142,7 @@ def parts():
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases(f"{OLDEST}-what_fails", "ae17e35-a_run_and_*", f"{NEWEST}-a_run_with_clients*")
+@pytest.mark.ci_cases(f"{OLDEST}-what_fails", "ae17e35-a_run_and_*", f"{NEWEST}-a_run_with_a_limit*", "1.7.0-a_group_*")
 @pytest.mark.parametrize(("release", "steps"), [*parts()])
 def test_commands_do_what_they_did(release, steps, as_user, play):
     as_user(release)
@@ -249,7 +249,7 @@ def test_a_stored_run_is_repeated_with_the_protocol_that_it_keeps(protocol, as_u
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases(f"{OLDEST}-stored-run-*", f"{NEWEST}-stored-run_with_clients-*")
+@pytest.mark.ci_cases(f"{OLDEST}-stored-run-*", f"{NEWEST}-stored-run_with_stall-*")
 @pytest.mark.parametrize("run", cases("stored/*/result.json"))
 def test_commands_take_a_stored_run(run, as_user, play):
     as_user(run.parents[2])
