@@ -113,7 +113,7 @@ def _counted_period(result: Result) -> Period:
 def _finality_after_late_start_ms(result: Result, committed_ns: IntArray) -> Summary | None:
     """Return the finality of the blocks proposed after the first commit, if the wait for it inflates the median."""
     overall_ms, counted = result.consensus.finality_ms, _counted_period(result)
-    if overall_ms is None or result.consensus.reversals is not None:  # mined blocks differ that much by chance
+    if overall_ms is None or result.consensus.reversals is not None:  # the finality of mined blocks is random
         return None
     first_ns = int(committed_ns.min(where=committed_ns != NOT_YET, initial=counted.end_ns))
     later = proposed_since(result.blocks, max(first_ns, counted.begin_ns))
