@@ -1,18 +1,19 @@
 """The rules that a host enforces on its replica, and the error that ends a run when a protocol breaks them.
 
-A protocol may be third-party code. Any failure in it ends the run with one `ProtocolError` that names the protocol, the
-replica, the handler and the time. A failure in Quorbit's own code remains an ordinary exception. The checks are almost
-free: only the first value of each type that a protocol sends or persists is validated, and any other only after a
-failure.
+A protocol or an attack may be third-party code. Any failure in it ends the run with one `ProtocolError` that names the
+protocol, the replica, the handler and the time. A failure in Quorbit's own code remains an ordinary exception. The
+checks are almost free: only the first value of each type that a protocol sends or persists is validated, and any other
+only after a failure.
 """
 
 from __future__ import annotations
 
+import inspect
 import os
 import sys
 import threading
 import traceback
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from traceback import FrameSummary
 from typing import NoReturn
@@ -23,6 +24,7 @@ from quorbit.consensus.membership import Membership
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.effect_validation import EffectValidator, short_repr
+from quorbit.node.protocol_source import is_ours
 from quorbit.node.value_limit import ValueLimit
 
 TRACEBACK = "QUORBIT_TRACEBACK"
@@ -78,8 +80,18 @@ class BreachError(Exception):
 class Contract:
     """Validates the effects of a protocol's replicas, and builds the errors. A process's hosts share one."""
 
-    def __init__(self, name: str, protocol: type[Replica], n: int, membership: Membership | None = None) -> None:
-        """Set up the validation for `n` hosts. `membership` is None in a run without epochs or followers."""
+    def __init__(
+        self,
+        name: str,
+        protocol: type[Replica],
+        n: int,
+        membership: Membership | None = None,
+        attacks: Mapping[int, Mapping[str, type]] | None = None,
+    ) -> None:
+        """Set up the validation for `n` hosts. `membership` is None in a run without epochs or followers.
+
+        `attacks` has the classes of the user's attacks, by host and name.
+        """
         # With epochs or followers, hosts wrap the protocol's messages, so other message types are valid.
         self.n = n
         self.voters = n if membership is None else len(membership.committees[0])
@@ -88,7 +100,10 @@ class Contract:
         self.value_limit = ValueLimit()
         self._name = name
         self._grammar = EffectValidator(wire_messages(protocol.messages, membership), n)
-        self._file = getattr(sys.modules.get(protocol.__module__), "__file__", None)
+        self._attacks = attacks or {}
+        bases = {base for own in self._attacks.values() for attack in own.values() for base in attack.__mro__}
+        modules = {protocol.__module__, *(base.__module__ for base in bases if not is_ours(base.__module__))}
+        self._files = {getattr(sys.modules.get(module), "__file__", None) for module in modules}
 
     def fault_in(self, effect: Effect) -> str | None:
         """Return a phrase such as "emitted X, which …" that describes why `effect` is invalid; None if it is valid."""
@@ -103,25 +118,34 @@ class Contract:
 
     def error(self, me: ReplicaId, handler: str, now_ns: int, fault: str) -> ProtocolError:
         """Build a `ProtocolError` that names the protocol, the replica `me`, the handler, the time and the `fault`."""
-        return ProtocolError(f"protocol {self._name}, replica {me}, {handler} at {format_seconds(now_ns)} s: {fault}")
+        replica = f"replica {me}"
+        if attacks := self._attacks.get(me):
+            replica += f" with the attack {' and '.join(attacks)}"
+        return ProtocolError(f"protocol {self._name}, {replica}, {handler} at {format_seconds(now_ns)} s: {fault}")
 
     def place(self, called: Sequence[FrameSummary], verb: str) -> str:
-        """Say where in the protocol's source file a failure occurred; see `describe_location`."""
-        return describe_location(self._file, called, verb)
+        """Say where in the source of the protocol or of an attack a failure occurred; see `describe_location`."""
+        return describe_location(self._files, called, verb)
 
 
-def describe_location(file: str | None, called: Sequence[FrameSummary], verb: str) -> str:
-    """Return text that says where in `file` a failure occurred, such as " (mine.py:12, in on_timer)".
+def describe_location(files: Collection[str | None], called: Sequence[FrameSummary], verb: str) -> str:
+    """Return text that says where in `files` a failure occurred, such as " (mine.py:12, in on_timer)".
 
-    `called` is the call stack, innermost frame last; the text is "" if it has no frame in `file`. If the stack ends in
-    another file, that location is added after `verb`, as in "raised at helper.py:3".
+    `called` is the call stack, innermost frame last; the text is "" if it has no frame in `files`. If the stack ends
+    in another file, that location is added after `verb`, as in "raised at helper.py:3".
     """
-    own = next((frame for frame in reversed(called) if frame.filename == file), None)
+    own = next((frame for frame in reversed(called) if frame.filename in files), None)
     if own is None:
         return ""
     last = called[-1]
     below = "" if last is own else f"; {verb} {_short(last.filename)}:{last.lineno}"
     return f" ({_short(own.filename)}:{own.lineno}, in {own.name}{below})"
+
+
+def describe_definition(function: Callable[..., object]) -> str:
+    """Return text that says where `function` is defined, in the form of `describe_location`."""
+    code = getattr(inspect.unwrap(function), "__code__", None)
+    return "" if code is None else f" ({_short(code.co_filename)}:{code.co_firstlineno}, in {code.co_name})"
 
 
 def format_seconds(time_ns: int) -> str:

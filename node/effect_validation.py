@@ -1,7 +1,7 @@
 """Checks that the effects (actions such as sending or setting a timer) that a replica returns are well-formed.
 
 Not every effect is checked. A check runs when carrying out an effect fails, and when a type of message or persisted
-value first appears.
+value first appears. Whatever a user's attack changes is checked too.
 """
 
 from __future__ import annotations
@@ -42,6 +42,8 @@ class EffectValidator:
         self._messages = messages
         self._n = n
         self._decode = decoder(messages).decode
+        self._last_valid: Message | None = None
+        """An attack may send one message to many replicas, and each of its effects is checked."""
 
     def fault_in(self, effect: object) -> str | None:
         """Return a clause such as "whose delay is negative" that says why `effect` is invalid; None if it is valid."""
@@ -74,6 +76,8 @@ class EffectValidator:
     def _fault_in_message(self, message: object) -> str | None:
         if not isinstance(message, Message):
             return f"whose message must be a quorbit.protocol.Message, not {_kind(message)}"
+        if message is self._last_valid:
+            return None
         if type(message) not in self._messages:
             return f"but {_kind(message)} is not among the `messages` that the protocol declares"
         try:
@@ -82,7 +86,9 @@ class EffectValidator:
             return f"which cannot be encoded and decoded: {_describe_error(error, type(message))}"
         if arrived != message:
             return f"which arrives as {short_repr(arrived)}"
-        return _fault_in_answers(message)
+        if (fault := _fault_in_answers(message)) is None:
+            self._last_valid = message
+        return fault
 
     def _fault_in_promise(self, effect: Persist) -> str | None:
         if not isinstance(effect.key, str | bytes):

@@ -16,7 +16,9 @@ import msgspec
 import numpy as np
 
 from quorbit.consensus.byzantine import (
+    BEHAVIOURS,
     Adversary,
+    Byzantine,
     Rounds,
     byzantine_member_factory,
     wrap_in_adversaries,
@@ -54,6 +56,9 @@ from quorbit.network.clock import Clock
 from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.node.applications.execution import Executor
 from quorbit.node.applications.registry import ApplicationConfig
+from quorbit.node.attack_registry import is_attack, load_attack
+from quorbit.node.checked_attack import checked
+from quorbit.node.contract import Contract
 from quorbit.node.cpu import BlockCost, Cpu
 from quorbit.node.downtimes import PeerConnections
 from quorbit.node.external.command import Command, CommandName
@@ -77,7 +82,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     protocol: str
     """The name of a built-in protocol, or "package.module:Class"."""
     protocol_folder: str | None = None
-    """A folder to search for the protocol's module if it is not on the import path."""
+    """A folder to search for the modules of the protocol and of attacks, if they are not on the import path."""
     command: Command | None = None
     """The program that implements the protocol; None for a protocol in Python."""
     parameters: dict[str, Any]
@@ -219,6 +224,17 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
             name = CommandName(name, msgspec.structs.replace(self.command, folder=folder))
         return protocol_of(name, None if self.protocol_folder is None else Path(self.protocol_folder))
 
+    def attacks(self, host: int) -> dict[str, type[Byzantine]]:
+        """Load the classes of the user's attacks on a host, by name. Raises `LookupError` if that fails."""
+        folder = None if self.protocol_folder is None else Path(self.protocol_folder)
+        names = (each.behaviour for each in self.adversaries if is_attack(each.behaviour) and host in each.replicas)
+        return {name: load_attack(name, folder) for name in names}
+
+    def contract(self, protocol: type[Replica], name: str | None = None) -> Contract:
+        """Create the rules that the hosts of a process share. Raises `LookupError` if an attack cannot be loaded."""
+        attacks = {host: self.attacks(host) for host in self.faulty}
+        return Contract(name or self.protocol, protocol, self.hosts, self.membership, attacks)
+
     def executor(self, me: ReplicaId, archive: Archive, trace: Trace) -> Executor | None:
         """Create the executor of the application at replica `me`, or return None if the run has no application."""
         return None if self.application is None else Executor(me, self.application, archive, trace)
@@ -261,8 +277,11 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         # Each adversary wraps the previous one, so the call stack grows with their number.
         sys.setrecursionlimit(max(sys.getrecursionlimit(), _BASE_RECURSION_LIMIT + _FRAMES_PER_ADVERSARY * len(mine)))
         elect, connected = self.elect, self._connected(parameters, clock)
-        make = wrap_in_adversaries(_honest_factory(protocol, self.cpu_of(me)), protocol, mine, misbehaviours)
-        member = byzantine_member_factory(mine, misbehaviours) if mine else honest_member
+        attacks = {name: checked(attack) for name, attack in self.attacks(me).items()}
+        behaviours = BEHAVIOURS | attacks if attacks else BEHAVIOURS
+        honest = _honest_factory(protocol, self.cpu_of(me))
+        make = wrap_in_adversaries(honest, protocol, mine, misbehaviours, behaviours=behaviours)
+        member = byzantine_member_factory(mine, misbehaviours, behaviours) if mine else honest_member
         scheduled, rounds, terms = self.scheduled, self.rounds(protocol), terms or self.terms(protocol)
         if scheduled is not None and rounds is not None and me not in scheduled.replicas:
             make = wrap_in_partitions(make, rounds, ReplicaId(scheduled.replicas[0]))
@@ -271,7 +290,15 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
             from quorbit.consensus.epochs.assembly import build_participant
 
             make = partial(
-                build_participant, protocol, self.membership, self.sync, mine, misbehaviours, executor, terms
+                build_participant,
+                protocol,
+                self.membership,
+                self.sync,
+                mine,
+                behaviours,
+                misbehaviours,
+                executor,
+                terms,
             )
 
         def spawn() -> StateMachine:

@@ -179,7 +179,7 @@ def test_no_modules_import_each_other() -> None:
 def test_every_folder_is_looked_at() -> None:
     for folder in MAY_KNOW:
         assert len(sources(ROOT, folder)) > 10, folder
-    known = {*DOWNWARDS, "__init__", "__main__", "application", "protocol", "starter"}
+    known = {*DOWNWARDS, "__init__", "__main__", "adversary", "application", "protocol", "starter"}
     assert {path.parts[1].removesuffix(".py") for path, _ in sources(ROOT, "quorbit")} <= known
 
 

@@ -9,13 +9,18 @@ from pathlib import Path
 
 import pytest
 
-from docs.generators.api import applications_markdown, protocols_markdown, runs_markdown
+from docs.generators.api import applications_markdown, attacks_markdown, protocols_markdown, runs_markdown
 from docs.generators.options import options_markdown
 from tests.releases.public_surface import promises
 
 REFERENCE = Path(__file__).parents[1] / "docs/reference"
 RELEASES = Path(__file__).with_name("releases")
-PAGES = {"quorbit": "api.md", "quorbit.protocol": "api-protocol.md", "quorbit.application": "api-application.md"}
+PAGES = {
+    "quorbit": "api.md",
+    "quorbit.protocol": "api-protocol.md",
+    "quorbit.application": "api-application.md",
+    "quorbit.adversary": "api-adversary.md",
+}
 OTHER_HEADINGS = {
     "result.plot": ("api.md", "The figures of a run"),
     "an observer's envelope": ("api.md", "The envelope of a message"),
@@ -33,6 +38,7 @@ OTHER_HEADINGS = {
         ("api.md", runs_markdown),
         ("api-protocol.md", protocols_markdown),
         ("api-application.md", applications_markdown),
+        ("api-adversary.md", attacks_markdown),
     ],
 )
 def test_a_page_is_what_the_code_says(file, text):

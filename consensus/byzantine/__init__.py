@@ -7,7 +7,7 @@ behaviours can be nested around one replica.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from msgspec.structs import replace
@@ -56,6 +56,7 @@ __all__ = [
     "Schedule",
     "all_but_last",
     "byzantine_member_factory",
+    "declaration_of",
     "wrap_in_adversaries",
     "wrap_in_partitions",
 ]
@@ -99,27 +100,40 @@ BEHAVIOURS: dict[str, type[Byzantine]] = {
 }
 
 
+def declaration_of(behaviour: str) -> type[Byzantine]:
+    """Return the class whose attributes describe `behaviour`.
+
+    A user's attack declares nothing, and has those of the base class. So a stored run opens without its module.
+    """
+    return BEHAVIOURS.get(behaviour, Byzantine)
+
+
 def wrap_in_adversaries(
     make: Callable[[Seat], StateMachine],
     protocol: type[Replica],
     adversaries: Sequence[Adversary],
     misbehaviours: Counter[int],
     within_group: bool = False,
+    behaviours: Mapping[str, type[Byzantine]] = BEHAVIOURS,
 ) -> Callable[[Seat], StateMachine]:
     """Return a function that builds a replica with `make`, and makes it Byzantine by wrapping it in `adversaries`.
 
     Each adversary counts its misbehaving actions in `misbehaviours`. Set `within_group` if the replica runs inside a
-    subgroup of the committee.
+    subgroup of the committee. `behaviours` has the class of each adversary.
     """
     # The first adversary becomes the innermost wrapper.
     for adversary in adversaries:
         # The outermost wrapper drops the facts, except in a subgroup, where the enclosing replica needs them.
         outermost = adversary is adversaries[-1] and not within_group
-        make = partial(_wrap, make, protocol, adversary, misbehaviours, outermost)
+        make = partial(_wrap, behaviours[adversary.behaviour], make, protocol, adversary, misbehaviours, outermost)
     return make
 
 
-def byzantine_member_factory(adversaries: Sequence[Adversary], misbehaviours: Counter[int]) -> MakeMember:
+def byzantine_member_factory(
+    adversaries: Sequence[Adversary],
+    misbehaviours: Counter[int],
+    behaviours: Mapping[str, type[Byzantine]] = BEHAVIOURS,
+) -> MakeMember:
     """Return a function that builds a Byzantine replica for use inside a subgroup of the committee.
 
     `adversaries` lists the attacks; those that do not apply to a subgroup are ignored. Each attack counts its
@@ -137,14 +151,17 @@ def byzantine_member_factory(adversaries: Sequence[Adversary], misbehaviours: Co
         inside = [
             replace(each, replicas=there(each.replicas), victims=None if each.victims is None else there(each.victims))
             for each in adversaries
-            if BEHAVIOURS[each.behaviour].groups_apart
+            if declaration_of(each.behaviour).groups_apart
         ]
-        return wrap_in_adversaries(protocol, protocol, inside, misbehaviours, within_group=True)(seat)
+        return wrap_in_adversaries(protocol, protocol, inside, misbehaviours, within_group=True, behaviours=behaviours)(
+            seat
+        )
 
     return member
 
 
 def _wrap(
+    behaviour: type[Byzantine],
     make: Callable[[Seat], StateMachine],
     protocol: type[Replica],
     adversary: Adversary,
@@ -154,7 +171,7 @@ def _wrap(
 ) -> StateMachine:
     part = Part(seat, protocol, adversary, misbehaviours, make, outermost)
     if adversary.schedule is None:
-        return BEHAVIOURS[adversary.behaviour](part)
+        return behaviour(part)
     return ScheduledTwins(part._replace(rounds=Rounds(adversary.schedule, protocol, seat.committee)))
 
 

@@ -28,7 +28,7 @@ class Amnesia(Byzantine):
     def __init__(self, part: Part) -> None:
         super().__init__(part)
         self._kept: dict[str | bytes, msgspec.Struct] = {}
-        self._every_ns = self.view_timeout_ns if part.adversary.delay_ns is None else part.adversary.delay_ns
+        self._every_ns = self.view_timeout_ns if self.delay_ns is None else self.delay_ns
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
         self._kept.update(recovered)
@@ -42,7 +42,7 @@ class Amnesia(Byzantine):
         if not self.active:
             return ()
         self.count_deviation()
-        self.inner = self._part.make(self._part.seat)
+        self.inner = self._part.make(self.seat)
         blocks = {key: value for key, value in self._kept.items() if isinstance(key, bytes) or key == "final"}
         return (SetTimer(timer, self._every_ns), *self.edit(self.inner.start(blocks, now_ns)))
 
@@ -67,7 +67,7 @@ class ClockSkew(Byzantine):
             return honest(self.now_ns, max_bytes, parent)
 
         super().__init__(part._replace(seat=replace(part.seat, payloads=payloads, skewed_clock=True)))
-        self._skew_ns = self.view_timeout_ns if part.adversary.delay_ns is None else part.adversary.delay_ns
+        self._skew_ns = self.view_timeout_ns if self.delay_ns is None else self.delay_ns
         self._shown_ns = 0
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:

@@ -108,7 +108,7 @@ class OutOfTurn(Byzantine):
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
         block = outgoing.message.proposes()
         entitled = block is None or block.view in self._elected
-        if block is not None and not entitled and self._leaders(self._part.seat.committee, block.view) != self.me:
+        if block is not None and not entitled and self._leaders(self.seat.committee, block.view) != self.me:
             self.count_deviation()
         return (outgoing,)
 

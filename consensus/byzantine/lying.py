@@ -157,7 +157,7 @@ class Fork(Byzantine):
         return None if parent is None else self._blocks.get(parent.parent)
 
     def _child(self, parent: Block, like: Block) -> Block:
-        payload = self._part.seat.payloads(self.now_ns, self._part.seat.block_max_bytes, parent)
+        payload = self.seat.payloads(self.now_ns, self.seat.block_max_bytes, parent)
         return Block(parent.id, Height(parent.height + 1), like.view, self.me, payload)
 
     def _learn(self, message: Message) -> None:

@@ -174,7 +174,7 @@ class Assembler(Byzantine):
         yield from [self.later(round(habit.late * self.view_timeout_ns), outgoing)] if habit.late else outgoing
 
     def _leader(self, view: int) -> ReplicaId:
-        return self._part.seat.leaders(self._part.seat.committee, View(view))
+        return self.seat.leaders(self.seat.committee, View(view))
 
     def _choose_view(self) -> View:
         view, turns = self._heard.view, self.n * self._part.protocol.facts.views_per_turn
@@ -224,7 +224,7 @@ class Assembler(Byzantine):
 
     def _build_block(self, view: View, beside: dict[str, Any]) -> Block:
         """Build a new block for a forged message in `view`. `beside` holds the message's fields built so far."""
-        seat, blocks = self._part.seat, self._heard.blocks
+        seat, blocks = self.seat, self._heard.blocks
         # Extend the block that a certificate in those fields names, or else one of the four latest blocks.
         named = [each.block for each in _certificates(beside) if hasattr(each, "block")]
         parent = blocks[named[0]] if named else self._choice_rng.choice([*blocks.values()][-4:])

@@ -165,7 +165,7 @@ class ProposeInAdvance(Byzantine):
         if block is None or self._due_ns:
             return
         for number in range(1, ADVANCE + 1):
-            payload = self._part.seat.payloads(self.now_ns, 0, block)
+            payload = self.seat.payloads(self.now_ns, 0, block)
             if isinstance(block.payload, LanePayload) and block.payload.stamp:
                 stamp = block.payload.stamp
                 payload = LanePayload(payload.first, 0, 0, payload.lanes, getattr(payload, "content", UNSET), stamp)

@@ -73,7 +73,5 @@ class SendLate(Byzantine):
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
         self.count_deviation()
-        delay_ns = self._adversary.delay_ns
-        return (
-            self.later(round(SLOW_DELAY_SHARE * self.view_timeout_ns) if delay_ns is None else delay_ns, [outgoing]),
-        )
+        delay_ns = round(SLOW_DELAY_SHARE * self.view_timeout_ns) if self.delay_ns is None else self.delay_ns
+        return (self.later(delay_ns, [outgoing]),)

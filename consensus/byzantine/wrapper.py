@@ -66,7 +66,8 @@ class Part(NamedTuple):
 class Byzantine:
     """The base class of adversaries: a wrapper around an honest replica, which by default changes no message.
 
-    A subclass misbehaves by overriding `edit_message` or an event handler.
+    A subclass misbehaves by overriding `edit_message` or `receive`. In a group or an epoch, the replica there gets an
+    instance of its own, which knows only the numbers of that committee. A restart creates a new instance.
     """
 
     name: ClassVar[str]
@@ -93,10 +94,17 @@ class Byzantine:
     """The behaviour-specific keys that a scenario may set."""
 
     def __init__(self, part: Part) -> None:
+        """A subclass with a constructor passes the argument on, and does not look into it."""
         self.inner = part.make(part.seat)
-        self.me = part.seat.me
+        self.seat: Seat = part.seat
+        """The honest replica's settings, such as its committee, its leaders and Δ."""
+        self.me: ReplicaId = part.seat.me
+        """The number of the attacking replica."""
         self.n = part.seat.committee.n
-        self.now_ns = 0
+        self.now_ns: int = 0
+        """The time of the current event."""
+        self.delay_ns: int | None = part.adversary.delay_ns
+        """The fault's `delay_ms`, or None if the scenario gives none."""
         self._part = part
         self._adversary = part.adversary
         self._timer = f"byzantine/{part.adversary.number}/"
@@ -119,9 +127,10 @@ class Byzantine:
     def view_timeout_ns(self) -> int:
         """The honest replicas' view timer, or Δ if the protocol has no views."""
         protocol = self._part.protocol
-        return ViewTimer.of(protocol, self._part.seat, protocol.facts.timeout_deltas or 1).length_ns
+        return ViewTimer.of(protocol, self.seat, protocol.facts.timeout_deltas or 1).length_ns
 
     def count_deviation(self) -> None:
+        """Count one misbehaviour for the fault's report. An attack need not call it: its changes are then counted."""
         self._part.misbehaviours[self._adversary.number] += 1
 
     # Events from the host
@@ -131,6 +140,10 @@ class Byzantine:
         return self.edit(self.inner.start(recovered, now_ns))
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
+        """Pass a message to the honest replica, and return its effects as `edit_message` has changed them.
+
+        It is called for every message, also for the replica's own, and also while the fault is not `active`.
+        """
         self.now_ns = now_ns
         return self.edit(self.inner.receive(sender, message, now_ns))
 
@@ -185,11 +198,11 @@ class Byzantine:
                 self.count_deviation()
                 yield Send(to, message)
 
-    def later(self, delay_ns: int, effects: list[Effect]) -> SetTimer:
-        """Return a `SetTimer` whose expiry releases `effects` after `delay_ns`."""
+    def later(self, delay_ns: int, effects: Iterable[Effect]) -> SetTimer:
+        """Return a `SetTimer` whose expiry releases `effects` after `delay_ns`, without editing them again."""
         self._timers_set += 1
         timer = f"{self._timer}{self._timers_set}"
-        self._waiting[timer] = effects
+        self._waiting[timer] = list(effects)
         return SetTimer(timer, delay_ns)
 
 

@@ -9,7 +9,7 @@ from functools import partial
 
 import msgspec
 
-from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, Part, wrap_in_adversaries
+from quorbit.consensus.byzantine import Adversary, Byzantine, Part, declaration_of, wrap_in_adversaries
 from quorbit.consensus.byzantine.true_data import ForgeContent
 from quorbit.consensus.epochs.false_states import ForgersApplication, StateForger
 from quorbit.consensus.epochs.handover_lies import BACKDATER, HandoverLies, backdated
@@ -27,6 +27,7 @@ def build_participant(
     membership: Membership,
     rules: SyncRules,
     adversaries: Sequence[Adversary],
+    behaviours: Mapping[str, type[Byzantine]],
     misbehaviours: Counter[int],
     application: ForgersApplication | None,
     terms: Callable[[int], Term],
@@ -34,22 +35,15 @@ def build_participant(
 ) -> StateMachine:
     """Create the state machine of one host, which runs `protocol` in each epoch in which the host votes.
 
-    `adversaries` lists the host's Byzantine faults, and `misbehaviours` counts how often each fault acts. `application`
-    is None in a run without one. `terms` gives each epoch's forecast and leaders.
+    `adversaries` lists the host's Byzantine faults, `behaviours` has their classes, and `misbehaviours` counts how
+    often each acts. `application` is None in a run without one. `terms` gives each epoch's forecast and leaders.
     """
     # Most faults wrap the host's replica anew in each epoch. Some wrap the whole host.
-    outside = [each for each in adversaries if BEHAVIOURS[each.behaviour].wraps_host]
+    outside = [each for each in adversaries if declaration_of(each.behaviour).wraps_host]
     inside = [each for each in adversaries if each not in outside]
     forger = None
     if inside and application is not None and HandoverLies.choose(inside).behaviour == ForgeContent.name:
         forger = StateForger(application, HandoverLies.choose(inside), misbehaviours)
-
-    def stamp_again(epoch: int, seat: Seat) -> StateMachine:
-        payloads = stamped(seat.payloads, epoch)
-        for adversary in inside:
-            if adversary.behaviour == BACKDATER:
-                payloads = backdated(payloads, adversary, misbehaviours)
-        return protocol(replace(seat, payloads=payloads))
 
     def make_replica(epoch: int, anchor: Block) -> StateMachine:
         seats = membership.seats[epoch]
@@ -60,9 +54,11 @@ def build_participant(
                 seat, payloads=stamped(host.payloads, epoch, anchor), valid=anchored(host.valid, epoch, anchor)
             )
             if inside:  # a behaviour may change the payloads or the clock, and the stamps must follow
-                make = partial(stamp_again, epoch)
+                make = partial(_stamp_again, protocol, inside, misbehaviours, epoch)
         seated = [_with_seats(each, seats) for each in inside]
-        return wrap_in_adversaries(make, protocol, seated, misbehaviours, within_group=True)(seat)
+        return wrap_in_adversaries(make, protocol, seated, misbehaviours, within_group=True, behaviours=behaviours)(
+            seat
+        )
 
     def export_state(position: int, now_ns: int) -> tuple[int, bytes] | None:
         state = b"" if application is None else (forger or application).snapshot(position, now_ns)
@@ -87,6 +83,16 @@ def build_participant(
         return HandoverLies(part, membership, forger)
 
     return wrap_in_adversaries(make_liar if inside else make_host, protocol, outside, misbehaviours)(host)
+
+
+def _stamp_again(
+    protocol: type[Replica], adversaries: Sequence[Adversary], misbehaviours: Counter[int], epoch: int, seat: Seat
+) -> StateMachine:
+    payloads = stamped(seat.payloads, epoch)
+    for adversary in adversaries:
+        if adversary.behaviour == BACKDATER:
+            payloads = backdated(payloads, adversary, misbehaviours)
+    return protocol(replace(seat, payloads=payloads))
 
 
 def _seat_among(host: Seat, voters: Sequence[ReplicaId], me: ReplicaId, term: Term) -> Seat:

@@ -129,7 +129,7 @@ class HandoverLies(Byzantine):
 
     def _send_forgery(self, signed: Attestation) -> Iterator[Effect]:
         before, block = self._forged.pop(signed.digest)
-        membership, copies = self._membership, self._part.seat.committee.f + 1
+        membership, copies = self._membership, self.seat.committee.f + 1
         following = membership.committees[min(signed.epoch + 1, len(membership.committees) - 1)]
         to = tuple(sorted({*following, *membership.followers} - {self.me}))
         if self._adversary.behaviour == WeakCertificates.name:

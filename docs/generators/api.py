@@ -11,7 +11,7 @@ from typing import Final
 
 import quorbit
 from docs.generators.docstrings import definition, format_code, format_members, format_text, members
-from quorbit import application, protocol
+from quorbit import adversary, application, protocol
 from quorbit.consensus.blocktree import BlockTree
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.protocols.raft import Raft
@@ -23,7 +23,7 @@ _RUNS: Final = """\
 # Python API: runs and studies
 
 These names are imported from `quorbit`, and [keep working](../compatibility.md) in later releases.
-[Quorbit from Python](../python.md) shows them in use. [Protocols](api-protocol.md) and
+[Quorbit from Python](../python.md) shows them in use. [Protocols](api-protocol.md), [attacks](api-adversary.md) and
 [applications](api-application.md) have pages of their own."""
 _PROTOCOLS: Final = """\
 # Python API: protocols
@@ -36,6 +36,17 @@ _APPLICATIONS: Final = """\
 
 These names are imported from `quorbit.application`, and [keep working](../compatibility.md) in later releases.
 [Applications](../applications.md) shows them in use. A class of data takes its fields as arguments."""
+_ATTACKS: Final = """\
+# Python API: attacks
+
+These names are imported from `quorbit.adversary`, and [keep working](../compatibility.md) in later releases.
+[Adversaries](../adversaries.md#an-attack-of-your-own) shows them in use. Times are integer nanoseconds. Members of
+`Byzantine` that this page does not list may change."""
+_ATTACK_MEMBERS: Final = (
+    *("edit_message", "receive", "active", "me", "now_ns", "seat", "victims", "delay_ns", "view_timeout_ns"),
+    *("send_instead", "send_only_to", "later", "count_deviation"),
+)
+"""The members of `Byzantine` that are promised. The others serve the built-in behaviours and the fuzzer."""
 _VARIANTS: Final = """\
 ## Built-in protocols as base classes
 
@@ -100,6 +111,14 @@ def applications_markdown() -> str:
     ledger = [name for name in application.__all__ if name not in own]
     parts = ["## Your own application", *_format_names(application, own)]
     return _join([_APPLICATIONS, *parts, "## The ledger", *_format_names(application, ledger)])
+
+
+def attacks_markdown() -> str:
+    """Generate the text of `docs/reference/api-adversary.md`."""
+    entries = members(adversary.Byzantine)
+    base = ["## The base class", "### `Byzantine`", format_text(inspect.getdoc(adversary.Byzantine))]
+    base += [entries["__init__"].meaning, format_members([entries[name] for name in _ATTACK_MEMBERS])]
+    return _join([_ATTACKS, *base, "## Messages", *_format_names(adversary, ("proposed_block", "rewritten"))])
 
 
 def _link(name: re.Match[str]) -> str:

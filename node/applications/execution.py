@@ -83,7 +83,7 @@ class ApplicationCaller:
         """Build the `ApplicationError` for a failed call to the application's method named `event[0]`."""
         # `verb` is a phrase such as "raised at". It introduces a location outside the application's file.
         file = getattr(sys.modules.get(self.application.__module__), "__file__", None)
-        where = describe_location(file, frames, verb)
+        where = describe_location([file], frames, verb)
         return ApplicationError(f"{self._subject}, {event[0]} at {format_seconds(self.now_ns)} s: {fault}{where}")
 
 

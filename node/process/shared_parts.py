@@ -8,7 +8,6 @@ from quorbit.consensus.forecast import NO_FORECAST
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.cache import Cache
 from quorbit.node.applications.execution import TransactionGenerator
-from quorbit.node.contract import Contract
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme, fingerprint
 from quorbit.node.process.node_clients import ReplicatedLanes
 from quorbit.node.process.node_config import NodeConfig
@@ -53,7 +52,7 @@ class SharedParts:
         """Load the protocol, and create the objects that the replicas of this process share.
 
         `common` is the configuration of any one of these replicas. `keys` holds the private key of each. Raises
-        `LookupError` if the protocol or the application cannot be loaded.
+        `LookupError` if the protocol, an attack or the application cannot be loaded.
         """
         config, members, n = common.run, common.members, common.run.hosts
         self.run = run
@@ -63,7 +62,7 @@ class SharedParts:
         self.members = dict(enumerate(members))
         self.protocol = config.protocol_class()
         self.terms = config.terms(self.protocol, NO_FORECAST if common.forecast is None else common.forecast.forecast())
-        self.contract = Contract(config.protocol, self.protocol, n, config.membership)
+        self.contract = config.contract(self.protocol)
         self.contract.value_limit = ValueLimit.of_node(len(keys), n)
         self.generator = None if config.application is None else TransactionGenerator(config.application, config.seed)
         """The source of the clients' transactions; None without an application."""

@@ -20,7 +20,7 @@ from quorbit.consensus.replica import Recovered
 from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.network.cache import Cache
 from quorbit.network.clock import VirtualClock
-from quorbit.node.contract import BreachError, Contract
+from quorbit.node.contract import BreachError
 from quorbit.node.effect_validation import short_repr
 from quorbit.node.host import Event, Host, Timer
 from quorbit.node.keys import fingerprint
@@ -120,7 +120,7 @@ class SteppedReplicas:
         self._ask_engine = ask
         self._engine: Any = SimpleNamespace(**{name: partial(self._ask, name) for name in QUESTIONS})
         self._protocol = protocol = run.protocol_class()
-        self._contract = Contract(run.protocol, protocol, run.hosts, run.membership)
+        self._contract = run.contract(protocol)
         self._decode = decoder(run.wire_messages(protocol)).decode
         forecast = NO_FORECAST if config.forecast is None else config.forecast.forecast()
         self._terms = run.terms(protocol, forecast, self._engine.route_rates if config.has_route_rates else None)

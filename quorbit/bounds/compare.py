@@ -27,7 +27,7 @@ from quorbit.bounds.zero_load import (
     rank,
     turns_needed,
 )
-from quorbit.consensus.byzantine import BEHAVIOURS
+from quorbit.consensus.byzantine import declaration_of
 from quorbit.consensus.byzantine.censoring import Censor
 from quorbit.consensus.byzantine.withholding import SendLate, Silent, SilentLeader, WithholdBlock, WithholdCommit
 from quorbit.consensus.replica import AllToAll, Chained, Dag, LaneCuts, Lottery, PlaneByPlane, overrides
@@ -330,7 +330,7 @@ def _incidents(
     start_ns = block_log.proposed_ns[rows]
     misbehaving = np.zeros(len(rows), dtype=np.bool_)
     for adversary in setup.config.adversaries:
-        if issubclass(BEHAVIOURS[adversary.behaviour], ONLY_SLOWER):
+        if issubclass(declaration_of(adversary.behaviour), ONLY_SLOWER):
             continue
         end_ns = FAR if adversary.end_ns is None else adversary.end_ns
         misbehaving |= (adversary.begin_ns <= final_ns) & (start_ns < end_ns)

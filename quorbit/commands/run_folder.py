@@ -2,6 +2,7 @@
 
 import os
 import sys
+from collections.abc import Callable
 from contextlib import chdir, suppress
 from hashlib import blake2b
 from importlib import import_module
@@ -23,7 +24,7 @@ RunProtocol = Annotated[
     bool,
     typer.Option(
         "--run-protocol",
-        help="Run the protocol and application stored with a run or a study, for the parts that need it repeated.",
+        help="Run the protocol, attacks and application of a stored run or study, for the parts that need a rerun.",
     ),
 ]
 
@@ -107,12 +108,13 @@ def read_run(folder: Path) -> "Result":
 
 
 def load_run_protocol(scenario: "Scenario") -> None:
-    """Load a stored run's protocol and application, after printing which code will run. Raises ScenarioError."""
+    """Load a stored run's protocol, attacks and application, after naming their files. Raises ScenarioError."""
     from quorbit.node.applications.registry import application_needs_import, load_application
+    from quorbit.node.attack_registry import attack_needs_import, load_attack
     from quorbit.node.external.command import command_of
     from quorbit.node.protocol_registry import file_to_import, needs_import
     from quorbit.scenario import ScenarioError
-    from quorbit.scenario.checks.protocol import load_scenario_protocol
+    from quorbit.scenario.checks.protocol import attacks_of, load_scenario_protocol
 
     name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
     if (command := command_of(name)) is not None:
@@ -123,13 +125,19 @@ def load_run_protocol(scenario: "Scenario") -> None:
         load_scenario_protocol(scenario)
     except ScenarioError as error:
         raise ScenarioError([f"repeating this run takes its protocol, and {error.problems[0]}"]) from None
-    if (table := scenario.application) is not None and application_needs_import(table.name):
-        if (file := file_to_import(table.name, table.folder)) is not None:
-            print(f"running the application of this run: {str(file)!r}", file=sys.stderr, flush=True)
+
+    def load(kind: str, loader: Callable[[str, Path | None], object], name: str, folder: Path | None) -> None:
+        if (file := file_to_import(name, folder)) is not None:
+            print(f"running the {kind} of this run: {str(file)!r}", file=sys.stderr, flush=True)
         try:
-            load_application(table.name, table.folder)
+            loader(name, folder)
         except LookupError as error:
-            raise ScenarioError([f"repeating this run takes its application, and {error}"]) from None
+            raise ScenarioError([f"repeating this run takes its {kind}, and {error}"]) from None
+
+    for attack in filter(attack_needs_import, attacks_of(scenario)):
+        load("attack", load_attack, attack, folder)
+    if (table := scenario.application) is not None and application_needs_import(table.name):
+        load("application", load_application, table.name, table.folder)
 
 
 def import_matplotlib() -> None:

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorbit.consensus.byzantine import BEHAVIOURS
+from quorbit.consensus.byzantine import declaration_of
 from quorbit.consensus.membership import Membership
 from quorbit.network.arrays import NEVER_NS, SECOND_NS, UNREACHABLE, IntArray
 from quorbit.network.delay_map import Among, DelayMap, Outage
@@ -25,7 +25,7 @@ from quorbit.network.space.links import Links, Topology
 from quorbit.network.spreading.dissemination import Flood
 from quorbit.network.tables.table_files import TableError
 from quorbit.scenario import CommitteeTable, Fault, Scenario, ScenarioError
-from quorbit.scenario.checks.protocol import load_scenario_protocol
+from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
 from quorbit.scenario.cities import cities, suggest_city
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.files.contact_files import read_contacts
@@ -345,13 +345,15 @@ def build_world(
 
     - `begin` is called with the name of each stage, for progress reports.
     - `before` is an earlier world. Its satellites and links are reused if this scenario has the same ones.
-    - `to_run=False` skips loading the protocol, and checks only that the network fits in memory.
+    - `to_run=False` skips loading the user's code, and checks only that the network fits in memory.
     - `warn=False` skips the search for missing or slow routes.
 
     Raises ScenarioError if the geometry reveals a mistake in the scenario, or if this machine lacks the resources.
     """
     _check_network_file(scenario)
     check_needs(scenario, to_run=to_run)
+    if to_run:
+        load_scenario_attacks(scenario)
     begin("placing satellites")
     constellation, topology = (None, None) if before is None else _reusable_parts(scenario, before)
     if constellation is None:
@@ -481,6 +483,7 @@ def world_for(scenario: Scenario, world: World) -> World:
     scenario exceeds a limit.
     """
     load_scenario_protocol(scenario)  # as `build_world` does; the world of a stored run was built without it
+    load_scenario_attacks(scenario)
     built = world.scenario
     start = built.start if scenario.start is None else scenario.start
     dated = scenario.model_copy(update={"start": start})
@@ -645,7 +648,7 @@ def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistak
             continue
         for victim in fault.victim_names or ():
             if fault.behaviour is not None and not victims_of(fault.behaviour, directory.resolve([victim])):
-                text = f"names no {BEHAVIOURS[fault.behaviour].aims_at.removesuffix('s')}"
+                text = f"names no {declaration_of(fault.behaviour).aims_at.removesuffix('s')}"
                 yield Mistake(("fault", number, "victims"), text, victim)
         for target in (name for name in fault.targets if name != LEADER):
             there, kind = directory.resolve([target]), FAULTS[fault.kind]

@@ -8,7 +8,7 @@ from operator import or_
 
 import numpy as np
 
-from quorbit.consensus.byzantine import BEHAVIOURS
+from quorbit.consensus.byzantine import declaration_of
 from quorbit.network.space.constellation import Constellation
 from quorbit.scenario.place_names import city_key
 
@@ -43,7 +43,7 @@ class Target:
 
 def victims_of(behaviour: str, target: Target) -> frozenset[int]:
     """Return the clients in `target` if the Byzantine `behaviour` attacks clients, else the replicas in `target`."""
-    return target.clients if BEHAVIOURS[behaviour].aims_at == "clients" else target.replicas
+    return target.clients if declaration_of(behaviour).aims_at == "clients" else target.replicas
 
 
 def _parts(target: str) -> tuple[str, str]:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from quorbit.consensus.byzantine import BEHAVIOURS, TIMEOUTS_PER_VIEW, Adversary, Schedule
+from quorbit.consensus.byzantine import TIMEOUTS_PER_VIEW, Adversary, Schedule, declaration_of
 from quorbit.consensus.epochs.participant import SyncRules
 from quorbit.consensus.execution_on_arrival import can_execute_on_arrival
 from quorbit.consensus.float_sums import sum_in_order
@@ -124,7 +124,7 @@ class Setup:
     @cached_property
     def censored(self) -> tuple[int, ...]:
         """The clients that Byzantine replicas attack. Clients are numbered after the replicas."""
-        aimed = [each for each in self.config.adversaries if BEHAVIOURS[each.behaviour].aims_at == "clients"]
+        aimed = [each for each in self.config.adversaries if declaration_of(each.behaviour).aims_at == "clients"]
         return tuple(sorted({client for adversary in aimed for client in adversary.victims or ()}))
 
     @cached_property

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -55,6 +56,24 @@ def test_partitions_losses_delays_and_lies_are_the_senders_business_on_nodes_too
     assert min(counts[0]) > 0
     assert real["network"]["drops"]["partition"] == ideal["network"]["drops"]["partition"]
     assert real["network"]["drops"]["fault_loss"] == counts[0][2]
+
+
+@pytest.mark.validate
+@pytest.mark.tolerant
+def test_a_users_attack_runs_on_nodes() -> None:
+    fault = {
+        "kind": "byzantine",
+        "behaviour": "own_attacks:WithholdBlock",
+        "target": "replica/0",
+        "victims": "replica/2",
+    }
+    consensus = {
+        "protocol_folder": str(Path(__file__).parents[1] / "consensus"),
+        "parameters": {"block_interval_ms": 250},
+    }
+    result = run_on_nodes(starlink("pbft", 4, 1, fault=[fault], consensus=consensus))
+    assert result.ok
+    assert result.faults[0].effect.count > 0
 
 
 @pytest.fixture(scope="module")

@@ -13,8 +13,10 @@ import json
 import os
 import random
 import re
+from collections import Counter
 from contextlib import redirect_stdout
 from importlib.metadata import distribution
+from importlib.util import find_spec
 from io import StringIO
 from itertools import chain, groupby
 from pathlib import Path
@@ -38,6 +40,10 @@ from quorbit.virtual.cost_meter import Cost
 from quorbit.virtual.event_loop import Progress
 
 NO_DEFAULT = (inspect.Parameter.empty, msgspec.NODEFAULT, msgspec.UNSET)
+ATTACK_MEMBERS = (
+    *("edit_message", "receive", "active", "me", "now_ns", "seat", "victims", "delay_ns", "view_timeout_ns"),
+    *("send_instead", "send_only_to", "later", "count_deviation"),
+)
 HANDED_TO_CALLBACKS = {
     "a progress report": Progress,
     "a progress report's cost": Cost,
@@ -81,6 +87,7 @@ def surface():
         yield from ((title, line) for line in members(kind))
     yield from python("quorbit.protocol", protocol, made_by_users=protocol.__all__)
     yield from python("quorbit.application", application, made_by_users=application.__all__)
+    yield from attacks()
     yield from replicas()
     yield from surroundings()
 
@@ -289,34 +296,51 @@ def attributes(kind):
     return {name for name in names if not name.startswith(("_", "model_"))}
 
 
+SEAT = protocol.Seat(
+    me=0,
+    committee=protocol.Committee.of(4),
+    delta_ns=10**9,
+    timeout_ns=None,
+    random=random.Random(1),
+    payloads=lambda now_ns, max_bytes, parent: protocol.Payload(),
+    block_max_bytes=10**6,
+    parameters=protocol.BftParameters(),
+)
+
+
 def replicas():
     """What a replica has once it is made: its attributes, and those of its tree."""
-    seat = protocol.Seat(
-        me=0,
-        committee=protocol.Committee.of(4),
-        delta_ns=10**9,
-        timeout_ns=None,
-        random=random.Random(1),
-        payloads=lambda now_ns, max_bytes, parent: protocol.Payload(),
-        block_max_bytes=10**6,
-        parameters=protocol.BftParameters(),
-    )
     own = {"facts": protocol.ProtocolFacts(name="mine", timeout_deltas=4.0)}
     for base in (protocol.Replica, protocol.ChainReplica, protocol.ChainedReplica, protocol.NotarizingReplica):
         handlers = dict.fromkeys(base.__abstractmethods__, lambda *_: None)
-        replica = type("Mine", (base,), handlers | own)(seat)
+        replica = type("Mine", (base,), handlers | own)(SEAT)
         yield from ((f"a {base.__name__}", f"self.{name}") for name in sorted(vars(replica)) if name[0] != "_")
     yield from (("a ChainReplica's self.tree", line) for line in members(type(replica.tree)))
     raft = load_protocol("raft")
     if hasattr(raft, "transfer_leadership"):  # earlier releases lack it
         yield from (("a Raft", line) for line in signature(".transfer_leadership", raft.transfer_leadership, skip=1))
-        made = raft(dataclasses.replace(seat, parameters=raft.Parameters()))
+        made = raft(dataclasses.replace(SEAT, parameters=raft.Parameters()))
         yield from (("a Raft", f"self.{name}") for name in vars(made) if name == "leads")
     miner = load_protocol("longest_chain")
     if hasattr(miner, "choose_tip"):  # earlier releases lack it
         yield from (("a LongestChain", line) for line in signature(".choose_tip", miner.choose_tip, skip=1))
-        made = miner(dataclasses.replace(seat, parameters=miner.Parameters()))
+        made = miner(dataclasses.replace(SEAT, parameters=miner.Parameters()))
         yield from (("a LongestChain", f"self.{name}") for name in vars(made) if name == "tip")
+
+
+def attacks():
+    """The names for authors of attacks. Of their base class, only some members are promised."""
+    if find_spec("quorbit.adversary") is None:  # earlier releases lack it
+        return
+    from quorbit import adversary
+    from quorbit.consensus.byzantine import Adversary, wrap_in_adversaries
+
+    fault = Adversary(number=0, behaviour="silent", replicas=(0,), begin_ns=0, end_ns=None)
+    attack = wrap_in_adversaries(lambda seat: None, protocol.Replica, [fault], Counter())(SEAT)
+    for title, line in python("quorbit.adversary", adversary, made_by_users=()):
+        if not line.startswith(".") or re.match(r"\.(\w+)", line)[1] in ATTACK_MEMBERS:
+            yield title, line
+    yield from (("quorbit.adversary.Byzantine", f"self.{name}") for name in vars(attack) if name in ATTACK_MEMBERS)
 
 
 # -- around it --------------------------------------------------------------------------------------------------------

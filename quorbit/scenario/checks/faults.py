@@ -2,12 +2,13 @@
 
 from collections.abc import Iterator
 
-from quorbit.consensus.byzantine import BEHAVIOURS
+from quorbit.consensus.byzantine import BEHAVIOURS, declaration_of
 from quorbit.consensus.byzantine.message_assembler import Habit
 from quorbit.consensus.replica import Dag, LaneCuts
 from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.key_declarations import keys_of
 from quorbit.network.space.conditions import CONDITIONS, Belt
+from quorbit.node.attack_registry import is_attack, load_attack
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario.checks.protocol import facts_of, is_lottery
 from quorbit.scenario.fault_kinds import FAULTS, Crash, Misbehaviour
@@ -20,7 +21,8 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 
 _BYZANTINE = Misbehaviour.name
 _SCHEDULE = ("leaders", "partitions", "votes_reach")
-_BEHAVIOUR_KEYS = ("victims", "delay_ms", "habits", *_SCHEDULE)
+_ATTACK_KEYS = ("victims", "delay_ms")
+_BEHAVIOUR_KEYS = (*_ATTACK_KEYS, "habits", *_SCHEDULE)
 KINDS_BY_KEY: dict[str, list[str]] = {
     key: [_BYZANTINE] for key in ("behaviour", "victims", "habits", "relay_loss", *_SCHEDULE)
 }
@@ -87,13 +89,13 @@ def _check_behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
     name = fault.behaviour
     if fault.kind != _BYZANTINE or name is None:
         return
-    behaviour = BEHAVIOURS.get(name)
-    if behaviour is None:
-        text = Choice().refusal(name, tuple(BEHAVIOURS))
-        yield Mistake((*path, "behaviour"), text, name)
+    if (why := _why_no_behaviour(places, name)) is not None:
+        yield Mistake((*path, "behaviour"), why, name)
         return
+    behaviour = declaration_of(name)
+    takes = _ATTACK_KEYS if is_attack(name) else behaviour.takes
     for key in _BEHAVIOUR_KEYS:
-        if getattr(fault, key) is not None and key not in behaviour.takes:
+        if getattr(fault, key) is not None and key not in takes:
             yield Mistake((*path, key), f'has no effect with behaviour = "{name}"', getattr(fault, key))
     if behaviour.aims_at == "clients" and not places.draft.client:
         yield Mistake((*path, "behaviour"), "is aimed at clients, and there is no [[client]]", name)
@@ -110,6 +112,19 @@ def _check_behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
     wanted = {"leaders": False, "mining": True}.get(behaviour.suits)
     if wanted is not None and wanted != is_lottery(protocol):
         yield Mistake((*path, "behaviour"), f"does not apply to {protocol}, which has no {behaviour.suits}", name)
+
+
+def _why_no_behaviour(places: Places, name: str) -> str | None:
+    """Return why `name` is neither a built-in behaviour nor an attack that can be loaded, or None."""
+    if name in BEHAVIOURS:
+        return None
+    if not is_attack(name):
+        return Choice().refusal(name, (*BEHAVIOURS, "package.module:Class"))
+    try:
+        load_attack(name, places.draft.consensus.protocol_folder)
+    except LookupError as error:
+        return str(error)
+    return None
 
 
 def _check_habits(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:

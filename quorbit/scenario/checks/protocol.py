@@ -18,10 +18,12 @@ import msgspec
 from quorbit.consensus.key_roles import list_parameters
 from quorbit.consensus.pace import Pace, pace_of
 from quorbit.consensus.replica import Checkpoints, Lockstep, Lottery, ProtocolFacts, Replica
+from quorbit.node.attack_registry import is_attack, load_attack
 from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol, protocol_names, protocol_of
 from quorbit.node.protocol_source import module_file
 from quorbit.scenario.chains import advice_on_name
+from quorbit.scenario.merge.layers import tables_at, value_at
 from quorbit.scenario.mistakes import Mistake, ScenarioError
 from quorbit.scenario.models import CommitteeTable, Consensus, Scenario
 from quorbit.scenario.name_lookup import Places
@@ -35,16 +37,20 @@ DEFAULT_DELTA_MS: Final[float] = Consensus.model_fields["delta_ms"].default
 
 
 def fill_in_code_folders(tables: dict[str, object], folder: Path) -> None:
-    """Record the scenario's `folder` as the place to import its protocol or application from, if the module is there.
+    """Record the scenario's `folder` as the place to import the user's code from, if one of its modules is there.
 
-    This sets `consensus.protocol_folder` or `application.folder` in the parsed `tables`, unless already set.
+    This sets `consensus.protocol_folder` for a protocol or an attack, and `application.folder` for an application, in
+    the parsed `tables`, unless already set.
     """
-    for table, name_key, key in (("consensus", "protocol", "protocol_folder"), ("application", "name", "folder")):
-        keys = tables.get(table)
-        if isinstance(keys, dict) and key not in keys:
-            name = keys.get(name_key)
-            if isinstance(name, str) and ":" in name and module_file(folder, name.partition(":")[0]) is not None:
-                keys[key] = str(folder.absolute())
+    named = [
+        (value_at(tables, ("consensus", "protocol")), "consensus", "protocol_folder"),
+        (value_at(tables, ("application", "name")), "application", "folder"),
+        *((fault.get("behaviour"), "consensus", "protocol_folder") for fault in tables_at(tables, "fault")),
+    ]
+    for name, table, key in named:
+        is_here = isinstance(name, str) and ":" in name and module_file(folder, name.partition(":")[0]) is not None
+        if is_here and isinstance(keys := tables.setdefault(table, {}), dict):
+            keys.setdefault(key, str(folder.absolute()))
 
 
 def convert_integer_parameters(table: object, protocol: type[Replica] | None) -> None:
@@ -90,6 +96,20 @@ def load_scenario_protocol(scenario: Scenario) -> type[Replica]:
     """
     try:
         return protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
+    except LookupError as error:
+        raise ScenarioError([str(error)]) from error
+
+
+def attacks_of(scenario: Scenario) -> list[str]:
+    """List the names of the user's own Byzantine behaviours in a scenario, each once."""
+    behaviours = (fault.behaviour for fault in scenario.fault if fault.behaviour is not None)
+    return list(dict.fromkeys(filter(is_attack, behaviours)))
+
+
+def load_scenario_attacks(scenario: Scenario) -> list[type]:
+    """Load and return the classes of a scenario's attacks. Raises ScenarioError."""
+    try:
+        return [load_attack(name, scenario.consensus.protocol_folder) for name in attacks_of(scenario)]
     except LookupError as error:
         raise ScenarioError([str(error)]) from error
 

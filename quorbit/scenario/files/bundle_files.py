@@ -9,14 +9,16 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorbit.node.applications.registry import application_source
+from quorbit.node.attack_registry import attack_source
 from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import ENTRY_POINT_GROUP, entry_point_of, files_of, is_kept_in, source_of
 from quorbit.node.protocol_source import KEPT, Source
+from quorbit.scenario.checks.protocol import attacks_of
 from quorbit.scenario.models import Scenario
 
 SCENARIO_FILE: Final = "scenario.toml"
 PROTOCOL_FOLDER: Final = "protocol"
-"""Name of the folder next to the scenario file that holds the source of a user's protocol and application."""
+"""Name of the folder next to the scenario file that holds the source of a user's protocol, attacks and application."""
 _EXECUTABLE: Final = (b"#!", b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 """The first bytes of scripts, and of binaries for Linux and macOS."""
 
@@ -39,10 +41,14 @@ class Portable(NamedTuple):
         names = _distinct_names(scenario.files(), (SCENARIO_FILE, PROTOCOL_FOLDER, *taken))
         files = {name: file.read_bytes() for file, name in names.items()}
         # No module is imported here, so code that is neither loaded nor saved with a run is not found. One folder holds
-        # both kinds of code, because they may share modules.
-        code = (("consensus", "protocol_folder", _protocol_files), ("application", "folder", _application_files))
-        for table, key, find_files in code:
-            if (found := find_files(scenario)) is not None:
+        # all kinds of code, because they may share modules.
+        code = [
+            ("consensus", "protocol_folder", _protocol_files(scenario)),
+            ("application", "folder", _application_files(scenario)),
+            *(("consensus", "protocol_folder", _attack_files(scenario, name)) for name in attacks_of(scenario)),
+        ]
+        for table, key, found in code:
+            if found is not None:
                 root, contents = found
                 names[root] = PROTOCOL_FOLDER
                 files |= {f"{PROTOCOL_FOLDER}/{name}": content for name, content in contents.items()}
@@ -51,7 +57,7 @@ class Portable(NamedTuple):
 
     @property
     def has_protocol(self) -> bool:
-        """True if the files include the source of a protocol or an application."""
+        """True if the files include the source of a protocol, an attack or an application."""
         return any(name.startswith(f"{PROTOCOL_FOLDER}/{KEPT}/") for name in self.files)
 
     def write(self, folder: Path) -> Path:
@@ -106,6 +112,15 @@ def _application_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | No
     return None if source is None else (source.root, _modules(source) | _as_package(table.name))
 
 
+def _attack_files(scenario: Scenario, name: str) -> tuple[Path, dict[str, bytes]] | None:
+    """Return the folder of a user's attack and its source files' contents by relative path, or None."""
+    folder = scenario.consensus.protocol_folder
+    if folder is not None and is_kept_in(name, folder):
+        return folder, _kept_files(folder)
+    source = attack_source(name, folder)
+    return None if source is None else (source.root, _modules(source) | _as_package(name))
+
+
 def _kept_files(folder: Path) -> dict[str, bytes]:
     """Read the code that was saved with a run in `folder`, as {relative path: content}."""
     kept = (file for file in sorted(folder.rglob("*")) if file.is_file() and not file.is_symlink())
@@ -117,16 +132,22 @@ def _modules(source: Source) -> dict[str, bytes]:
     return {file.relative_to(source.root).as_posix(): content for file, content in source.files.values()}
 
 
+def sources_beside_protocol(scenario: Scenario) -> list[Source]:
+    """Return the recorded source of the user's application and attacks, as far as they are loaded."""
+    table, folder = scenario.application, scenario.consensus.protocol_folder
+    sources = [] if table is None else [application_source(table.name, table.folder)]
+    sources += [attack_source(name, folder) for name in attacks_of(scenario)]
+    return [source for source in sources if source is not None]
+
+
 def input_files(scenario: Scenario) -> list[Path]:
-    """List the files that a scenario's outcome depends on: its data, and the code of its protocol and application."""
-    table = scenario.application
-    source = None if table is None else application_source(table.name, table.folder)
-    application = () if source is None else sorted(file for file, _ in source.files.values())
-    return [*scenario.files(), *files_of(scenario.consensus.protocol), *application]
+    """List the files that a scenario's outcome depends on: its data, its protocol, and the user's other code."""
+    others = sorted(file for source in sources_beside_protocol(scenario) for file, _ in source.files.values())
+    return [*scenario.files(), *files_of(scenario.consensus.protocol), *others]
 
 
 def _as_package(name: str) -> dict[str, bytes]:
-    """Build package metadata for a saved copy of the protocol or application `name`, as {path: content}.
+    """Build package metadata for a saved copy of the user's class `name`, as {path: content}.
 
     The metadata marks the code as a saved copy. It also lets Python find the code when the original package is not
     installed.

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from quorbit.node.handler_timeout import patience_s
-from quorbit.report.replay import check_application_loaded, loaded_protocol
+from quorbit.report.replay import check_other_code_loaded, loaded_protocol
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.bundle_files import SCENARIO_FILE, Portable
 from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
@@ -87,7 +87,7 @@ def find_first_run(folder: Path, variant: str, key: str) -> Path | None:
 def check_repeatable(scenario: Scenario) -> None:
     """Raise ScenarioError if repeating a stored scenario would run code that is not loaded, or exceed a limit."""
     loaded_protocol(scenario)
-    check_application_loaded(scenario)
+    check_other_code_loaded(scenario)
     check_needs(scenario)
 
 

@@ -12,11 +12,12 @@ from typing import Final
 
 from quorbit.launch.source_digest import source_digest
 from quorbit.network.tables.text_files import cached_by_file
-from quorbit.node.applications.registry import application_source
 from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import load_protocol, source_of
 from quorbit.node.protocol_source import is_ours
 from quorbit.scenario import Scenario
+from quorbit.scenario.checks.protocol import load_scenario_attacks
+from quorbit.scenario.files.bundle_files import sources_beside_protocol
 from quorbit.scenario.load import load_warnings
 from quorbit.scenario.unused.keys import unused_key_warnings
 
@@ -24,13 +25,13 @@ from quorbit.scenario.unused.keys import unused_key_warnings
 def run_key(scenario: Scenario) -> str:
     """Return the cache key of a scenario's run, as 32 hexadecimal digits.
 
-    It hashes the resolved scenario, the files that it refers to, the loaded code of its protocol and application,
-    Quorbit's source code and the versions of the numerical libraries. Code without a module of its own, as in a
-    notebook, cannot be hashed, so such a scenario gets a new key each time.
+    It hashes the resolved scenario, the files that it refers to, the loaded code of its protocol, attacks and
+    application, Quorbit's source code and the versions of the numerical libraries. Code without a module of its own, as
+    in a notebook, cannot be hashed, so such a scenario gets a new key each time.
     """
     classes = _protocol_classes(scenario)
+    modules = {each.__module__ for each in (*classes[:1], *load_scenario_attacks(scenario))}
     code = user_code(scenario)
-    modules = {each.__module__ for each in classes[:1]}
     if (table := scenario.application) is not None and ":" in table.name:
         modules.add(table.name.partition(":")[0])
     if any(not is_ours(module) and module not in code for module in modules):
@@ -51,11 +52,11 @@ def digest_of(value: object) -> str:
 
 
 def user_code(scenario: Scenario) -> dict[str, str]:
-    """Return a hash for each module of the user's protocol and application, as this process has loaded it."""
-    consensus, table = scenario.consensus, scenario.application
+    """Return a hash for each module of the user's protocol, attacks and application, as this process has loaded it."""
+    consensus = scenario.consensus
     sources = [
         source_of(consensus.protocol, consensus.protocol_folder) if _protocol_classes(scenario) else None,
-        None if table is None else application_source(table.name, table.folder),
+        *sources_beside_protocol(scenario),
     ]
     files = (entry for source in sources if source is not None for entry in source.files.items())
     return {module: blake2b(content, digest_size=16).hexdigest() for module, (_, content) in files}

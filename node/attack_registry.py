@@ -1,0 +1,42 @@
+"""Loading of a user's Byzantine behaviour, an attack, as `"package.module:Class"`. It is found as a protocol is."""
+
+from __future__ import annotations
+
+import re
+import sys
+from pathlib import Path
+
+from quorbit.consensus.byzantine import Byzantine
+from quorbit.node.protocol_registry import check_one_version, import_class
+from quorbit.node.protocol_source import Source, loaded_source
+
+
+def is_attack(behaviour: str) -> bool:
+    """Return True if `behaviour` has the form of a user's class, and so is not built in."""
+    return re.fullmatch(r"[\w.]+:\w+", behaviour) is not None
+
+
+def load_attack(name: str, folder: Path | None) -> type[Byzantine]:
+    """Load the class `name`, searching `folder` as well as the import path. Raises `LookupError`."""
+    subject = f"attack {name!r}"
+    found = import_class(subject, name, folder)
+    if not (isinstance(found, type) and issubclass(found, Byzantine)):
+        raise LookupError(f"{subject} is not a subclass of quorbit.adversary.Byzantine")
+    check_one_version(subject, name, folder)
+    return found
+
+
+def attack_needs_import(name: str) -> bool:
+    """Return True if loading the attack `name` would run code that is not imported yet."""
+    return name.partition(":")[0] not in sys.modules
+
+
+def attack_source(name: str, folder: Path | None) -> Source | None:
+    """Return the recorded source files of an attack, without importing anything; None if it is not loaded."""
+    if attack_needs_import(name):
+        return None
+    try:
+        load_attack(name, folder)
+    except LookupError:
+        return None
+    return loaded_source(name.partition(":")[0])

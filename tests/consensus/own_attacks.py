@@ -1,0 +1,98 @@
+"""Attacks as a user writes them. The first ones repeat built-in behaviours, and the others have a mistake each."""
+
+from quorbit.adversary import Byzantine, proposed_block, rewritten
+from quorbit.protocol import GENESIS, Broadcast, Committed, Persist, Proposed, Send, SetTimer, Vote, Within
+
+
+class Slow(Byzantine):
+    def edit_message(self, outgoing):
+        yield self.later(self.delay_ns, (outgoing,))
+
+
+class WithholdBlock(Byzantine):
+    def edit_message(self, outgoing):
+        if outgoing.message.proposes() is None:
+            return [outgoing]
+        return self.send_only_to(outgoing, lambda to: to not in self.victims)
+
+
+class Idle(Byzantine):
+    pass
+
+
+class Deaf(Byzantine):
+    def receive(self, sender, message, now_ns):
+        assert self.now_ns == now_ns
+        assert not isinstance(message, Within)
+        return [] if self.active else super().receive(sender, message, now_ns)
+
+
+class Raises(Byzantine):
+    def edit_message(self, outgoing):
+        return [outgoing][1]  # Raises
+
+
+class RaisesInBase(Raises):
+    pass
+
+
+class RaisesWhenMade(Byzantine):
+    def __init__(self, part):
+        super().__init__(part)
+        self.share = 1 / 0  # RaisesWhenMade
+
+
+class ForgetsBase(Byzantine):
+    def __init__(self, part):  # ForgetsBase
+        self.seen = []
+
+
+class ReturnsNone(Byzantine):
+    def edit_message(self, outgoing):  # ReturnsNone
+        pass
+
+
+class ReturnsOne(Byzantine):
+    def edit_message(self, outgoing):  # ReturnsOne
+        return outgoing
+
+
+class Commits(Byzantine):
+    def receive(self, sender, message, now_ns):  # Commits
+        return [*super().receive(sender, message, now_ns), Committed(proposed_block(message) or GENESIS)]
+
+
+class CommitsAtStart(Byzantine):
+    def start(self, recovered, now_ns):  # CommitsAtStart
+        return [Committed(GENESIS)]
+
+
+class CommitsLater(Byzantine):
+    def edit_message(self, outgoing):
+        return [self.later(1, [Committed(GENESIS)])]  # CommitsLater
+
+
+class Proposes(Byzantine):
+    def edit_message(self, outgoing):  # Proposes
+        yield Proposed(GENESIS)
+
+
+class Persists(Byzantine):
+    def edit_message(self, outgoing):  # Persists
+        yield Persist("promise", GENESIS)
+
+
+class SendsToNobody(Byzantine):
+    def edit_message(self, outgoing):  # SendsToNobody
+        return [Send(99, outgoing.message)]
+
+
+class Garbles(Byzantine):
+    def edit_message(self, outgoing):  # Garbles
+        is_late_vote = isinstance(outgoing.message, Vote) and outgoing.message.view > 3
+        return [Broadcast(rewritten(outgoing.message, view="one"))] if is_late_vote else [outgoing]
+
+
+class WaitsAFloat(Byzantine):
+    def edit_message(self, outgoing):  # WaitsAFloat
+        return [SetTimer("mine", 0.5)]
