@@ -118,6 +118,7 @@ class Group:
         # wrapper is called as `within(message, signers)`.
         self.members = tuple(members)
         """The global numbers of the subgroup's replicas."""
+        self._numbers = {member: ReplicaId(number) for number, member in enumerate(self.members)}
         self._name = name
         self._prefix = f"{GROUP_PREFIX}{name.hex()}/"
         self._within = within
@@ -155,13 +156,12 @@ class Group:
     def receive(self, sender: ReplicaId, within: Within[Any], now_ns: int) -> list[Effect]:
         """Pass a wrapped message to the group's protocol and return its effects. `sender` is a global replica
         number."""
-        message = within.message
-        signers = [signer for signer, _, _ in message.evidence()]
-        known = sender in self.members and all(0 <= signer < len(self.members) for signer in signers)
-        if not known or within.signers != tuple(self.members[signer] for signer in signers):
+        number = self._numbers.get(sender)
+        if number is None or not self._names_its_signers(within):
             return [Rejected(sender, Reason.MALFORMED)]
-        signed = msgspec.structs.replace(message, signature=within.signature)
-        return self._translate_effects(self.replica.receive(ReplicaId(self.members.index(sender)), signed, now_ns))
+        signed = msgspec.structs.replace(within.message, signature=within.signature)
+        effects = self.replica.receive(number, signed, now_ns)
+        return self._translate_effects(effects) if effects else []
 
     def fire(self, timer: str, now_ns: int) -> list[Effect]:
         """Pass an expired timer to the group's protocol, and return the effects.
@@ -171,6 +171,13 @@ class Group:
         if not timer.startswith(self._prefix):
             return []
         return self._translate_effects(self.replica.fire(timer.removeprefix(self._prefix), now_ns))
+
+    def _names_its_signers(self, within: Within[Any]) -> bool:
+        """Return True if the wrapper lists the members that signed the inner message's certificates."""
+        signers = [signer for signer, _, _ in within.message.evidence()]
+        if not signers:  # as in a vote, the most frequent message
+            return not within.signers
+        return signers == [self._numbers.get(signer) for signer in within.signers]
 
     # Translating the inner replica's effects into those of the outer replica
 

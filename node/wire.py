@@ -94,6 +94,7 @@ class Envelope:
 
     __slots__ = (
         "_aggregates",
+        "_copies",
         "message",
         "second_copy",
         "sender",
@@ -137,6 +138,7 @@ class Envelope:
         self.valid: bool | None = None
         """The result of verifying those signatures, or None until then."""
         self._aggregates: tuple[Aggregate, ...] | None = None
+        self._copies: dict[int, Envelope] | None = None
         if aggregated:
             self.size_bytes += _longer_if_aggregated(self.aggregates, self.signatures, aggregated)
 
@@ -153,7 +155,23 @@ class Envelope:
         copy.sender, copy.to, copy.second_copy = self.sender, to, self.second_copy
         copy.message, copy.size_bytes, copy.signatures = self.message, self.size_bytes, self.signatures
         copy.valid, copy._aggregates, copy.targets = self.valid, self._aggregates, None
+        copy._copies = None
         return copy
+
+
+def bundle(envelope: Envelope, receivers: Sequence[ReplicaId]) -> Envelope:
+    """Return one envelope that the network carries in place of a copy for each receiver.
+
+    It is addressed, so that nothing on the way takes it for a broadcast to all.
+    """
+    whole = envelope.addressed(receivers[0])
+    whole._copies = {to: envelope.addressed(to) for to in receivers}
+    return whole
+
+
+def own_copy(envelope: Envelope, receiver: int) -> Envelope:
+    """Return the envelope that observers saw leave for `receiver`. They match arrivals to sends by identity."""
+    return envelope if envelope._copies is None else envelope._copies[receiver]
 
 
 def _longer_if_aggregated(aggregates: Sequence[Aggregate], signatures: Set[bytes], n: int) -> int:

@@ -102,6 +102,11 @@ class NodeBus(Forwarding):
         """
         if not targets:
             return
+        if len(targets) > 1 and isinstance(parcel, Envelope) and parcel.to is not None:
+            # A message for listed receivers goes to their own topics, so that other processes need not read it.
+            for target, at_ns in zip(targets, due_ns, strict=True):
+                self._queue_copies(source, (target,), (at_ns,), size_bytes, parcel, actions, now_ns)
+            return
         # Receivers learn only that a message was dropped, and the sender's trace also why. It is sent all the same,
         # because its sequence number would be missed.
         if len(targets) == 1:

@@ -380,11 +380,13 @@ class NoDoubleVote(Check):
         self._honest = honest
         self._by_height = "height" in facts.one_vote_per
         self._votes: Cache[tuple[ReplicaId, str, View, int], BlockId] = Cache(limit=_CACHE_LIMIT)
+        self._last: Message | None = None
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         sender = envelope.sender
-        if sender not in self._honest:
+        if sender not in self._honest or envelope.message is self._last:  # the copies for listed receivers are one vote
             return
+        self._last = envelope.message
         for phase, view, height, block in votes_in(envelope.message):
             self.seen += 1
             first = self._votes.get_or_put((sender, phase, view, height if self._by_height else 0), block)
