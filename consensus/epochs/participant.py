@@ -65,6 +65,7 @@ from quorbit.consensus.effects import (
     Restored,
     Send,
     SetTimer,
+    Settled,
 )
 from quorbit.consensus.epochs.chain_server import ChainServer, ExportState, LogEntry
 from quorbit.consensus.epochs.download import Download
@@ -379,7 +380,7 @@ class Participant:
         for effect in effects:
             if type(effect) is Committed:
                 self._on_commit(effect.block)
-            elif not (self._closed and type(effect) is Entered):
+            elif not (self._closed and type(effect) in (Entered, Settled)):  # observers take these for the next epoch's
                 self._effects.append(instance.translate(effect))
 
     def _on_commit(self, block: Block) -> None:
