@@ -127,16 +127,21 @@ Heights = dict[int, tuple[BlockId, ReplicaId]]
 class Agreement(Check):
     """Checks that no two replicas commit different blocks at one height, and that each block extends the one below it.
 
-    Some protocols also let subgroups of replicas agree on chains of their own. Each such chain is checked separately,
-    unless a third or more of the subgroup's replicas are `faulty`.
+    Some protocols also let subgroups of replicas agree on chains of their own. Each such chain is checked separately.
+    If a third or more of the subgroup's replicas are `faulty`, a fork is no violation, and is only passed to
+    `on_excused_fork`, with the subgroup's members and name, and the height.
     """
 
     name = "agreement"
     subject = "commits"
 
-    def __init__(self, faulty: frozenset[int] = frozenset()) -> None:
+    def __init__(
+        self,
+        faulty: frozenset[int] = frozenset(),
+        on_excused_fork: Callable[[Sequence[int], bytes, int], None] | None = None,
+    ) -> None:
         super().__init__()
-        self._faulty = faulty
+        self._faulty, self._on_excused_fork = faulty, on_excused_fork
         self._at_height: Heights = {0: (GENESIS.id, ReplicaId(0))}
         self._in_group: Cache[tuple[tuple[ReplicaId, ...], bytes], Heights] = Cache(limit=_CACHE_LIMIT)
 
@@ -146,10 +151,13 @@ class Agreement(Check):
     def settled(
         self, now_ns: int, replica: ReplicaId, members: tuple[ReplicaId, ...], group: bytes, block: Block
     ) -> None:
-        if 3 * len(self._faulty.intersection(members)) >= len(members):
-            return
         at_height = self._in_group.get_or_put((members, group), {0: (GENESIS.id, ReplicaId(0))})
-        self._compare(at_height, now_ns, replica, block, f"in a group of {len(members)}, ")
+        if 3 * len(self._faulty.intersection(members)) < len(members):
+            self._compare(at_height, now_ns, replica, block, f"in a group of {len(members)}, ")
+            return
+        first, _ = at_height.setdefault(block.height, (block.id, replica))
+        if first != block.id and self._on_excused_fork is not None:
+            self._on_excused_fork(members, group, block.height)
 
     def _compare(self, at_height: Heights, now_ns: int, replica: ReplicaId, block: Block, where: str = "") -> None:
         self.seen += 1

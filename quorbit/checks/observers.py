@@ -28,6 +28,7 @@ from quorbit.measure.block_log import BlockLog
 from quorbit.measure.dag_as_chain import DagAsChain
 from quorbit.measure.digest import Digest
 from quorbit.measure.followers import FollowerRecord
+from quorbit.measure.group_forks import GroupForks
 from quorbit.measure.handovers import HandoverRecord
 from quorbit.measure.heads import HeadVotes, VotingValidators
 from quorbit.measure.message_recorder import ListeningRecorder, Recorder
@@ -56,6 +57,7 @@ class Watch:
     recorder: Recorder
     values: ValueLog
     checks: list[Check]
+    group_forks: GroupForks
     in_one_order: bool = False
     """True for a DAG protocol, whose replicas agree on a total order of blocks that were proposed in parallel."""
     executions: ExecutionCounter | None = None
@@ -100,14 +102,16 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         recorder=recorder(block_log, mined=facts.forks),
         values=ValueLog(honest, setup.config.membership),
         checks=_application_checks(setup),
+        group_forks=GroupForks(),
         in_one_order=isinstance(facts.shape, Dag),
         executions=ExecutionCounter(honest) if setup.scenario.application else None,
         head_votes=HeadVotes(n, _voting_validators(setup)) if facts.forks_until_final else None,
         signatures=_signatures(setup, block_log, notary),
     )
     membership, rules = setup.config.membership, setup.config.sync
+    make_checks = partial(_protocol_checks, setup, block_log, watch.group_forks)
     if membership is None or rules is None:
-        return replace(watch, checks=[*_protocol_checks(setup, block_log, 0, honest, mempool, notary), *watch.checks])
+        return replace(watch, checks=[*make_checks(0, honest, mempool, notary), *watch.checks])
     from quorbit.checks.chain_of_epochs import EpochVoters, OneChain
     from quorbit.checks.epoch_router import EpochRouter
 
@@ -115,7 +119,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     if membership.length_ns is not None and isinstance(mempool, Lanes) and setup.submissions is not None:
         stranded = StrandedTransactions(membership, mempool, honest, setup.submissions.patience_ns)
     chain = OneChain(membership, mempool, stranded)
-    router = EpochRouter(setup, chain, watch.recorder, mempool, notary, partial(_protocol_checks, setup, block_log))
+    router = EpochRouter(setup, chain, watch.recorder, mempool, notary, make_checks)
     return replace(
         watch,
         checks=[*router.checks, chain, EpochVoters(membership, setup.committee, honest, chain), *watch.checks],
@@ -159,11 +163,21 @@ def _application_checks(setup: Setup) -> list[Check]:
 
 
 def _protocol_checks(
-    setup: Setup, block_log: BlockLog, epoch: int, honest: frozenset[int], mempool: Pool, notary: Notary
+    setup: Setup,
+    block_log: BlockLog,
+    group_forks: GroupForks,
+    epoch: int,
+    honest: frozenset[int],
+    mempool: Pool,
+    notary: Notary,
 ) -> list[Check]:
     """Create the safety checks for the committee of `epoch`. `honest` has the numbers of its honest replicas."""
     facts, committee, proposers = setup.facts, setup.committee, proposer_rule(setup, epoch)
-    order: list[Check] = [Agreement(frozenset(range(committee.n)) - honest)]
+    membership = setup.config.membership
+    voters = range(committee.n) if membership is None else membership.committees[epoch]
+    # A protocol that votes by plane counts a forked plane among the faults that it tolerates.
+    on_excused_fork = None if facts.by_plane else partial(group_forks.note, epoch, voters)
+    order: list[Check] = [Agreement(frozenset(range(committee.n)) - honest, on_excused_fork)]
     if facts.reverts:
         parameters = protocol_parameters(setup.scenario, setup.protocol)
         order = [Confirmations(committee.n, getattr(parameters, "confirmations", 1))]

@@ -75,8 +75,8 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
     kind: str
     """One of overloaded_link, no_transport, handover_gaps, cold_connections, warm_connections, slow_start,
     clustered, no_access_delay, unlimited_antennas, unreachable, undelivered, split_gossip, unscaled_peers,
-    full_uplinks, full_buffers, silent_connections, short_timeout, missed_events, few_blocks, stalled_lead_in and
-    late_execution."""
+    full_uplinks, full_buffers, silent_connections, short_timeout, missed_events, few_blocks, stalled_lead_in,
+    late_execution and forked_group."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str
