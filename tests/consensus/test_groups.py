@@ -240,3 +240,28 @@ def test_a_member_gets_back_what_its_group_had_persisted_and_only_its_groups_tim
     group.fire("group/00/view", 0)
     group.fire("group/666577/view", 0)
     assert group.replica.heard == [{"lock": 1, b"\x01": 2}, "view"]
+
+
+class Copies(Observer):
+    def __init__(self) -> None:
+        self.sent_copies, self.arrivals = [], []
+
+    def sent(self, now_ns, envelope, due_ns, taken_ns) -> None:
+        assert len(due_ns) == 1
+        self.sent_copies.append(envelope)
+
+    def received(self, now_ns, replica, envelope) -> None:
+        self.arrivals.append((replica, envelope))
+
+
+def test_observers_see_each_members_own_copy_leave_and_arrive() -> None:
+    tables = {
+        "duration_s": 0.1,
+        "committee": [{"on": "laboratory", "count": EVERYBODY}],
+        "network": {"model": "fixed", "delay_ms": 10},
+        "expect": {"progress": False},
+    }
+    copies = Copies()
+    simulate(make_scenario(tables), protocol=few(Pbft), observers=[copies])
+    assert {replica for replica, _ in copies.arrivals} == set(MEMBERS)
+    assert all(envelope.to == replica and envelope in copies.sent_copies for replica, envelope in copies.arrivals)
