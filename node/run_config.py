@@ -33,6 +33,7 @@ from quorbit.consensus.messages import Message
 from quorbit.consensus.recent_voters import Elect, among_recent_voters, same_leader
 from quorbit.consensus.replica import (
     Dag,
+    MakeMember,
     Payloads,
     ProtocolFacts,
     Replica,
@@ -273,33 +274,9 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         # blocks. `executor` has the application's state for the voters of a later epoch. Without the host's
         # `clock`, no connection is ever lost.
         parameters = self.parameters_of(me, protocol)
-        mine = [each for each in self.adversaries if me in each.replicas]
-        # Each adversary wraps the previous one, so the call stack grows with their number.
-        sys.setrecursionlimit(max(sys.getrecursionlimit(), _BASE_RECURSION_LIMIT + _FRAMES_PER_ADVERSARY * len(mine)))
         elect, connected = self.elect, self._connected(parameters, clock)
-        attacks = {name: checked(attack) for name, attack in self.attacks(me).items()}
-        behaviours = BEHAVIOURS | attacks if attacks else BEHAVIOURS
-        honest = _honest_factory(protocol, self.cpu_of(me))
-        make = wrap_in_adversaries(honest, protocol, mine, misbehaviours, behaviours=behaviours)
-        member = byzantine_member_factory(mine, misbehaviours, behaviours) if mine else honest_member
-        scheduled, rounds, terms = self.scheduled, self.rounds(protocol), terms or self.terms(protocol)
-        if scheduled is not None and rounds is not None and me not in scheduled.replicas:
-            make = wrap_in_partitions(make, rounds, ReplicaId(scheduled.replicas[0]))
-
-        if self.membership is not None and self.sync is not None:
-            from quorbit.consensus.epochs.assembly import build_participant
-
-            make = partial(
-                build_participant,
-                protocol,
-                self.membership,
-                self.sync,
-                mine,
-                behaviours,
-                misbehaviours,
-                executor,
-                terms,
-            )
+        terms = terms or self.terms(protocol)
+        make, member = self._factories(protocol, me, misbehaviours, executor, terms)
 
         def spawn() -> StateMachine:
             seat = Seat(
@@ -326,6 +303,43 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
             return make(seat)
 
         return spawn
+
+    def _factories(
+        self,
+        protocol: type[Replica],
+        me: ReplicaId,
+        misbehaviours: Counter[int],
+        executor: Executor | None,
+        terms: Callable[[int], Term],
+    ) -> tuple[Callable[[Seat], StateMachine], MakeMember]:
+        """Return the functions that create a host's replica, and its replicas in groups, with their behaviours."""
+        mine = [each for each in self.adversaries if me in each.replicas]
+        # Each adversary wraps the previous one, so the call stack grows with their number.
+        sys.setrecursionlimit(max(sys.getrecursionlimit(), _BASE_RECURSION_LIMIT + _FRAMES_PER_ADVERSARY * len(mine)))
+        attacks = {name: checked(attack) for name, attack in self.attacks(me).items()}
+        behaviours = BEHAVIOURS | attacks
+        honest = _honest_factory(protocol, self.cpu_of(me))
+        make = wrap_in_adversaries(honest, protocol, mine, misbehaviours, behaviours=behaviours)
+        member = byzantine_member_factory(mine, misbehaviours, behaviours) if mine else honest_member
+        scheduled, rounds = self.scheduled, self.rounds(protocol)
+        if scheduled is not None and rounds is not None and me not in scheduled.replicas:
+            make = wrap_in_partitions(make, rounds, ReplicaId(scheduled.replicas[0]))
+
+        if self.membership is not None and self.sync is not None:
+            from quorbit.consensus.epochs.assembly import build_participant
+
+            make = partial(
+                build_participant,
+                protocol,
+                self.membership,
+                self.sync,
+                mine,
+                behaviours,
+                misbehaviours,
+                executor,
+                terms,
+            )
+        return make, member
 
 
 def _honest_factory(protocol: type[Replica], cpu: Cpu) -> Callable[[Seat], StateMachine]:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from quorbit.checks.checkpoint_rules import checkpoint_checks
+from quorbit.checks.group_forks import GroupForks
 from quorbit.checks.invariants import (
     Agreement,
     CertificateSoundness,
@@ -28,7 +29,6 @@ from quorbit.measure.block_log import BlockLog
 from quorbit.measure.dag_as_chain import DagAsChain
 from quorbit.measure.digest import Digest
 from quorbit.measure.followers import FollowerRecord
-from quorbit.measure.group_forks import GroupForks
 from quorbit.measure.handovers import HandoverRecord
 from quorbit.measure.heads import HeadVotes, VotingValidators
 from quorbit.measure.message_recorder import ListeningRecorder, Recorder

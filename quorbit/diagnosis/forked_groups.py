@@ -5,24 +5,22 @@ It is no violation, because the enclosing protocol may be built to outlast such 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
 
 from quorbit.diagnosis.caveats import RunCaveat
-
-if TYPE_CHECKING:
-    from quorbit.measure.group_forks import ForkedGroup, GroupForks
 
 FORKED_GROUP: Final = "forked_group"
 _NAMED_REPLICAS: Final = 8
 
 
-def find_forked_group(forks: GroupForks) -> Iterator[RunCaveat]:
-    """Yield one caveat that names the group that forked first, if any did."""
-    if not forks.first_heights:
+def find_forked_group(first_heights: Mapping[tuple[int, bytes, tuple[int, ...]], int]) -> Iterator[RunCaveat]:
+    """Yield one caveat that names the group that forked first, if any did. The keys are (epoch, name, hosts)."""
+    if not first_heights:
         return
-    (group, height), *others = forks.first_heights.items()
-    detail = f"the honest replicas of {_describe(group)} settled different blocks, first at its height {height:,}"
+    ((_, name, hosts), height), *others = first_heights.items()
+    group = _describe(name, hosts)
+    detail = f"the honest replicas of {group} settled different blocks, first at its height {height:,}"
     if others:
         detail += f", as did those of {len(others):,} more"
     yield RunCaveat(
@@ -33,10 +31,10 @@ def find_forked_group(forks: GroupForks) -> Iterator[RunCaveat]:
     )
 
 
-def _describe(group: ForkedGroup) -> str:
-    text = group.name.decode(errors="replace")
-    name = text if text.isascii() and text.isprintable() else group.name.hex()[:8]
-    replicas = ", ".join(map(str, group.hosts[:_NAMED_REPLICAS]))
-    if len(group.hosts) > _NAMED_REPLICAS:
-        replicas += f" and {len(group.hosts) - _NAMED_REPLICAS:,} more"
-    return f'"{name}" (replicas {replicas})'
+def _describe(name: bytes, hosts: Sequence[int]) -> str:
+    text = name.decode(errors="replace")
+    shown = text if text.isascii() and text.isprintable() else name.hex()[:8]
+    replicas = ", ".join(map(str, hosts[:_NAMED_REPLICAS]))
+    if len(hosts) > _NAMED_REPLICAS:
+        replicas += f" and {len(hosts) - _NAMED_REPLICAS:,} more"
+    return f'"{shown}" (replicas {replicas})'
