@@ -311,6 +311,7 @@ class Validity(Check):
         self._unsent: dict[ReplicaId, set[BlockId]] = {}
         """For each replica, the blocks that it has proposed but not yet been seen to send with a signature."""
         self._known: dict[BlockId, Block] = {GENESIS.id: GENESIS}
+        self._last: Message | None = None
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
         allowed = self._entitled(block, message) if self._led and block.proposer == replica else ()
@@ -339,6 +340,9 @@ class Validity(Check):
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         message, sender = envelope.message, envelope.sender
+        if message is self._last:  # a further copy for a listed receiver
+            return
+        self._last = message
         block = message.proposes()
         blocks: Sequence[Block] = (block,) if block is not None else blocks_in(message)
         if any(each.proposer == sender for each in blocks) and self._notary.check(envelope):

@@ -16,6 +16,7 @@ from quorbit.node.wire import Envelope
 
 _EVENT = Struct("<cqI").pack
 _BLOCK_EVENT = Struct("<cqI32s").pack
+_TIME_DTYPE = np.dtype("<i8")
 _BLOCK_EVENT_DTYPE = np.dtype([("event", "S1"), ("now_ns", "<i8"), ("replica", "<u4"), ("block", "V32")])
 """The record layout of `_BLOCK_EVENT` as a numpy dtype, for hashing many events at once."""
 _FLUSH = 8192
@@ -66,7 +67,7 @@ class Digest(Observer):
         parts = self._parts
         parts.append(_EVENT(b"s", now_ns, envelope.sender))
         parts.append(envelope.message.signature)
-        parts.append(due_ns.astype("<i8").tobytes())
+        parts.append(due_ns.astype(_TIME_DTYPE, copy=False).tobytes())
         if len(parts) > _FLUSH:
             self._flush()
 
