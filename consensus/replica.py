@@ -600,12 +600,20 @@ def leaders_rotate(protocol: type[Replica], parameters: Any) -> bool:
     return not overrides(protocol, "choose_leaders") and not protocol.facts_with(parameters).common_coin
 
 
+def rotating_leaders(protocol: type[Replica], committee: Committee, first: int = 0) -> Leaders:
+    """Return the leader of each view if replicas lead in turn. `first` skips that many turns."""
+    if committee.stakes is None or not overrides(protocol, "turn"):
+        return protocol.facts.leaders(first)
+    # A view's number may hold a height and a round, but `round_robin` spreads only consecutive numbers by stake.
+    return lambda voters, view: round_robin(voters, View((protocol.turn(voters, view, 0) or 0) + first))
+
+
 def leader_schedule(
     protocol: type[Replica], committee: Committee, forecast: Forecast, parameters: Any, first: int = 0
 ) -> Leaders:
     """Return the leader of each view, as `protocol` chooses it. `first` skips that many turns."""
     if leaders_rotate(protocol, parameters):
-        return protocol.facts.leaders(first)
+        return rotating_leaders(protocol, committee, first)
     # The first look-up calls the hook, so that its errors are reported like those of a handler.
     rule = cache(lambda: protocol.choose_leaders(committee, forecast, parameters))
 

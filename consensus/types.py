@@ -139,7 +139,8 @@ GOLDEN = 0x9E3779B97F4A7C15
 def round_robin(committee: Committee, view: View) -> ReplicaId:
     """Return the leader of `view`, rotating in order of replica number (PBFT, section 4: p = v mod n).
 
-    With unequal stakes, each replica instead leads a share of the views equal to its share of the stake.
+    With unequal stakes, each replica instead leads a share of the views equal to its share of the stake. That is
+    even only over consecutive numbers, so a protocol that skips views must pass its turn.
     """
     if committee.stakes is None:
         return ReplicaId(view % committee.n)

@@ -19,7 +19,7 @@ import msgspec
 
 from quorbit.consensus.effects import Committed, Effect, Entered
 from quorbit.consensus.messages import Ancestors, Fetch, Message, Vote, number_in
-from quorbit.consensus.replica import NOTHING, Chained, Recovered, Replica, StateMachine
+from quorbit.consensus.replica import NOTHING, Chained, Recovered, Replica, StateMachine, rotating_leaders
 from quorbit.consensus.types import Committee, Leaders, ReplicaId, View
 
 TIMEOUTS_PER_VIEW = 2
@@ -51,7 +51,7 @@ class Rounds:
         self._schedule = schedule
         self._turn = protocol.turn
         self._committee = committee
-        self._later = later or protocol.facts.leaders()
+        self._later = later or rotating_leaders(protocol, committee)
         self._last_phase = None if isinstance(protocol.facts.shape, Chained) else protocol.facts.final_phase
 
     def leader(self, committee: Committee, view: View) -> ReplicaId:

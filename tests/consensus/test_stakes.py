@@ -13,6 +13,9 @@ from quorbit import Result
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.bounds.zero_load import first_views
 from quorbit.cli import main
+from quorbit.consensus.byzantine.twins_schedule import Rounds, Schedule
+from quorbit.consensus.forecast import NO_FORECAST
+from quorbit.consensus.replica import leader_schedule
 from quorbit.consensus.tally import Ballot
 from quorbit.consensus.types import round_robin
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
@@ -60,6 +63,43 @@ def test_each_leads_as_large_a_share_of_any_stretch_of_views_as_it_has_of_the_vo
     led = Counter(round_robin(committee, View(view)) for view in range(first, first + views))
     for replica, stake in enumerate(stakes):
         assert abs(led[ReplicaId(replica)] - views * stake / sum(stakes)) <= 5
+
+
+@pytest.mark.parametrize("name", ["tendermint", "autobahn"])
+def test_heights_that_skip_views_have_the_leaders_of_consecutive_turns(name: str) -> None:
+    """Also where a Twins schedule has ended."""
+    protocol = load_protocol(name)
+    for n in range(4, 101):
+        committee = staked(101, *(100,) * (n - 1))
+        views = [View(height * protocol.opening_view(committee)) for height in range(1, n + 1)]
+        turns = [round_robin(committee, View(turn)) for turn in range(1, n + 4)]
+        assert len(set(turns[:n])) >= 0.75 * n
+        for first in (0, 3):
+            lead = leader_schedule(protocol, committee, NO_FORECAST, protocol.Parameters(), first)
+            assert [lead(committee, view) for view in views] == turns[first : first + n]
+        rounds = Rounds(Schedule((), (), 1), protocol, committee)
+        assert [rounds.leader(committee, view) for view in views] == turns[:n]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("stakes", "crashed"),
+    [((30, 25, 20, 15, 10), 1), ((101, *(100,) * 9), 5), ((4, 3, 2, 2, 2, 1, 1), 6)],
+    ids=["five", "ten", "seven"],
+)
+@pytest.mark.ci_cases("five")
+def test_a_crashed_validator_fails_its_share_of_tendermints_turns(stakes: tuple[int, ...], crashed: int) -> None:
+    """Each height begins one turn further on, and each failed round adds one to its block's round."""
+    share, heights = stakes[crashed] / sum(stakes), 1_000
+    tables = {
+        "committee": [{"on": "laboratory", "count": len(stakes), "weight": list(stakes)}],
+        "fault": [{"kind": "crash", "target": f"replica/{crashed}"}],
+        "consensus": {"delta_ms": 2},
+    }
+    result = run_matrix("tendermint", constant(len(stakes), 1), 3.1 + 15 * share, **tables)
+    stride = load_protocol("tendermint").opening_view(staked(*stakes))
+    rounds = dict(divmod(view, stride) for view in result.blocks["view"].to_pylist())
+    assert sum(rounds[height] for height in range(1, heights + 1)) / heights == pytest.approx(share, rel=0.05)
 
 
 def test_the_vote_that_completes_a_quorum_of_votes_makes_the_certificate() -> None:
