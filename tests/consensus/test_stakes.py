@@ -92,7 +92,7 @@ def test_a_crashed_validator_fails_its_share_of_tendermints_turns(stakes: tuple[
     """Each height begins one turn further on, and each failed round adds one to its block's round."""
     share, heights = stakes[crashed] / sum(stakes), 1_000
     tables = {
-        "committee": [{"on": "laboratory", "count": len(stakes), "weight": list(stakes)}],
+        "committee": [{"on": "laboratory", "count": 1, "weight": stake} for stake in stakes],
         "fault": [{"kind": "crash", "target": f"replica/{crashed}"}],
         "consensus": {"delta_ms": 2},
     }
