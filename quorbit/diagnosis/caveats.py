@@ -16,6 +16,7 @@ import numpy as np
 from quorbit.consensus.execution_on_arrival import can_execute_on_arrival
 from quorbit.diagnosis.gossip_splits import find_gossip_split, peers_remedy
 from quorbit.diagnosis.handover_gaps import find_handover_gap
+from quorbit.diagnosis.needless_pace import find_needless_pace
 from quorbit.diagnosis.scaled_peers import FEWEST_PEERS, find_unscaled_preset
 from quorbit.diagnosis.slow_start import find_cold_start, find_fragile_warm_start
 from quorbit.measure.block_log import NOT_YET
@@ -34,7 +35,7 @@ from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import shells_of
 from quorbit.time_units import format_duration
 from quorbit.world.gossip_peers import with_relays
-from quorbit.world.host_rates import mesh_factor, uplinks_gbps
+from quorbit.world.host_rates import mesh_factor, own_uplinks_gbps, uplinks_gbps
 from quorbit.world.missing_routes import keys_for_waiting
 from quorbit.world.network_objects import stations_of, terrestrial_delays_ns
 
@@ -62,6 +63,9 @@ NOTABLE_UNDELIVERED: Final = 0.05
 """Smallest share of the final blocks that is reported if they never reached some replica."""
 NOTABLE_EXECUTION: Final = 0.05
 """A processor preset's time to execute a block is reported from this share of the mean propagation time."""
+NOTABLE_UPLOAD: Final = 0.05
+"""The rule for uplinks can matter if a block's copies take this share of its median time to a host, or if an uplink is
+busy for this share of the run."""
 LATE_FACTOR, LATE_NS, MOST_LATE = 3, SECOND_NS, 4
 """Routes are looked up for blocks that took this many times as long as the fastest, and this long, up to this many."""
 _NEVER_ARRIVED: Final = "medians leave out what never arrived"
@@ -76,7 +80,7 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
     """One of overloaded_link, no_transport, handover_gaps, cold_connections, warm_connections, slow_start,
     clustered, no_access_delay, unlimited_antennas, unreachable, undelivered, split_gossip, unscaled_peers,
     full_uplinks, full_buffers, silent_connections, short_timeout, missed_events, few_blocks, stalled_lead_in,
-    late_execution and forked_group."""
+    late_execution, derived_pace, real_time_uplinks and forked_group."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str
@@ -127,7 +131,9 @@ def as_notes(caveats: Iterable[RunCaveat]) -> list[RunCaveat]:
     return notes
 
 
-def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -> list[RunCaveat]:
+def find_run_caveats(
+    setup: Setup, metrics: BlockMetrics, carried: NetworkUsage, *, in_real_time: bool
+) -> list[RunCaveat]:
     """Return the caveats of a finished run. A run within its model's range has none."""
     return [
         *_overloaded_link(setup, metrics, carried),
@@ -143,6 +149,8 @@ def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
         *unscaled_peers(setup.world),
         *_full_uplinks(setup, metrics),
         *_late_execution(setup, metrics),
+        *_derived_pace(setup),
+        *(_real_time_uplinks(setup, metrics, carried) if in_real_time else ()),
     ]
 
 
@@ -284,6 +292,37 @@ def _full_uplinks(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
             summary="uplinks are full, so a few hosts spread blocks faster than the real chain's many nodes would",
             detail=f"a block's copies for the peers of one host take {upload}",
             remedy="use more hosts and more peers, with which these uplinks can take several times as long",
+        )
+
+
+def _real_time_uplinks(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -> Iterator[RunCaveat]:
+    """Yield a caveat if a simulation would share the uplinks among connections, and sending takes a notable time.
+
+    Real-time nodes send one message after another instead. The rules differ only while data waits for an uplink.
+    """
+    if not setup.messaging.shares_uplinks or not metrics.block_log.blocks:
+        return
+    rates = [gbps / 8 for gbps in own_uplinks_gbps(setup.world)[: setup.hosts]]  # in bytes per ns
+    copies, size_bytes = _copies_of_block(setup, metrics)
+    upload_ns, reach_ms = copies * size_bytes / min(rates), metrics.propagation().pooled_ms
+    busiest_ns = max(sent / rate for sent, rate in zip(carried.sent_bytes, rates, strict=False))
+    delays_blocks = upload_ns > NOTABLE_UPLOAD * (metrics.duration_ns if reach_ms is None else reach_ms.p50 * 1e6)
+    if delays_blocks or busiest_ns > NOTABLE_UPLOAD * metrics.duration_ns:
+        yield RunCaveat(
+            kind="real_time_uplinks",
+            summary="real-time nodes use a simpler rule for uplinks, with which gossip can be far too fast or too slow",
+            detail=f"the slowest uplink has {8e3 * min(rates):,.4g} Mbit/s",
+            remedy="to share uplinks as a simulation does, use quorbit run --clock stepped on one machine",
+        )
+
+
+def _derived_pace(setup: Setup) -> Iterator[RunCaveat]:
+    if (pace := find_needless_pace(setup)) is not None:
+        yield RunCaveat(
+            kind="derived_pace",
+            summary="the default pace is one block per pass, although the replicas are always connected",
+            detail=f"a transaction may wait {format_duration(pace.interval_s)} for each block that it needs",
+            remedy=f"avoid that wait with --set {' '.join(pace.settings)}",
         )
 
 

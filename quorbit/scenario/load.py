@@ -324,6 +324,12 @@ def with_derived(scenario: Scenario, values: Mapping[KeyPath, object]) -> Scenar
     return copy
 
 
+def is_derived_parameter(scenario: Scenario, name: str) -> bool:
+    """Return True if Quorbit, and not the user or a preset, has chosen this value of `consensus.parameters`."""
+    chosen = (scenario._origin or Origin()).derived.get(f"consensus.parameters.{name}")
+    return chosen is not None and chosen == scenario.consensus.parameters.get(name)
+
+
 def has_written_leader(scenario: Scenario) -> bool:
     """Return True if `consensus.first_leader` is the user's choice, and neither the default nor drawn for a window."""
     first, origin = scenario.consensus.first_leader, scenario._origin or Origin()

@@ -19,6 +19,8 @@ _SHORTER: Final = {
     "missed_events": "the run ends before its events",
     "few_blocks": "too few blocks",
     "stalled_lead_in": "the window began with a stall",
+    "derived_pace": "blocks wait for a default pace",
+    "real_time_uplinks": "uplinks follow a simpler rule",
     "failed": "some runs have no value",
     "undecided": "some runs are undecided",
     "unfilled": "the load did not fill the blocks",
