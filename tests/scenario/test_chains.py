@@ -163,8 +163,8 @@ def test_a_run_warns_if_blocks_fill_the_uplinks_of_its_few_hosts(compact):
 
 @pytest.mark.validate
 def test_half_a_second_of_loss_costs_the_hub_no_round():
-    """Replica 6 proposes the second block in that time. A failed round would take 4 s."""
-    fault = {"kind": "loss", "rate": 1, "target": "replica/6", "window_s": [10.4, 10.9]}
+    """Replica 4 proposes the second block in that time. A failed round would take 4 s."""
+    fault = {"kind": "loss", "rate": 1, "target": "replica/4", "window_s": [10.4, 10.9]}
     blocks = simulate(make_scenario({"chain": "cosmos_hub", "duration_s": 12, "fault": [fault]})).blocks
-    assert blocks["proposer"][1].as_py() == 6
+    assert blocks["proposer"][1].as_py() == 4
     assert 0.7e9 < blocks["finality_ns"][1].as_py() < 1.2e9
