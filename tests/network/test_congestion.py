@@ -5,6 +5,7 @@ import random
 
 import pytest
 
+from quorbit.network.transport.congestion import UNPACED_SEGMENTS
 from quorbit.network.transport.connection import Connection, Path, timer_slack_ns
 from quorbit.network.transport.rules import TransportRules
 
@@ -42,7 +43,7 @@ def test_a_window_that_no_data_waited_for_stops_at_twice_the_flight():
 def test_bbr_settles_at_its_startup_gain_without_loss():
     connection = opened(control="bbr")
     trips = [round_trips(connection, second * SECOND, 1_000_000) for second in range(30)]
-    assert trips[-1] == pytest.approx(1 / 1.885, rel=0.01)
+    assert trips[-1] == pytest.approx(1 / (0.99 * 2.885 - 1), rel=0.01)
 
 
 def test_losses_take_bbr_out_of_startup_for_good():
@@ -88,3 +89,74 @@ def test_every_message_arrives_and_none_before_light(kind, control):
             at_ns += rng.choice([0, MS, TRIP_NS, 3 * SECOND])
             arrival_ns = connection.send(at_ns, rng.choice([1, 200, 5000, 50_000]), path_at(at_ns))
             assert at_ns + TRIP_NS / 2 <= arrival_ns < at_ns + 200 * SECOND
+
+
+def with_gaps(gap_ns):
+    """Return the path at any time. From 15 s on, it is down for `gap_ns` every 15 s, as behind a poor dish."""
+
+    def path_at(at_ns):
+        period, since_ns = divmod(at_ns, 15 * SECOND)
+        is_down = period > 0 and since_ns < gap_ns
+        until_ns = period * 15 * SECOND + (gap_ns if is_down else 15 * SECOND)
+        return Path(TRIP_NS / 2, TRIP_NS, 0.0, float(is_down), until_ns, path_at)
+
+    return path_at
+
+
+def past_startup(size_bytes, kind="tcp"):
+    """Return a BBR connection that has lost packets of such messages before time 0, and so paces at its estimate."""
+    connection = opened(kind=kind, control="bbr")
+    for second in range(-300, -100):
+        connection.send(second * SECOND, size_bytes, path(0.01))
+    return connection
+
+
+@pytest.mark.parametrize("kind", ["tcp", "quic"])
+def test_after_a_block_that_met_a_gap_bbr_sends_the_next_ones_as_usual(kind):
+    connection, path_at = past_startup(90_000, kind), with_gaps(500 * MS)
+    sent_ns = [100 * MS + number * 3 * SECOND for number in range(40)]
+    taken_ns = [connection.send(at_ns, 90_000, path_at(at_ns)) - at_ns for at_ns in sent_ns]
+    hit_ns, usual_ns = taken_ns[5::5], taken_ns[4]
+    assert 500 * MS < min(hit_ns) <= max(hit_ns) < 2 * SECOND
+    assert [each for at, each in enumerate(taken_ns) if at > 5 and at % 5] == pytest.approx([usual_ns] * 28, rel=0.05)
+
+
+@pytest.mark.parametrize("kind", ["tcp", "quic"])
+@pytest.mark.parametrize("gap_ms", [200, 900], ids=["probe", "timeout"])
+def test_bbr_does_not_take_a_vote_that_met_a_gap_for_the_bandwidth(kind, gap_ms):
+    connection, path_at = past_startup(90_000, kind), with_gaps(gap_ms * MS)
+    votes_ns, blocks_ns = [], []
+    for at_ns in range(100_000_000, 120 * 10**9, 3 * 10**9):
+        votes_ns.append(connection.send(at_ns, 200, path_at(at_ns)) - at_ns)
+        blocks_ns.append(connection.send(at_ns + 2 * SECOND, 90_000, path_at(at_ns + 2 * SECOND)) - at_ns - 2 * SECOND)
+    assert min(votes_ns[5::5]) > (gap_ms - 100) * MS + TRIP_NS / 2
+    assert max(blocks_ns[5:]) < 1.05 * blocks_ns[4]
+
+
+def flights_after_timeout(connection, segments):
+    """Send a message into a gap, and return the sizes of the flights that repair it."""
+    connection.begin(15.1 * SECOND, segments * 1448, with_gaps(500 * MS)(15.1 * SECOND))
+    flights = []
+    while connection.unsent_bytes:
+        flights.append(connection.step())
+    connection.acknowledge_all()
+    return [flight.segments for flight in flights if flight]
+
+
+@pytest.mark.parametrize(("segments", "expected"), [(61, [1, 4, 8, 16, 32]), (5, [1, 4])])
+def test_after_a_timeout_bbr_doubles_its_window_until_the_loss_is_repaired(segments, expected):
+    """The first row is from a trace of Linux."""
+    connection = opened(control="bbr")
+    for second in range(10):
+        connection.send(second * SECOND, 90_000, path())
+    assert flights_after_timeout(connection, segments) == expected
+    assert connection.control.window > 2 * expected[-1] + 10, "restored, and not only doubled"
+
+
+def test_bbr_settles_a_little_below_one_message_per_round_trip():
+    """In a trace, Linux settles at 57 segments for a message of 63. The last few keep its estimate fresh."""
+    connection = past_startup(63 * 1448)
+    for second in range(100):
+        connection.send(second * SECOND, 63 * 1448, path())
+    connection.begin(100 * SECOND, 63 * 1448, path())
+    assert connection.step().segments - UNPACED_SEGMENTS == pytest.approx(57, abs=2)
