@@ -1,4 +1,4 @@
-"""Simulates `longest_chain` with the miners and mining times of an emulation."""
+"""Simulates `longest_chain` with the miners and mining times of a measurement."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ import tomllib
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from quorbit import Scenario, simulate
+from quorbit import Result, Scenario, simulate
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters
 from quorbit.consensus.replica import Seat
 from quorbit.emulate.event_times import EventRow
@@ -65,16 +65,20 @@ class Outcome(NamedTuple):
         return stale
 
 
-def replay(scenario: Scenario, mined: Sequence[EventRow], settling_ns: int = SETTLING_NS) -> Outcome:
-    """Simulate `scenario` with the miners and times of `mined`."""
-    tables = tomllib.loads(scenario.toml())
-    tables["consensus"]["protocol"] = "benchmarks.mining_replay:ReplayedMiner"
-    tables["duration_s"] = (mined[-1].at_ns + settling_ns) / 1e9
+def simulate_mined(tables: dict[str, Any], mined: Sequence[tuple[int, int]]) -> Result:
+    """Simulate the longest chain of a scenario's `tables`, with each block's miner and time in ns from `mined`."""
     with TemporaryDirectory() as folder:
         file = Path(folder, "times.json")
-        file.write_text(json.dumps([(row.member, row.at_ns) for row in mined]), encoding="utf-8")
-        tables["consensus"]["parameters"]["times_file"] = str(file)
-        result = simulate(make_scenario(tables))
+        file.write_text(json.dumps(mined), encoding="utf-8")
+        parameters = tables["consensus"]["parameters"] | {"times_file": str(file)}
+        replayed = {"protocol": "benchmarks.mining_replay:ReplayedMiner", "parameters": parameters}
+        return simulate(make_scenario(tables | {"consensus": tables["consensus"] | replayed}))
+
+
+def replay(scenario: Scenario, mined: Sequence[EventRow], settling_ns: int = SETTLING_NS) -> Outcome:
+    """Simulate `scenario` with the miners and times of `mined`."""
+    tables = tomllib.loads(scenario.toml()) | {"duration_s": (mined[-1].at_ns + settling_ns) / 1e9}
+    result = simulate_mined(tables, [(row.member, row.at_ns) for row in mined])
     blocks = result.blocks.to_pylist()
     in_order = sorted(blocks, key=lambda block: block["proposed_ns"])
     real = {block["block"]: row for block, row in zip(in_order, mined, strict=True)}

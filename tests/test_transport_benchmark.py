@@ -10,7 +10,7 @@ from benchmarks.transport.cases import SUITES
 from benchmarks.transport.comparison import Measurement, Row
 from quorbit.scenario import load_scenario
 
-STORED = comparison.read(comparison.STORED)
+STORED = comparison.stored()
 
 
 def rows_of(*suites, seeds=2):
@@ -55,7 +55,7 @@ def test_bbr_under_loss_and_quic_are_as_close_as_cubic_must_be(group, suites):
 
 @pytest.mark.parametrize("suite", ["sizes", "loss-1", "outages", "simplex-cubic"])
 def test_a_wrong_model_misses_each_target(suite):
-    rows = [Row(each, 5 * each.median_ms) for each in STORED if each.suite == suite]
+    rows = [Row(each, 5 * each.time_ms) for each in STORED if each.suite == suite]
     assert Counter(met for _, _, met in comparison.verdicts(rows)).keys() == {False}
 
 

@@ -1,8 +1,8 @@
 """Compare the transport model with the kernel's TCP and with aioquic, and give the verdict on each target.
 
 Measuring runs `quorbit emulate`. It needs Linux, root (for CUBIC and a sysctl in the members' own network namespaces),
-an idle machine and, for QUIC, `pip install --group benchmarks`. `--stored` needs none of these. The exit code is 1 if a
-target is missed.
+an idle machine and, for QUIC, `pip install --group benchmarks`. `--stored` needs none of these, and adds the suites of
+`blocks.py`. The exit code is 1 if a target is missed.
 """
 
 import argparse
@@ -14,11 +14,11 @@ from tempfile import TemporaryDirectory
 
 from benchmarks.transport import broadcast, comparison, measure, replay, simplex
 from benchmarks.transport.cases import SUITES
-from benchmarks.transport.comparison import NAMES, STORED, Measurement
+from benchmarks.transport.comparison import EMULATED, NAMES, Measurement
 from quorbit.scenario import load_scenario
 
 METHOD = """Written by `python -m benchmarks.transport --out FILE` on {system}. cases.py defines each suite.
-A time runs from sending a message (fresh: from connect) to reading its last byte, under `quorbit emulate`.
+A median time runs from sending a message (fresh: from connect) to reading its last byte, under `quorbit emulate`.
 Outages: the longest wait of any message. Simplex: from the proposal to finality at the median replica.
 Lasers and uplinks: from one host to another, in a broadcast.
 late_p99_ms is the emulator's lateness in that run, and valid is its verdict."""
@@ -64,7 +64,7 @@ def print_rows(rows):
         each = row.measured
         print(
             f"{each.suite:<25}{each.transport:<17}{each.round_trip_ms or '':>7}{each.size_bytes:>12,}  {each.state:<41}"
-            f"{each.samples:>7}{each.median_ms:>14,.0f}{row.model_ms:>11,.0f}{row.error:>+7.0%}"
+            f"{each.samples:>7}{each.time_ms:>14,.0f}{row.model_ms:>11,.0f}{row.error:>+7.0%}"
         )
 
 
@@ -89,14 +89,17 @@ def main(arguments=None):
     parser = argparse.ArgumentParser(prog="python -m benchmarks.transport", description=__doc__)
     parser.add_argument("suites", nargs="*", metavar="SUITE", help=f"default: all, over an hour. {', '.join(NAMES)}")
     source = parser.add_mutually_exclusive_group()
-    source.add_argument("--stored", action="store_true", help=f"use the measurements in {STORED.name}")
+    source.add_argument("--stored", action="store_true", help="use the stored measurements")
     source.add_argument("--out", type=Path, metavar="FILE", help="write the new measurements to this CSV file")
     options = parser.parse_args(arguments)
     if unknown := [name for name in options.suites if name not in NAMES]:
         parser.error(f"there is no suite {unknown[0]}; choose from {', '.join(NAMES)}")
-    names, measurements = options.suites or NAMES, []
+    available = NAMES if options.stored else EMULATED
+    if only_stored := [name for name in options.suites if name not in available]:
+        parser.error(f"this command cannot measure {only_stored[0]}; add --stored to compare with its measurement")
+    names, measurements = options.suites or available, []
     if options.stored:
-        measurements = [each for each in comparison.read(STORED) if each.suite in names]
+        measurements = [each for each in comparison.stored() if each.suite in names]
     else:
         for name in names:
             measurements += measure_suite(name)

@@ -1,21 +1,26 @@
-"""Measured medians beside modelled ones, and the verdict on each target."""
+"""Measured times beside modelled ones, and the verdict on each target."""
 
 import csv
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from benchmarks.transport import broadcast, replay, simplex
+from benchmarks.transport import blocks, broadcast, replay, simplex
 from benchmarks.transport.cases import SUITES, TRANSPORTS
 from quorbit.network.transport.rules import TransportRules
 
 STORED = Path(__file__).with_name("measured.csv")
-NAMES = [*SUITES, *simplex.SUITES, *broadcast.SUITES]
+EMULATED = [*SUITES, *simplex.SUITES, *broadcast.SUITES]
+"""The suites that can be measured again."""
+NAMES = [*EMULATED, *blocks.SUITES]
 CLOSE = 0.15
 
 
 class Measurement(NamedTuple):
-    """The median of a case, and how well the emulator kept time in its run."""
+    """The median of a case, and how well the emulator kept time in its run.
+
+    In the suites of `blocks`, the time is the figure that `state` names, and `samples` counts runs.
+    """
 
     suite: str
     transport: str
@@ -23,22 +28,22 @@ class Measurement(NamedTuple):
     size_bytes: int
     state: str
     samples: int
-    median_ms: float
+    time_ms: float
     late_p99_ms: float
     valid: int
     """1 if `quorbit emulate` called the run valid."""
 
 
 class Row(NamedTuple):
-    """A measurement and the model's median for it."""
+    """A measurement and the model's time for it."""
 
     measured: Measurement
     model_ms: float
 
     @property
     def error(self):
-        """The model's error, as a share of the measured median."""
-        return self.model_ms / self.measured.median_ms - 1
+        """The model's error, as a share of the measured time."""
+        return self.model_ms / self.measured.time_ms - 1
 
     @property
     def group(self):
@@ -46,6 +51,8 @@ class Row(NamedTuple):
         suite, keys = SUITES.get(self.measured.suite), TRANSPORTS[self.measured.transport]
         if self.measured.suite in broadcast.SUITES:
             return broadcast.SUITES[self.measured.suite].group
+        if self.measured.suite in blocks.SUITES:
+            return blocks.SUITES[self.measured.suite].group(self.measured.state)
         if suite is None:
             return "Simplex"
         if keys["kind"] == "quic":
@@ -57,7 +64,7 @@ class Row(NamedTuple):
     @property
     def within_backoff_step(self):
         """True if the waits differ by one retransmission at most. The next one after a wait w is at 2w + timeout."""
-        shorter_ms, longer_ms = sorted((self.model_ms, self.measured.median_ms))
+        shorter_ms, longer_ms = sorted((self.model_ms, self.measured.time_ms))
         return longer_ms <= 2 * shorter_ms + self.measured.round_trip_ms + TransportRules().timeout_margin_ns / 1e6
 
 
@@ -79,7 +86,12 @@ TARGETS = [
     ("Simplex", "every case within 10 %", lambda rows: all(abs(row.error) <= 0.1 for row in rows)),
     *(
         (group, "median error at most 15 %", lambda rows: median_error(rows) <= CLOSE)
-        for group in dict.fromkeys(suite.group for suite in broadcast.SUITES.values())
+        for group in dict.fromkeys(
+            [
+                *(suite.group for suite in broadcast.SUITES.values()),
+                *(suite.group(figure) for suite in blocks.SUITES.values() for figure in blocks.FIGURES),
+            ]
+        )
     ),
 ]
 
@@ -91,6 +103,15 @@ def read(file):
     return [Measurement(**{key: kinds[key](text) for key, text in row.items()}) for row in csv.DictReader(lines)]
 
 
+def stored():
+    """Return all stored measurements."""
+    return read(STORED) + [
+        Measurement(name, *blocks.case_of(suite, figure), len(suite.starts_s), time_ms, blocks.LATE_P99_MS, valid=1)
+        for name, suite in blocks.SUITES.items()
+        for figure, time_ms in blocks.LINUX_MS[name].items()
+    ]
+
+
 def write(file, measurements, comment):
     """Write measurements to a CSV file, below a comment."""
     with file.open("w", encoding="utf-8", newline="") as out:
@@ -99,17 +120,21 @@ def write(file, measurements, comment):
 
 
 def modelled(name, seeds):
-    """Return the model's times for each case of a suite."""
+    """Return the model's time for each case of a suite."""
+    if name in blocks.SUITES:
+        return blocks.modelled(blocks.SUITES[name])
     if name in broadcast.SUITES:
-        return broadcast.modelled(broadcast.SUITES[name])
-    return replay.modelled(SUITES[name], seeds) if name in SUITES else simplex.modelled(simplex.SUITES[name])
+        samples_ms = broadcast.modelled(broadcast.SUITES[name])
+    else:
+        samples_ms = replay.modelled(SUITES[name], seeds) if name in SUITES else simplex.modelled(simplex.SUITES[name])
+    return {case: median(each) for case, each in samples_ms.items()}
 
 
 def compare(measurements, seeds=10):
     """Run the model on the suites of these measurements, and return a row for each measurement."""
-    samples_ms = {name: modelled(name, seeds) for name in {each.suite for each in measurements}}
+    times_ms = {name: modelled(name, seeds) for name in {each.suite for each in measurements}}
     return [
-        Row(each, median(samples_ms[each.suite][each.transport, each.round_trip_ms, each.size_bytes, each.state]))
+        Row(each, times_ms[each.suite][each.transport, each.round_trip_ms, each.size_bytes, each.state])
         for each in measurements
     ]
 
