@@ -4,11 +4,11 @@ from collections import Counter
 
 import pytest
 
-from benchmarks.transport import comparison, measure
+from benchmarks.transport import blocks, comparison, measure
 from benchmarks.transport.__main__ import main, medians
 from benchmarks.transport.cases import SUITES
 from benchmarks.transport.comparison import Measurement, Row
-from quorbit.scenario import load_scenario
+from quorbit.scenario import load_scenario, make_scenario
 
 STORED = comparison.stored()
 
@@ -53,7 +53,7 @@ def test_bbr_under_loss_and_quic_are_as_close_as_cubic_must_be(group, suites):
     assert comparison.median_error([row for row in rows_of(*suites) if row.group == group]) <= 0.2
 
 
-@pytest.mark.parametrize("suite", ["sizes", "loss-1", "outages", "simplex-cubic"])
+@pytest.mark.parametrize("suite", ["sizes", "loss-1", "outages", "simplex-cubic", "lead-2", "bbr-pool"])
 def test_a_wrong_model_misses_each_target(suite):
     rows = [Row(each, 5 * each.time_ms) for each in STORED if each.suite == suite]
     assert Counter(met for _, _, met in comparison.verdicts(rows)).keys() == {False}
@@ -72,6 +72,33 @@ def test_the_pairs_behind_an_uplink(suite, close):
     rows = rows_of(suite, f"{suite}-tuned")
     assert len(rows) == 112
     assert sum(abs(row.error) <= comparison.CLOSE for row in rows) >= close
+
+
+@pytest.mark.validate
+@pytest.mark.ci_cases("lead-0.1", "bbr-1mb", "bbr-poor-50")
+@pytest.mark.parametrize(
+    "suite",
+    ["lead-0.1", "bbr-1mb", "bbr-poor-50", "pbft-0.1", "bbr-poor-pbft", "unequal-push", "modem-unequal", "dish-poor"],
+)
+def test_blocks_under_loss_and_behind_dishes_take_as_long_as_over_linux(suite):
+    """The 99th percentile rests on a few blocks, so it has a wider limit. A collapse of BBR after a gap doubles it."""
+    errors = {row.measured.state: abs(row.error) for row in rows_of(suite)}
+    assert errors.pop("p99") < 0.5
+    assert errors.keys() == {"p50", "p90", "mean"}
+    assert max(errors.values()) <= comparison.CLOSE
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("suite", blocks.SUITES)
+def test_the_stored_setup_of_blocks_is_a_valid_scenario(suite, tmp_path):
+    scenario = make_scenario(blocks.tables_of(blocks.SUITES[suite], tmp_path))
+    assert len(scenario.committee[0].select) == blocks.SUITES[suite].hosts
+
+
+def test_blocks_can_only_be_compared_with_what_is_stored(capsys):
+    with pytest.raises(SystemExit, match="2"):
+        main(["bbr-1mb"])
+    assert "add --stored" in capsys.readouterr().err
 
 
 def test_every_suite_has_stored_measurements():
