@@ -331,7 +331,7 @@ def packet_loss(scenario: Scenario) -> Assumption:
     if network.loss:
         text = f"{label_of('network.loss').value(network.loss)} of all {'messages' if ideal else 'packets'} are lost."
         return Assumption(text, "network.loss", [Alternative("no loss", ["network.loss=0"], "Quorbit's default.")])
-    source = "The lower of the two rates at which the transport model was compared with Linux."
+    source = "The lowest rate at which the transport model was compared with Linux."
     lossy = _with_retransmission(
         scenario, Alternative("0.1 % packet loss", ["network.loss=0.001"], source, _UNDER_LOSS)
     )
