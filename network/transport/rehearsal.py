@@ -1,4 +1,4 @@
-"""Simulates the messages that a warm connection has carried before the run, from which it gets its state.
+"""Decides on the messages that a warm connection has carried before the run, from which it gets its state.
 
 A warm connection has carried about `EARLIER_MESSAGES` of the traffic that it now carries. Its age matters under rare
 loss: slow start leaves twice the window that is needed, so the first two losses cost almost nothing.
@@ -7,15 +7,13 @@ loss: slow start leaves twice the window that is needed, so the first two losses
 from __future__ import annotations
 
 import math
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final, NamedTuple
 
-from quorbit.network.transport.congestion import LONG_AGO_NS, peak_window
+from quorbit.network.transport.congestion import LONG_AGO_NS, Reno, peak_window
 from quorbit.network.transport.rules import TransportRules
 
-if TYPE_CHECKING:
-    from quorbit.network.transport.connection import Connection, Path
-
+REHEARSAL_NS: Final = LONG_AGO_NS / 1e3
+"""The time at which the earlier messages begin."""
 EARLIER_MESSAGES: Final = 1000
 """The age of a warm connection, in messages. It decides how many rare losses the connection has met."""
 FEWEST_REHEARSALS, MOST_REHEARSALS = 3, 60
@@ -24,9 +22,15 @@ BUSY_LOSSES: Final = 10
 """The losses that one message meets if it stands for a busy connection. Its start then hardly matters."""
 
 
-def earlier_loss(rules: TransportRules, size_bytes: int, path: Path) -> float:
-    """Return the loss that has shaped a warm connection; 0 if its earlier messages would meet less than one."""
-    loss = min(path.loss, path.earlier_loss)
+class Rehearsal(NamedTuple):
+    """The number of earlier messages to simulate, and the loss that they meet."""
+
+    messages: int
+    loss: float
+
+
+def earlier_loss(rules: TransportRules, size_bytes: int, loss: float) -> float:
+    """Return `loss` if it has shaped a warm connection, or 0 if its earlier messages would meet less than one."""
     return loss if loss * EARLIER_MESSAGES * size_bytes >= rules.segment_bytes else 0.0
 
 
@@ -40,31 +44,23 @@ def busy_bytes(rules: TransportRules, loss: float) -> int:
     return int(min(BUSY_LOSSES * rules.segment_bytes / loss, rules.buffer_bytes))
 
 
-def rehearse(earlier: Connection, size_bytes: int, path: Path, *, pauses: bool) -> bool:
-    """Let the new connection `earlier` settle under messages of this size, long ago. Return False if it gives up.
+def plan_rehearsal(control: Reno, size_bytes: int, loss: float, round_trip_ns: float, *, pauses: bool) -> Rehearsal:
+    """Prepare the `control` of a new connection, and return what settles it under messages of this size.
 
-    With `pauses`, its window has shrunk to the initial one before each message.
+    With `pauses`, its window shrinks to the initial one before each message.
     """
-    rules, at_ns = earlier.rules, LONG_AGO_NS / 1e3
-    control, count = earlier.control, FEWEST_REHEARSALS
-    if path.loss:
-        segments = size_bytes / rules.segment_bytes
-        if control.measures_rate:
-            # BBR counts losses, and not the messages between them. So rare ones can be moved closer together.
-            losses = min(25, path.loss * EARLIER_MESSAGES * segments)
-            path = replace(path, loss=max(path.loss, losses / (MOST_REHEARSALS * segments)))
-        else:
-            # A loss at the peak of the sawtooth saves most losses. Small messages do not open the window that far.
-            losses = 3
-            peak = control.usual_peak(path.loss, path.round_trip_ns, segments if pauses else math.inf)
-            control.window = min(peak, 2 * segments)
-            control.on_loss(at_ns, at_ns)
-        count = min(max(math.ceil(losses * rules.segment_bytes / (path.loss * size_bytes)), count), MOST_REHEARSALS)
-    for _ in range(count):
-        at_ns = earlier.send(at_ns, size_bytes, path) + path.round_trip_ns
-        if at_ns == math.inf:
-            return False
-        if pauses:
-            earlier.idle_timeouts = math.inf
-    earlier.acknowledge_all()
-    return True
+    if not loss:
+        return Rehearsal(FEWEST_REHEARSALS, loss)
+    segment_bytes = control.rules.segment_bytes
+    segments = size_bytes / segment_bytes
+    if control.measures_rate:
+        # BBR counts losses, and not the messages between them. So rare ones can be moved closer together.
+        losses = min(25, loss * EARLIER_MESSAGES * segments)
+        loss = max(loss, losses / (MOST_REHEARSALS * segments))
+    else:
+        # A loss at the peak of the sawtooth saves most losses. Small messages do not open the window that far.
+        losses = 3
+        control.window = min(control.usual_peak(loss, round_trip_ns, segments if pauses else math.inf), 2 * segments)
+        control.on_loss(REHEARSAL_NS, REHEARSAL_NS)
+    messages = math.ceil(losses * segment_bytes / (loss * size_bytes))
+    return Rehearsal(min(max(messages, FEWEST_REHEARSALS), MOST_REHEARSALS), loss)

@@ -124,7 +124,8 @@ def test_after_a_block_that_met_a_gap_bbr_sends_the_next_ones_as_usual(kind):
 @pytest.mark.parametrize("kind", ["tcp", "quic"])
 @pytest.mark.parametrize("gap_ms", [200, 900], ids=["probe", "timeout"])
 def test_bbr_does_not_take_a_vote_that_met_a_gap_for_the_bandwidth(kind, gap_ms):
-    connection, path_at = past_startup(90_000, kind), with_gaps(gap_ms * MS)
+    """The blocks fit into a round trip, so BBR ignores their samples, and its best one grows old."""
+    connection, path_at = past_startup(300_000, kind), with_gaps(gap_ms * MS)
     votes_ns, blocks_ns = [], []
     for at_ns in range(100_000_000, 120 * 10**9, 3 * 10**9):
         votes_ns.append(connection.send(at_ns, 200, path_at(at_ns)) - at_ns)
