@@ -166,6 +166,7 @@ class CommitteeIntake(Intake):
         else:
             for batch in self._lacking(replica, parcel.batches):
                 self._lanes.known(replica, batch.lane).add(0, batch.end)
+                self._hosts[replica].wake(now_ns)
         return now_ns
 
     def _pull_missing(self, offer: Offer, now_ns: int) -> None:

@@ -9,7 +9,9 @@ import msgspec
 import numpy as np
 import pytest
 
+from quorbit.consensus.effects import AWAIT_TRANSACTIONS
 from quorbit.consensus.protocols.hotstuff import HotStuff
+from quorbit.network.arrays import NEVER_NS
 from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delay_map import MatrixDelays
@@ -106,6 +108,7 @@ class Theatre:
         cpu: Cpu | None = None,
         down: dict[int, list[tuple[int, int | None]]] | None = None,
         tape: Tape | None = None,
+        arrivals_ns: Sequence[int] = (),
     ) -> None:
         self.clock, self.tape = VirtualClock(), tape or Tape()
         self.notary = Notary(Modelled(3, b"seed"), b"d")
@@ -123,6 +126,7 @@ class Theatre:
                 cpu=cpu or Cpu(),
                 contract=Contract("puppet", HotStuff, 3),
                 windows_down=(down or {}).get(i, ()),
+                next_arrival_ns=lambda now_ns: next((each for each in arrivals_ns if each > now_ns), NEVER_NS),
             )
             for i in range(3)
         ]
@@ -430,3 +434,29 @@ def test_a_crash_while_signing_does_not_split_a_commit_from_its_record(before):
     stage = Theatre(script, cpu=Cpu(sign_ns=30), down={0: [(20, None)]}).run()
     assert stage.stores[0].recover()["final"] == two
     assert stage.tape.events == [("committed", 0, 0), ("committed", 19, 0), ("stopped", 20, 0)]
+
+
+# Waiting for transactions
+
+AWAIT = SetTimer(AWAIT_TRANSACTIONS, 1000)
+
+
+def test_a_transaction_fires_all_timers_that_await_one_and_no_others() -> None:
+    inner, cancelled = AWAIT._with_prefix("group/"), AWAIT._with_prefix("other/")
+    theatre = Theatre(at_start(AWAIT, inner, cancelled, CancelTimer(cancelled.timer), SetTimer("view", 700))).run(200)
+    theatre.hosts[0].wake(300)
+    assert theatre.run().told(0, "fire") == [(300, AWAIT.timer), (300, inner.timer), (700, "view")]
+
+
+@pytest.mark.parametrize(("arrival_ns", "fired_ns"), [(0, 1050), (20, 50), (300, 300), (2000, 1050)])
+def test_a_wait_ends_with_the_first_arrival_that_its_handler_has_not_seen(arrival_ns: int, fired_ns: int) -> None:
+    """The handler runs at 0, and its timer is set after 50 ns of signing."""
+    theatre = Theatre(at_start(Broadcast(VOTE), AWAIT), cpu=Cpu(sign_ns=50), arrivals_ns=[arrival_ns])
+    assert theatre.run().told(0, "fire") == [(fired_ns, AWAIT.timer)]
+
+
+def test_a_transaction_that_is_dated_ahead_ends_a_wait_that_begins_before_that_date() -> None:
+    """A served transaction has the wall clock's time, while the node may still have earlier events to handle."""
+    theatre = Theatre(lambda event: [AWAIT] if event[0] == "receive" else (), at_start(Send(ReplicaId(0), VOTE)))
+    theatre.run(50).hosts[0].wake(300)
+    assert theatre.run().told(0, "fire") == [(300, AWAIT.timer)]

@@ -157,7 +157,7 @@ def test_every_protocol_orders_what_clients_send(protocol: str) -> None:
 
 @pytest.mark.parametrize("protocol", ["pbft", "hotstuff", "simplex", "tendermint"])
 def test_an_idle_leader_sees_what_arrives(tmp_path: Path, protocol: str) -> None:
-    """Without empty blocks it looks every sixteenth of Δ, so a block comes soon after the transaction, not before."""
+    """Without empty blocks, a block comes as soon as the leader has the transaction, and not before."""
     client = {"at": "lab/1", "trace": trace(tmp_path, 1.0)}
     consensus = {"delta_ms": 160.0, "parameters": {"propose_empty": False}}
     result, diary = run([client], protocol=protocol, consensus=consensus, workload={"share_interval_ms": 1})
