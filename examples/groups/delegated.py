@@ -123,27 +123,37 @@ class Delegated(ChainReplica):
 
     def convene(
         self,
-        term: int,
+        anchor: Block,
         members: Sequence[int],
         protocol: type[Replica],
         parameters: Any,
         payloads: Payloads,
         sends_transactions: bool = True,
     ) -> None:
-        """Let `members` decide from the next block on. Their `protocol` must decide one block at a time."""
+        """Let `members` run `protocol` as the council that extends the run's chain above the final block `anchor`."""
 
         def next_carrier(now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
-            # The group may propose in the event in which it settles `parent`, before this replica has committed that.
-            below = carried(parent)
-            if below is None or not self.is_next(below):
-                below = self.tree.final
+            below = carried(parent) or anchor
             height, payload = below.height + 1, payloads(now_ns, max_bytes, below)
             block = Block(below.id, height, height, self.me, payload)
             return carrier(block, payload.size_bytes if sends_transactions else 0)
 
+        def carries_next(block: Block, parent: Block) -> bool:
+            inner, below = carried(block), carried(parent) or anchor
+            height = below.height + 1
+            if inner is None or (inner.parent, inner.height, inner.view) != (below.id, height, height):
+                return False
+            return inner.proposer == members[block.proposer] and self.has_valid_payload(inner, below)
+
+        class Council(protocol):
+            """Votes only for blocks that carry the next valid block, so that all that it settles can be committed."""
+
+            def has_valid_payload(self, block: Block, parent: Block) -> bool:
+                return 0 <= block.proposer < len(members) and carries_next(block, parent)
+
         self.groups = {name: group for name, group in self.groups.items() if not name.startswith(COUNCIL)}
         self.council = members
-        self.join(COUNCIL + b"%d" % term, members, protocol, parameters, next_carrier)
+        self.join(COUNCIL + b"%d" % anchor.height, members, Council, parameters, next_carrier)
 
     def on_settled(self, name: bytes, block: Block) -> None:
         """Handle a `block` that the group `name` has settled, unless that is a council."""
@@ -186,20 +196,16 @@ class Delegated(ChainReplica):
                 return
             self.emit(effect)
             if isinstance(effect, Settled) and name.startswith(COUNCIL):
-                self.on_council_block(effect)
+                self.on_council_block(effect.block)
             elif isinstance(effect, Settled):
                 self.on_settled(name, effect.block)
 
-    def on_council_block(self, settled: Settled) -> None:
-        """Commit the carried block. The council has voted on it unseen, so an invalid one is skipped here."""
-        block = carried(settled.block)
-        if block and block.proposer == settled.members[settled.block.proposer] and self.is_next(block):
+    def on_council_block(self, settled: Block) -> None:
+        """Commit the carried block, unless announcements have brought it first."""
+        block = carried(settled)
+        if block and block.parent == self.tree.final.id:
             self.finalize(block)
             self.finalize_announced()
-
-    def is_next(self, block: Block) -> bool:
-        final = self.tree.final
-        return (block.parent, block.height) == (final.id, final.height + 1) and self.has_valid_payload(block, final)
 
     def finalize(self, block: Block) -> None:
         self.hold(block)
@@ -226,7 +232,7 @@ class Delegated(ChainReplica):
             blocks = [announced[member] for member in self.council if member in announced]
             witnesses = Counter(block.id for block in blocks)
             proven = [block for block in blocks if witnesses[block.id] > (len(self.council) - 1) // 3]
-            if not proven or not self.is_next(proven[0]):
+            if not proven or proven[0].parent != self.tree.final.id:
                 return
             self.finalize(proven[0])
 

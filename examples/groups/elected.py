@@ -37,7 +37,10 @@ class Elected(Delegated):
             self.begin(terms)
 
     def elect(self, term: int) -> list[int]:
-        """Return the replicas with the best reputations. A common coin breaks ties."""
+        """Return the replicas with the best reputations. A common coin breaks ties.
+
+        All replicas must elect alike, also after a restart. So use `term`, the chain and the forecast, not `now_ns`.
+        """
 
         def rank(replica: int) -> tuple[int, int]:
             return -self.reputations[replica], self.committee.coin(f"term {term}", replica)
@@ -57,4 +60,5 @@ class Elected(Delegated):
         own = self.parameters
         pace = Tendermint.Parameters(block_interval_ms=own.block_interval_ms, propose_empty=own.propose_empty)
         self.emit(Measured("distrusted", sum(reputation < 0 for reputation in self.reputations)))
-        self.convene(term, self.elect(term), Tendermint, pace, self.seat.payloads)
+        anchor = self.tree.ancestor(self.tree.final, term * self.seats)
+        self.convene(anchor, self.elect(term), Tendermint, pace, self.seat.payloads)

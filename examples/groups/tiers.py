@@ -20,6 +20,8 @@ class Report(Message, frozen=True, array_like=True, tag=True):
 class Tiers(Delegated):
     facts = ProtocolFacts(name="tiers")
     messages = (*Delegated.messages, Report)
+    inner = Pbft
+    """The protocol of the shards and of their heads."""
 
     class Parameters(BftParameters, frozen=True):
         shards: Annotated[int, Meta(ge=1)] = 4
@@ -27,15 +29,21 @@ class Tiers(Delegated):
 
     def on_start(self, recovered: Recovered) -> None:
         super().on_start(recovered)
-        n, own = self.committee.n, self.parameters
-        count = max(1, min(own.shards, n // 2))  # a shard of one would make blocks without end
-        shards = [[replica for replica in range(n) if replica * count // n == shard] for shard in range(count)]
+        shards, inner, own = self.divide(), self.inner, self.parameters
         heads = [members[0] for members in shards]
         self.ends = dict.fromkeys(heads, 0)
         """Each head's latest report."""
-        pace = Pbft.Parameters(block_interval_ms=own.block_interval_ms, propose_empty=own.propose_empty)
-        self.join(b"shard", shards[self.me * count // n], Pbft, pace, self.share)
-        self.convene(0, heads, Pbft, Pbft.Parameters(propose_empty=False), self.reported, sends_transactions=False)
+        mine = next(members for members in shards if self.me in members)
+        pace = inner.Parameters(block_interval_ms=own.block_interval_ms, propose_empty=own.propose_empty)
+        self.join(b"shard", mine, inner, pace, self.share)
+        on_demand = inner.Parameters(propose_empty=False)
+        self.convene(GENESIS, heads, inner, on_demand, self.reported, sends_transactions=False)
+
+    def divide(self) -> list[list[int]]:
+        """Return the replicas of each shard, with its head first."""
+        n = self.committee.n
+        count = max(1, min(self.parameters.shards, n // 2))  # a shard of one would make blocks without end
+        return [[replica for replica in range(n) if replica * count // n == shard] for shard in range(count)]
 
     def share(self, now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
         """Return a shard's next payload. It names the transactions of all shards, and has the bytes of its own."""

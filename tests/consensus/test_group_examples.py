@@ -189,6 +189,18 @@ def test_every_honest_replica_goes_on_to_commit_the_transactions(consensus, trou
 
 
 @pytest.mark.validate
+@BOTH
+@pytest.mark.parametrize("lie", ["SkipsAHeight", "TakesFutureTransactions"])
+def test_a_council_does_not_vote_for_an_invalid_carried_block(consensus, lie):
+    fault = byzantine(f"tests.consensus.carried_lies:{lie}", 0)
+    result = simulate(scenario_of(consensus, n=8 if consensus is TIERS else SEATS, fault=[fault]))
+    assert result.ok
+    assert result.faults[0].effect.count > 0
+    assert result.network.rejected["invalid_transactions"] > 0
+    assert result.workload.final > 0.8 * result.workload.submitted
+
+
+@pytest.mark.validate
 def test_a_silent_head_holds_up_all_transactions_but_forks_nothing():
     result = simulate(scenario_of(TIERS, fault=[byzantine("silent", 4)]))
     assert result.ok
