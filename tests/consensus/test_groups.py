@@ -265,3 +265,20 @@ def test_observers_see_each_members_own_copy_leave_and_arrive() -> None:
     simulate(make_scenario(tables), protocol=few(Pbft), observers=[copies])
     assert {replica for replica, _ in copies.arrivals} == set(MEMBERS)
     assert all(envelope.to == replica and envelope in copies.sent_copies for replica, envelope in copies.arrivals)
+
+
+@pytest.mark.validate
+def test_a_groups_copies_share_an_uplink_as_those_of_any_broadcast() -> None:
+    def first_final_ms(protocol: type[Replica], count: int) -> float:
+        tables = {
+            "duration_s": 0.6,
+            "committee": [{"on": "laboratory", "count": count, "uplink_mbps": 20}],
+            "network": {"model": "fixed", "delay_ms": 20, "transport": {"kind": "tcp", "warm": True}},
+            "workload": {"block_bytes": 100_000},
+            "expect": {"progress": False},
+        }
+        watching = Finals()
+        simulate(make_scenario(tables), protocol=protocol, observers=[watching])
+        return watching.seen[0][0] / 1e6
+
+    assert first_final_ms(few(Pbft), EVERYBODY) == pytest.approx(first_final_ms(Pbft, len(MEMBERS)), rel=0.01)
