@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 import sys
 from pathlib import Path
 
 from quorbit.consensus.byzantine import Byzantine
+from quorbit.node.contract import describe_definition
 from quorbit.node.protocol_registry import check_one_version, import_class
 from quorbit.node.protocol_source import Source, loaded_source
 
@@ -22,8 +24,21 @@ def load_attack(name: str, folder: Path | None) -> type[Byzantine]:
     found = import_class(subject, name, folder)
     if not (isinstance(found, type) and issubclass(found, Byzantine)):
         raise LookupError(f"{subject} is not a subclass of quorbit.adversary.Byzantine")
+    _check_arguments(subject, found)
     check_one_version(subject, name, folder)
     return found
+
+
+def _check_arguments(subject: str, attack: type[Byzantine]) -> None:
+    """Refuse a method with other arguments than the base's. The error of calling it would not name the user's file."""
+    for name in ("__init__", "edit_message", "receive"):
+        own, arguments = getattr(attack, name), list(inspect.signature(getattr(Byzantine, name)).parameters)
+        try:
+            inspect.signature(own).bind(*arguments)
+        except TypeError:
+            raise LookupError(
+                f"{subject} must define {name}({', '.join(arguments)}){describe_definition(own)}"
+            ) from None
 
 
 def attack_needs_import(name: str) -> bool:

@@ -105,7 +105,7 @@ def import_class(subject: str, path: str, folder: Path | None) -> object:
             return getattr(import_protocol(module_name, folder), class_name)
     except PROTOCOL_EXCEPTIONS as error:  # a module from outside may raise anything while it is imported
         nowhere = isinstance(error, ModuleNotFoundError) and f"{module_name}.".startswith(f"{error.name}.")
-        hint = _describe_search(module_name, class_name) if nowhere else ""
+        hint = _describe_search(module_name, class_name, folder) if nowhere else ""
         raise LookupError(f"{subject} cannot be loaded: {_describe_error(error)}{hint}") from error
 
 
@@ -190,11 +190,11 @@ def _load(name: str, path: str, folder: Path | None) -> type[Replica]:
     return found
 
 
-def _describe_search(module: str, class_name: str) -> str:
+def _describe_search(module: str, class_name: str, folder: Path | None) -> str:
     """Build the end of a "module not found" error: the folders searched, and a hint if the module is in a subfolder."""
     python = tuple(get_paths().values())
     folders = dict.fromkeys(os.path.abspath(each) for each in (*sys.path, ".") if os.path.isdir(each or "."))
-    places = [*(each for each in folders if not each.startswith(python)), "the scenario's folder"]
+    places = [*(each for each in folders if not each.startswith(python)), str(folder or "the scenario's folder")]
     found = sorted(file for file in Path().glob(f"*/{module.replace('.', '/')}.py") if file.parts[0].isidentifier())
     hint = f"; {found[0]} is '{found[0].parts[0]}.{module}:{class_name}'" if found else ""
     return f", neither among installed packages nor in {' or '.join(places)}{hint}"

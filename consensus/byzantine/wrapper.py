@@ -108,8 +108,8 @@ class Byzantine:
         self._part = part
         self._adversary = part.adversary
         self._timer = f"byzantine/{part.adversary.number}/"
-        self._waiting: dict[str, list[Effect]] = {}
-        self._timers_set = 0
+        self.__waiting: dict[str, list[Effect]] = {}
+        self.__timers_set = 0
 
     @property
     def active(self) -> bool:
@@ -120,7 +120,7 @@ class Byzantine:
     def victims(self) -> frozenset[int]:
         """The replicas that this adversary targets: by default, half of the others."""
         chosen = self._adversary.victims
-        others = [i for i in range(self.n) if i != self.me]
+        others = [i for i in range(self.seat.committee.n) if i != self.me]
         return frozenset(others[::2] if chosen is None else chosen)
 
     @property
@@ -149,8 +149,8 @@ class Byzantine:
 
     def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
         self.now_ns = now_ns
-        if timer in self._waiting:
-            return self._waiting.pop(timer)
+        if timer in self.__waiting:
+            return self.__waiting.pop(timer)
         return self.edit(self.inner.fire(timer, now_ns))
 
     # Hooks and helpers for behaviours
@@ -176,7 +176,7 @@ class Byzantine:
         """Return the intended recipients of a `Send` or `Broadcast`, which may include this replica."""
         if isinstance(outgoing, Send):
             return [outgoing.to]
-        return [ReplicaId(i) for i in range(self.n)] if outgoing.to is None else [*outgoing.to]
+        return [ReplicaId(i) for i in range(self.seat.committee.n)] if outgoing.to is None else [*outgoing.to]
 
     def send_only_to(self, outgoing: Send | Broadcast, chosen: Callable[[ReplicaId], bool]) -> Iterator[Effect]:
         """Send `outgoing` only to the recipients that `chosen` accepts, and always to this replica."""
@@ -200,9 +200,9 @@ class Byzantine:
 
     def later(self, delay_ns: int, effects: Iterable[Effect]) -> SetTimer:
         """Return a `SetTimer` whose expiry releases `effects` after `delay_ns`, without editing them again."""
-        self._timers_set += 1
-        timer = f"{self._timer}{self._timers_set}"
-        self._waiting[timer] = list(effects)
+        self.__timers_set += 1
+        timer = f"{self._timer}{self.__timers_set}"
+        self.__waiting[timer] = list(effects)
         return SetTimer(timer, delay_ns)
 
 

@@ -41,7 +41,8 @@ _ATTACKS: Final = """\
 
 These names are imported from `quorbit.adversary`, and [keep working](../compatibility.md) in later releases.
 [Adversaries](../adversaries.md#an-attack-of-your-own) shows them in use. Times are integer nanoseconds. Members of
-`Byzantine` that this page does not list may change."""
+`Byzantine` that this page does not list may change. Do not reuse their names, such as `inner`, `start`, `fire`, `edit`
+and `recipients`."""
 _ATTACK_MEMBERS: Final = (
     *("edit_message", "receive", "active", "me", "now_ns", "seat", "victims", "delay_ns", "view_timeout_ns"),
     *("send_instead", "send_only_to", "later", "count_deviation"),

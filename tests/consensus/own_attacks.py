@@ -1,5 +1,7 @@
 """Attacks as a user writes them. The first ones repeat built-in behaviours, and the others have a mistake each."""
 
+from msgspec.structs import replace
+
 from quorbit.adversary import Byzantine, proposed_block, rewritten
 from quorbit.protocol import GENESIS, Broadcast, Committed, Persist, Proposed, Send, SetTimer, Vote, Within
 
@@ -96,3 +98,41 @@ class Garbles(Byzantine):
 class WaitsAFloat(Byzantine):
     def edit_message(self, outgoing):  # WaitsAFloat
         return [SetTimer("mine", 0.5)]
+
+
+class ListsOneReceiver(Byzantine):
+    def edit_message(self, outgoing):  # ListsOneReceiver
+        return [Broadcast(outgoing.message, 2)]
+
+
+class NamesNoProposer(Byzantine):
+    changes = (("proposer", 99),)
+
+    def edit_message(self, outgoing):  # NamesNoProposer
+        if (block := proposed_block(outgoing.message)) is None:
+            return [outgoing]
+        return self.send_instead(outgoing, rewritten(outgoing.message, block=replace(block, **dict(self.changes))))
+
+
+class NamesNoProposerInBase(NamesNoProposer):
+    changes = (("height", 2**63),)
+
+
+class OmitsTime(Byzantine):
+    def receive(self, sender, message):
+        return []
+
+
+class UsesCommonNames(Byzantine):
+    def __init__(self, part):
+        super().__init__(part)
+        self.n, self._waiting = 0, []
+
+    def _attack(self, outgoing):
+        return [self.later(self.delay_ns, self.send_only_to(outgoing, lambda to: True))]
+
+    def _handle(self, outgoing):
+        return self._attack(outgoing)
+
+    def edit_message(self, outgoing):
+        return self._handle(outgoing)

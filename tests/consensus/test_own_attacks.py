@@ -84,6 +84,14 @@ def test_changes_are_counted_and_only_those(place):
     assert ["own_attacks:Idle" in each for each in result.warnings if "changed nothing" in each] == [True]
 
 
+@pytest.mark.validate
+def test_an_attacks_own_names_hide_none_of_ours():
+    own, built_in = (
+        simulate(scenario_with(attack(name, delay_ms=7))) for name in ("own_attacks:UsesCommonNames", "slow")
+    )
+    assert own.consensus.committed_blocks == built_in.consensus.committed_blocks > 0
+
+
 ONLY = "but an attack may return only messages and timers"
 MISTAKES = {
     "Raises": "raised IndexError",
@@ -98,6 +106,9 @@ MISTAKES = {
     "Proposes": rf"returned Proposed\(.*, {ONLY}",
     "Persists": rf"returned Persist\(.*, {ONLY}",
     "SendsToNobody": "but replicas are the integers 0 to 3",
+    "ListsOneReceiver": "whose receivers must be a tuple",
+    "NamesNoProposer": "whose block names the proposer 99",
+    "NamesNoProposerInBase": "whose height is 9223372036854775808",
     "Garbles": "its view must be int, not str",
     "WaitsAFloat": "its delay_ns must be int, not float",
 }
@@ -128,6 +139,7 @@ def test_a_mistake_is_one_line_with_the_users_file_and_line(name, place):
         ({"behaviour": "own_attacks:Nothing"}, "attack 'own_attacks:Nothing' cannot be loaded: .*has no attribute"),
         ({"behaviour": "no_attacks:Slow"}, "No module named 'no_attacks', neither among installed packages nor in"),
         ({"behaviour": "own_attacks:Vote"}, "is not a subclass of quorbit.adversary.Byzantine"),
+        ({"behaviour": "own_attacks:OmitsTime"}, r"define receive\(self, sender, message, now_ns\) .*attacks.py:\d+"),
         ({"behaviour": "own_attacks.Slow"}, 'must be one of "silent", .*"package.module:Class"'),
         ({"behaviour": "own_attacks:Slow", "habits": ["Vote"]}, "habits = .*: has no effect with"),
     ],
