@@ -67,7 +67,7 @@ def test_examples_import_what_they_use() -> None:
         blocks = re.findall(r"^```py(?:thon)?\b.*?\n(.*?)^```$", page.read_text("utf-8"), re.DOTALL | re.MULTILINE)
         if names := unknown_names("".join(code for code in blocks if " ".join(code.split()) not in starter)):
             unknown[page.name] = names
-    assert unknown == {"variants.md": {"seat", "recovered", "sender"}}, "only what a replica is given"
+    assert unknown == {}
 
 
 def test_the_smallest_scenario_runs(tmp_path: Path) -> None:

@@ -9,7 +9,6 @@ import sys
 import textwrap
 import tomllib
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,7 +17,7 @@ from quorbit import make_scenario, protocol, simulate
 from quorbit.commands.init import FILES
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.node.effect_validation import EffectValidator
-from quorbit.protocol import GENESIS, Broadcast, Effect, SetTimer, genesis_certificate
+from quorbit.protocol import GENESIS, Broadcast, SetTimer, genesis_certificate
 from tests.consensus.stage import seat, vote
 
 ROOT = Path(__file__).parent.parent
@@ -105,22 +104,16 @@ def test_a_message_of_ones_own_is_as_short_as_shown() -> None:
 
 
 def test_a_group_is_made_as_shown() -> None:
-    """Replica 7 starts, and hears a vote of replica 3."""
-    *_, shown = blocks("py", VARIANTS)
-    said: list[Effect] = []
-    names: dict[str, Any] = {
-        "seat": seat(7, HotStuff.Parameters(), 12),
-        "self": SimpleNamespace(emit=lambda *effects: said.extend(effects), now_ns=0),
-        "recovered": {},
-        "sender": 3,
-        "timer": "another",
-    }
-    making, *handing = re.split(r"(?=^self\.)", shown, flags=re.MULTILINE)
-    exec(compile(making, "shown", "exec", dont_inherit=True), names)
-    names["message"] = names["Said"](b"relays", vote("vote", 1, GENESIS))
-    exec(compile("".join(handing), "shown", "exec", dont_inherit=True), names)
-    assert {type(effect) for effect in said} >= {SetTimer}
-    assert EffectValidator((names["Said"],), 12).fault_in(Broadcast(names["message"], (3, 7, 11))) is None
+    """Replica 7 starts, and hears a vote of replica 4."""
+    (shown,) = blocks("py", "groups.md")
+    names: dict[str, Any] = {}
+    exec(compile(shown, "shown", "exec", dont_inherit=True), names)
+    replica = names["Shards"](seat(7, protocol.BftParameters(), 12))
+    message = names["Said"](b"shard 1", vote("prepare", 0, GENESIS))
+    assert {type(effect) for effect in replica.start({}, 0)} == {SetTimer}
+    assert not replica.receive(4, message, 0)
+    assert not replica.fire("another", 0)
+    assert EffectValidator((names["Said"],), 12).fault_in(Broadcast(message, (4, 5, 6, 7))) is None
 
 
 @pytest.mark.validate
