@@ -333,6 +333,13 @@ class World:
         return any(pairs_in(lasers, self.links_at(at_ns / SECOND_NS).isl).any() for at_ns in times_ns)
 
 
+def _check_before_building(scenario: Scenario, *, to_run: bool) -> None:
+    _check_network_file(scenario)
+    check_needs(scenario, to_run=to_run)
+    if to_run:
+        load_scenario_attacks(scenario)
+
+
 def build_world(
     scenario: Scenario,
     begin: Callable[[str], None] = lambda doing: None,
@@ -350,10 +357,7 @@ def build_world(
 
     Raises ScenarioError if the geometry reveals a mistake in the scenario, or if this machine lacks the resources.
     """
-    _check_network_file(scenario)
-    check_needs(scenario, to_run=to_run)
-    if to_run:
-        load_scenario_attacks(scenario)
+    _check_before_building(scenario, to_run=to_run)
     begin("placing satellites")
     constellation, topology = (None, None) if before is None else _reusable_parts(scenario, before)
     if constellation is None:
