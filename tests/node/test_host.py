@@ -460,3 +460,12 @@ def test_a_transaction_that_is_dated_ahead_ends_a_wait_that_begins_before_that_d
     theatre = Theatre(lambda event: [AWAIT] if event[0] == "receive" else (), at_start(Send(ReplicaId(0), VOTE)))
     theatre.run(50).hosts[0].wake(300)
     assert theatre.run().told(0, "fire") == [(300, AWAIT.timer)]
+
+
+@pytest.mark.parametrize(("sends", "fired_ns"), [(False, [100, 1100]), (True, [100, 200, 300, 1300])])
+def test_a_replica_that_does_nothing_with_a_transaction_polls_until_it_sends(sends: bool, fired_ns: list[int]) -> None:
+    def react(event):
+        return [*([Send(ReplicaId(1), VOTE)] if sends else []), AWAIT] if event[0] in ("start", "fire") else ()
+
+    theatre = Theatre(react, arrivals_ns=[100, 200, 300]).run(1500)
+    assert [at_ns for at_ns, _ in theatre.told(0, "fire")] == fired_ns
