@@ -9,8 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.consensus.pace import Pace, pace_keys, units_per_s
+from quorbit.network.arrays import SECOND_NS
 from quorbit.scenario.load import is_derived_parameter
-from quorbit.world.contact_waits import longest_wait_s, median_pass_s
+from quorbit.world.contact_waits import list_passes_ns, longest_wait_s, median_pass_s
 from quorbit.world.run_settings import protocol_parameters, scenario_pace
 
 if TYPE_CHECKING:
@@ -18,8 +19,11 @@ if TYPE_CHECKING:
 
 IDLE_DELTA_MS, IDLE_TIMEOUT_MS = 60_000, 240_000
 """An idle leader sends a heartbeat after half of the timeout, so these leave a few hundred blocks in half a day."""
-FINALITIES_PER_PASS: Final = 5
-"""A protocol that cannot wait for transactions gets an interval at which finality takes about this part of a pass."""
+FAULTY_DELTA_MS, FAULTY_TIMEOUT_MS = 4_000, 16_000
+"""With faults, a transaction may wait for a timeout, which must therefore be short beside a pass."""
+FEWEST_FINALITIES, MOST_FINALITIES = 5, 20
+"""A protocol that cannot wait for transactions gets an interval at which finality takes half of the shortest pass, so
+that no reply misses its pass. These limit the finalities per median pass, and so the cost of the run."""
 SHORT_RUN_S: Final = 10
 """Without clients, nothing waits for a pass, so a run need not last for hours."""
 
@@ -47,13 +51,18 @@ def _settings(setup: Setup, pace: Pace, key: str) -> list[str]:
     if not scenario.client:
         return [f"{interval}=0", f"duration_s={SHORT_RUN_S}"]
     if hasattr(protocol_parameters(scenario, setup.protocol), "propose_empty") and not setup.facts.paced_by_delta:
+        delta_ms, timeout_ms = IDLE_DELTA_MS, IDLE_TIMEOUT_MS
+        if scenario.active_faults:
+            delta_ms, timeout_ms = FAULTY_DELTA_MS, FAULTY_TIMEOUT_MS
         return [
             f"{interval}=0",
             "consensus.parameters.propose_empty=false",
-            f"consensus.delta_ms={IDLE_DELTA_MS}",
-            f"consensus.timeout_ms={IDLE_TIMEOUT_MS}",
+            f"consensus.delta_ms={delta_ms}",
+            f"consensus.timeout_ms={timeout_ms}",
         ]
+    finality_s = min(list_passes_ns(setup.world)) / SECOND_NS / 2
+    finality_s = min(max(finality_s, pace.interval_s / MOST_FINALITIES), pace.interval_s / FEWEST_FINALITIES)
     # One digit keeps the advice the same for the repetitions of a study, whose passes differ a little.
-    interval_s = float(f"{pace.interval_s / (FINALITIES_PER_PASS * pace.finality_blocks):.1g}")
+    interval_s = float(f"{finality_s / pace.finality_blocks:.1g}")
     # Replicas repeat messages at multiples of Δ. A slot of 2Δ still fits into the interval.
     return [f"{interval}={interval_s * units_per_s(key):.0f}", f"consensus.delta_ms={interval_s * 500:.0f}"]

@@ -125,12 +125,15 @@ def describe_disconnected_replicas(world: World) -> str:
     return f"no message gets {whom} {when}, however long it waits"
 
 
+def list_passes_ns(world: World) -> list[int]:
+    """List the times for which temporary links exist."""
+    plan = contacts_until(world, wait_horizon_ns(world))
+    return [each.end_ns - each.begin_ns for each in plan.contacts if 0 < each.begin_ns < each.end_ns < plan.until_ns]
+
+
 def median_pass_s(world: World) -> float:
     """Return the median time in seconds for which a temporary link exists, or 0 if all links are permanent."""
-    plan = contacts_until(world, wait_horizon_ns(world))
-    passes_ns = [
-        each.end_ns - each.begin_ns for each in plan.contacts if 0 < each.begin_ns < each.end_ns < plan.until_ns
-    ]
+    passes_ns = list_passes_ns(world)
     return median(passes_ns) / SECOND_NS if passes_ns else 0.0
 
 

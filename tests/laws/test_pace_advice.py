@@ -64,6 +64,37 @@ def test_with_the_advice_a_confirmation_takes_as_long_as_the_wait_for_a_pass(pro
     assert advised.consensus.committed_blocks < (1000 if can_wait else 20_000)
 
 
+@pytest.mark.parametrize(
+    ("protocol", "faults"), [("jolteon", [{"kind": "crash", "target": "replica/2"}]), ("streamlet", [])]
+)
+@pytest.mark.full
+def test_with_the_advice_a_reply_does_not_miss_a_short_pass(protocol, faults):
+    """One pass lasts 45 s. PBFT with its advice is the reference, which the test above holds to the contacts."""
+    tables = {
+        "duration_s": 21_600,
+        "shell": [TABLES["shell"][0] | {"altitude_km": 600, "inclination_deg": 97.8}],
+        "ground_stations": ["Tokyo", "London", "Sydney", "Chicago", "Stockholm"],
+        "network": TABLES["network"],
+        "compute": TABLES["compute"],
+        "client": [{"at": SATELLITE, "transactions_per_s": 0.002}],
+        "committee": [{"on": "ground", "select": "all"}],
+    }
+
+    def advised_ms(changes):
+        (settings,) = advice_of(simulate(make_scenario(tables | changes)))
+        return simulate(make_scenario(tables | changes, settings)).workload.confirmation_ms.mean
+
+    right_ms = advised_ms({"consensus": {"protocol": "pbft"}})
+    assert advised_ms({"consensus": {"protocol": protocol}, "fault": faults}) == pytest.approx(right_ms, rel=0.1)
+
+
+def test_with_faults_the_advised_timeout_is_short_beside_a_pass():
+    client = {"at": SATELLITE, "transactions_per_s": 0.01}
+    faulty = SHORT | {"workload": {}, "client": [client], "fault": [{"kind": "crash", "target": "replica/2"}]}
+    (settings,) = advice_of(simulate(make_scenario(faulty)))
+    assert make_scenario(faulty, settings).consensus.timeout_ms < 20_000
+
+
 def test_without_clients_the_advice_leads_to_a_short_run_at_the_speed_of_the_network():
     (settings,) = advice_of(simulate(make_scenario(SHORT)))
     advised = simulate(make_scenario(SHORT, settings))
