@@ -3,6 +3,9 @@
 Each change takes a run just off a shortcut, such as that for equal stakes, or for a network without loss. Median
 finality, throughput and median transaction latency must then move by under 10 %. Both runs have the same seed, and so
 the same load, which leaves little sampling error.
+
+A loss is neutral only if it would also have missed a warm connection's earlier messages. A higher one has shaped the
+connection's window, whether or not it hits a packet of the run.
 """
 
 from collections.abc import Callable
