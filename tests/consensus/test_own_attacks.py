@@ -238,7 +238,7 @@ def test_the_examples_study_gives_the_manuals_table(tmp_path):
     page = (ROOT / "docs/adversaries.md").read_text("utf-8")
     rows = re.findall(r"^\| `(fork\S*)` \| (\d) \| (\d) \| (\d) \|$", page, re.M)
     assert [row[1:] for row in rows] == [("0", "0", "0"), ("1", "1", "0"), ("2", "1", "0")]
-    study = run_study(ROOT / "examples/forking_attack/study.toml", out=tmp_path, workers=2)
+    study = run_study(ROOT / "examples/forking_attack/study.toml", repeat=1, out=tmp_path, workers=1)
     runs = study.runs.to_pylist()
     assert all(run["ok"] for run in runs)
     found = {(run["fault.0.behaviour"], run["consensus.protocol"]): run["losses:lost_per_turn"] for run in runs}
