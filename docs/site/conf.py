@@ -28,6 +28,7 @@ include_patterns = [
     "docs/**.md",
     "benchmarks/README.md",
     "examples/etcd_raft/README.md",
+    "examples/groups/README.md",
     "examples/*.ipynb",
     "tests/releases/README.md",
     "tests/consensus/interactions/*.txt",
