@@ -11,7 +11,8 @@ def lost_per_turn(result: Result) -> float | None:
     last_view = max((block["view"] for block in blocks if block["final"]), default=0)
     n, first_leader = result.committee_size, result.scenario.consensus.first_leader
     turns = [view for view in range(1, last_view + 1) if (view + first_leader) % n == attacker]
-    if not turns:
+    if len(turns) < 2:
         return None
-    lost = [block for block in blocks if block["stale"] and block["proposer"] != attacker]
-    return len(lost) / len(turns)
+    # The first turn does not count, because it may come before there are enough blocks to overwrite.
+    honest = [block for block in blocks if block["proposer"] != attacker and turns[0] < block["view"] < turns[-1]]
+    return sum(block["stale"] for block in honest) / (len(turns) - 1)
