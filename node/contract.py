@@ -101,8 +101,10 @@ class Contract:
         self._name = name
         self._grammar = EffectValidator(wire_messages(protocol.messages, membership), n)
         self._attacks = attacks or {}
-        bases = {base for own in self._attacks.values() for attack in own.values() for base in attack.__mro__}
-        modules = {protocol.__module__, *(base.__module__ for base in bases if not is_ours(base.__module__))}
+        classes = {attack for own in self._attacks.values() for attack in own.values()}
+        modules = {protocol.__module__}
+        for attack in classes:
+            modules.update(base.__module__ for base in attack.__mro__ if not is_ours(base.__module__))
         self._files = {getattr(sys.modules.get(module), "__file__", None) for module in modules}
 
     def fault_in(self, effect: Effect) -> str | None:
