@@ -79,6 +79,19 @@ def estimate_backlog_growth(metrics: BlockMetrics, pool: _Arrivals, reached_ns: 
     return _growth_with_full_blocks(metrics, pool) or growth
 
 
+def growth_beyond_capacity(metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_per_s: float) -> Growth | None:
+    """Return the mean growth if the load of the run's second half exceeds `bytes_per_s`, all that blocks can hold.
+
+    Random block times hide such an overload from the segments, and lucky miners may even keep up for a while.
+    """
+    if not metrics.payload_bytes:
+        return None
+    transaction_bytes = metrics.payload_bytes / metrics.transactions_of(metrics.chain.rows)
+    begin_ns = (metrics.since_ns + reached_ns) // 2
+    capacity = bytes_per_s / transaction_bytes * (reached_ns - begin_ns) / 1e9
+    return _excess_over(capacity, pool, begin_ns, reached_ns)
+
+
 def grows_only_at_cut_off_clients(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> bool:
     """Return True if a growing backlog does not grow without the transactions that wait at cut-off clients."""
     if not isinstance(pool, Lanes):
@@ -109,12 +122,18 @@ def _growth_with_full_blocks(metrics: BlockMetrics, pool: _Arrivals) -> Growth |
     proposers = [metrics.block_log.blocks[row].proposer for row in metrics.final_ns[0].tolist()]
     if set(compress(proposers, full)) != set(proposers):
         return None
-    begun, ended = (pool.arrived(at_ns) - pool.lost(at_ns) for at_ns in (span.begin_ns, span.end_ns))
+    return _excess_over(metrics.transactions_of(span.rows), pool, span.begin_ns, span.end_ns)
+
+
+def _excess_over(capacity: float, pool: _Arrivals, begin_ns: int, end_ns: int) -> Growth | None:
+    """Return the growth if significantly more than `capacity` transactions arrived in a period."""
+    begun, ended = (pool.arrived(at_ns) - pool.lost(at_ns) for at_ns in (begin_ns, end_ns))
     # Full blocks take a fixed number, so the growth scatters only as the arrivals do.
-    per_s, se = span.per_s(ended - begun - metrics.transactions_of(span.rows)), span.per_s(math.sqrt(ended - begun))
-    if per_s is None or se is None or per_s <= STUDENT[SEGMENTS] * se:
+    excess, scatter = ended - begun - capacity, math.sqrt(max(0, ended - begun))
+    if end_ns <= begin_ns or excess <= STUDENT[SEGMENTS] * scatter:
         return None
-    return Growth(per_s, se, SEGMENTS, stable=False)
+    length_s = (end_ns - begin_ns) / 1e9
+    return Growth(excess / length_s, scatter / length_s, SEGMENTS, stable=False)
 
 
 def _growth_in_second_half(metrics: BlockMetrics, pool: _Arrivals, since_ns: int, reached_ns: int) -> Growth | None:

@@ -13,7 +13,14 @@ from typing import Annotated
 import numpy as np
 
 from quorbit.consensus.float_sums import sum_in_order
-from quorbit.measure.backlog import SEGMENTS, STUDENT, estimate_backlog_growth, grows_only_at_cut_off_clients
+from quorbit.measure.backlog import (
+    SEGMENTS,
+    STUDENT,
+    Growth,
+    estimate_backlog_growth,
+    grows_only_at_cut_off_clients,
+    growth_beyond_capacity,
+)
 from quorbit.measure.censorship import Censorship
 from quorbit.measure.confirmation import LatencyParts
 from quorbit.measure.metrics import BlockMetrics
@@ -74,7 +81,8 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     backlog_growth_per_s: Annotated[float | None, Unit("1/s"), LITTLE61, LESS, SIGNED]
     """Growth of the number of transactions that are neither lost nor final, including transactions that full mempools
     refused, over the run's second half. It is read just after commits; in a stall, with too few commits, or if blocks
-    are mined, at fixed times."""
+    are mined, at fixed times. If these readings miss a load beyond what mined blocks can hold at their mean interval,
+    it is that excess."""
     backlog_growth_se: Annotated[float | None, Unit("1/s"), LAW_KELTON, NEITHER]
     """Standard error of the backlog's growth, from the scatter of the segments between the readings."""
     stable: Annotated[bool | None, LAW_KELTON, NEITHER]
@@ -110,11 +118,17 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
 
 
 def workload_metrics(
-    metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_sent: int, dropped_before: Mapping[str, int] | None = None
+    metrics: BlockMetrics,
+    pool: Pool,
+    reached_ns: int,
+    bytes_sent: int,
+    dropped_before: Mapping[str, int] | None = None,
+    capacity_bytes_per_s: float | None = None,
 ) -> WorkloadMetrics:
     """Compute the `workload` part of a result: the counts, latencies, goodput and backlog of transactions.
 
-    `dropped_before` has the drops of a lead-in, which do not count.
+    `dropped_before` has the drops of a lead-in, which do not count. `capacity_bytes_per_s` is the most that mined
+    blocks can hold at their mean interval.
     """
     span = metrics.rate_span
     final = int(metrics.final_counts.sum())
@@ -124,8 +138,7 @@ def workload_metrics(
     offered = pool.arrived(span.end_ns) - (span.begin_ns and pool.arrived(span.begin_ns))
     if isinstance(pool, FullBlocks):
         offered = int(metrics.whole.final_counts[np.isin(metrics.whole.final_ns[0], span.rows)].sum())
-    growth = estimate_backlog_growth(metrics, pool, reached_ns)
-    grows = growth is not None and growth.stable is False
+    growth, at_clients = _judge_backlog(metrics, pool, reached_ns, capacity_bytes_per_s)
     to_replica, in_mempool, in_consensus = _split_latencies_ms(metrics, pool)
     steady_per_s, steady_ms = _steady_state(metrics, reached_ns, (to_replica, in_mempool, in_consensus))
     return WorkloadMetrics(
@@ -146,8 +159,22 @@ def workload_metrics(
         backlog_growth_se=None if growth is None else growth.se,
         backlog_growth_segments=None if growth is None else growth.segments,
         stable=None if growth is None else growth.stable,
-        backlog_at_clients=grows_only_at_cut_off_clients(metrics, pool, reached_ns) if grows else None,
+        backlog_at_clients=at_clients,
     )
+
+
+def _judge_backlog(
+    metrics: BlockMetrics, pool: Pool, reached_ns: int, capacity_bytes_per_s: float | None
+) -> tuple[Growth | None, bool | None]:
+    """Return the backlog's growth and, if that is significant, whether it is only at clients that are cut off."""
+    growth = estimate_backlog_growth(metrics, pool, reached_ns)
+    if growth is None:
+        return None, None
+    if growth.stable is False:
+        return growth, grows_only_at_cut_off_clients(metrics, pool, reached_ns)
+    if capacity_bytes_per_s and (excess := growth_beyond_capacity(metrics, pool, reached_ns, capacity_bytes_per_s)):
+        return excess, False
+    return growth, None
 
 
 def _count_submitted(metrics: BlockMetrics, pool: Pool, reached_ns: int, dropped: int) -> int:
@@ -181,8 +208,8 @@ def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Itera
         blame, because = ("", f", because {cause}") if cause else ("the protocol cannot keep up with the load: ", "")
         covered = f"transaction_latency_ms covers only the {100 * (found.final_share or 0):.3g} % that became final"
         yield (
-            f"{blame}the number of waiting transactions grew by {format_growth(found)} in the second half of the run,"
-            f" to {found.backlog:,}{more}{because}; {covered if found.final else 'none became final'}"
+            f"{blame}the number of waiting transactions grows by {format_growth(found)},"
+            f" and has reached {found.backlog:,}{more}{because}; {covered if found.final else 'none became final'}"
         )
 
 

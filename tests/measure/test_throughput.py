@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from quorbit import load_scenario, simulate
+from quorbit import load_scenario, make_scenario, simulate
 from quorbit.consensus.protocols.longest_chain import Mined
 from quorbit.measure.backlog import STUDENT
 from quorbit.measure.block_log import BlockLog
@@ -65,9 +65,8 @@ def test_an_unstable_load_is_said_to_be() -> None:
     report = told([7] * 19, gap_ms=10)
     assert (report.backlog_growth_per_s, report.backlog_growth_se, report.stable) == (30.0, 0.0, False)
     assert list(workload_warnings(report)) == [
-        "the protocol cannot keep up with the load: the number of waiting transactions grew by 30 per second (95 % "
-        "interval 30 to 30) in the second half of the run, to 67; transaction_latency_ms covers only the 66.5 % that "
-        "became final"
+        "the protocol cannot keep up with the load: the number of waiting transactions grows by 30 per second (95 % "
+        "interval 30 to 30), and has reached 67; transaction_latency_ms covers only the 66.5 % that became final"
     ]
 
 
@@ -96,6 +95,32 @@ def test_the_rise_of_the_backlog_between_two_commits_is_no_growth(every_ms):
 
 def test_a_backlog_that_grows_by_less_than_a_block_is_still_unstable():
     assert told([95] * 19, gap_ms=1).stable is False
+
+
+def mine(share, seed):
+    """Sixty blocks of 200 transactions each, at `share` of that capacity."""
+    tables = {
+        "seed": seed,
+        "duration_blocks": 60,
+        "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 10}},
+        "committee": [{"on": "laboratory", "count": 3}],
+        "network": {"model": "fixed", "delay_ms": 50},
+        "compute": {"signatures": "modelled"},
+        "workload": {"block_max_bytes": 50_000, "transactions_per_s": 20 * share},
+    }
+    return simulate(make_scenario(tables))
+
+
+@pytest.mark.parametrize("share", [0.9, 1.2])
+def test_miners_are_overloaded_beyond_what_blocks_hold_however_lucky_they_are(share):
+    assert [mine(share, seed).workload.stable is False for seed in range(6)] == [share > 1] * 6
+
+
+def test_the_growth_of_overloaded_miners_is_the_excess_of_their_load():
+    result = mine(1.5, seed=1)
+    assert result.workload.backlog_growth_per_s == pytest.approx(10, abs=1.5)
+    assert result.workload.backlog_at_clients is False
+    assert any("cannot keep up with the load" in warning for warning in result.warnings)
 
 
 @pytest.mark.validate
