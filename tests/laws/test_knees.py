@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import tomli_w
 
-from quorbit import simulate
+from quorbit import make_scenario, simulate
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import run_jobs
 from quorbit.study.saturation.loads import offered_rate, with_load
@@ -101,3 +101,25 @@ def test_a_knee_is_a_knee(number, tmp_path):
         print(f"repetition {repetition}: knee {knee:g}, growth {below:.3f} and {above:.3f} in {duration_s:.0f} s")
         assert below < GROWTH <= above, told
     assert plan.curves.bottlenecks["as written"].resource == bottleneck, told
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("delay_ms", [50, 5000])
+@pytest.mark.ci_cases("50")
+def test_the_knee_of_miners_is_what_their_final_blocks_hold(delay_ms, tmp_path):
+    """Here the capacity is known: 20 transactions per second, less the stale blocks of a long run."""
+    tables = {
+        "duration_blocks": 60,
+        "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 10}},
+        "committee": [{"on": "laboratory", "count": 4}],
+        "network": {"model": "fixed", "delay_ms": delay_ms},
+        "workload": {"block_max_bytes": 50_000},
+        "compute": {"signatures": "modelled"},
+    }
+    file = Path(tmp_path, "miners.toml")
+    file.write_text(tomli_w.dumps(tables))
+    capacity = 20 * (1 - simulate(make_scenario(tables | {"duration_blocks": 2000})).consensus.stale_rate.value)
+    plan = plan_study(file, {"saturate": True, "repeat": 12}).with_trials(run_jobs)
+    for repetition in range(1, 13):
+        knee = offered_rate(plan.sweep.scenarios(repetition)["as written load 1"])
+        assert 0.8 * knee < capacity < 1.3 * knee, repetition

@@ -82,8 +82,21 @@ class Trial:
         if not offered or not self.throughput:
             return True
         # The load is a Poisson count over the whole run, and the throughput one over its last two thirds.
-        deviation = math.sqrt(0.5 / (offered * self.row.numbers["engine.virtual_s"]))
+        length_s = self.row.numbers["engine.virtual_s"]
+        deviation = math.hypot(math.sqrt(0.5 / (offered * length_s)), self._mining_scatter_s / (2 / 3 * length_s))
         return throughput_of(self.row) < (1 - share - 2 * deviation) * offered
+
+    @property
+    def _mining_scatter_s(self) -> float:
+        """The standard deviation of the difference between two mined blocks' times to finality; 0 without miners.
+
+        Each is a sum of exponential intervals, whose variance is its mean times the interval.
+        """
+        numbers = self.row.numbers
+        finality_ms, interval_ms = (
+            numbers.get(f"consensus.{key}", 0.0) for key in ("finality_ms.mean", "mining_interval_ms")
+        )
+        return math.sqrt(2 * finality_ms * interval_ms) / 1e3
 
 
 @dataclass(frozen=True)
