@@ -1,4 +1,4 @@
-"""The line of an answer on what limits a run."""
+"""The lines of an answer on what limits a run."""
 
 from __future__ import annotations
 
@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from quorbit.diagnosis.cross_check import describe_prospect
+from quorbit.diagnosis.stop_causes import SATURATED
 from quorbit.escaping import command_line
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.report.line import Line
-from quorbit.report.number_format import time_text
+from quorbit.report.number_format import describe_pace, format_percent, time_text
 from quorbit.scenario.assumptions.limits import LIMITS, Limit
 
 if TYPE_CHECKING:
@@ -32,6 +33,24 @@ def describe_limit(result: Result) -> Iterator[Line]:
         prospect += f" instead of {time_text(own_ms)}"
     option = command_line("--set", *search.settings) if search.settings else ""
     yield Line("The limit is ", subjects, f": with {lifted}, {prospect}.", option=option)
+
+
+def describe_full_processor(result: Result) -> Iterator[Line]:
+    """Give the pace beside a processor without spare time, because finality does not show a slow proposer.
+
+    This names no cause: a slow follower is just as busy, and may be harmless.
+    """
+    compute, pace = result.compute, describe_pace(result.consensus)
+    is_named = result.limit is not None and "processors" in result.limit.names
+    if is_named or not pace or compute.utilisation is None or compute.busiest.utilisation <= SATURATED:
+        return
+    if compute.utilisation.p50 > SATURATED:
+        busy = f"The median replica's processor is {format_percent(compute.utilisation.p50)} busy"
+    else:
+        busy = (
+            f"The processor of replica {compute.busiest.replica} is {format_percent(compute.busiest.utilisation)} busy"
+        )
+    yield Line(f"{busy}, and {pace}.")
 
 
 def summarise_search(result: Result) -> Iterator[str]:

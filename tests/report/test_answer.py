@@ -14,6 +14,7 @@ from rich.console import Console
 
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.checks.invariants import Violation
+from quorbit.diagnosis.limit_search import LimitSearch
 from quorbit.report.answer import answer, other_violations
 from quorbit.report.number_format import counted_in
 from quorbit.report.page.run_page import report_page
@@ -38,6 +39,42 @@ def test_a_run_that_reaches_its_bound_says_so() -> None:
     assert (
         answer(run_matrix("pbft", constant(4, 10), 1.0)).text == "Median finality is 30 ms, which is its lower bound."
     )
+
+
+SLOW = {"verify_us": 30_000, "sign_us": 10_000}
+
+
+def answer_with(*committee, **tables):
+    scenario = {
+        "duration_blocks": 10,
+        "consensus": {"protocol": "pbft"},
+        "committee": [{"on": "laboratory", **each} for each in committee],
+        "network": {"model": "fixed", "delay_ms": 30},
+        "compute": {"signatures": "modelled"},
+    }
+    result = simulate(make_scenario(scenario | tables))
+    return result, [line for line in answer(result).details if "busy" in line]
+
+
+def test_a_slow_leader_shows_in_the_pace_although_finality_is_near_its_bound():
+    result, (line,) = answer_with({"count": 1, "compute": SLOW}, {"count": 6})
+    interval_ms = result.consensus.block_interval_ms.mean
+    assert interval_ms > 2 * result.consensus.finality_ms.p50
+    assert re.fullmatch(
+        rf"The processor of replica 0 is (9.*|100) % busy, and a block comes every {interval_ms:.0f} ms.*", line
+    )
+
+
+def test_processors_are_named_together_if_most_are_full_and_not_at_all_if_none_is():
+    assert answer_with({"count": 7})[1] == []
+    _, (line,) = answer_with({"count": 4, "compute": SLOW}, network={"model": "fixed", "delay_ms": 1})
+    assert line.startswith("The median replica's processor is ")
+
+
+def test_a_full_processor_is_not_repeated_beside_the_limit_that_it_is():
+    result, _ = answer_with({"count": 1, "compute": SLOW}, {"count": 6})
+    limit = LimitSearch(metric="consensus.finality_ms.p50", names=["processors"], estimate_ms=90.0)
+    assert "busy" not in answer(replace(result, limit=limit)).text
 
 
 def test_the_heading_has_the_number_of_replicas_and_wrapped_lines_are_indented() -> None:
