@@ -125,6 +125,32 @@ def test_the_page_describes_every_kind_of_walker_shell(setting, shell):
     assert found["Satellites"] == [shell]
 
 
+def test_the_page_says_which_protocol_and_faults_ran():
+    faults = [
+        {"kind": "crash", "target": "all", "share": 0.25, "window_s": [1, 2], "every_s": 5},
+        {"kind": "loss", "target": ["replica/0", "replica/1"], "rate": 0.1},
+        {"kind": "byzantine", "behaviour": "equivocate", "target": "replica/3"},
+        {"kind": "crash", "target": "all", "count": 0},
+    ]
+    scenarios = {
+        "a": load_scenario("smoke", set={"consensus.protocol": "jolteon", "fault": faults}),
+        "b": load_scenario("smoke", set={"consensus.protocol": "jolteon"}),
+    }
+    found = describe_assumptions(scenarios, Design.of_names(scenarios))
+    assert found["Protocol"] == ["Jolteon."]
+    assert found["Faults"] == [
+        'With "a": Crash (target all, faulty share 0.25, fault period 5 s, from 1 to 2 s);'
+        " loss (target replica/0, replica/1, messages affected 10 %, from 0 s);"
+        " equivocate (target replica/3, from 0 s).",
+        'With "b": None.',
+    ]
+
+
+def test_the_page_lists_varied_protocols_once():
+    plan = plan_study(Path("smoke"), {"vary": ("consensus.protocol=pbft,raft",)})
+    assert describe_assumptions(plan.sweep.variants, plan.design)["Protocol"] == ["PBFT and Raft."]
+
+
 def test_the_time_per_hop_is_stated_over_fibre_too():
     scenario = load_scenario("fibre_pbft", ["network.processing_us_per_hop=50"])
     assert describe_assumptions({"a": scenario}, Design.of_names(["a"]))["Forwarding"] == ["Each hop adds 50 µs."]

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import Final
 
 from quorbit.network.tables.text_files import describe_files
 from quorbit.scenario import CommitteeTable, Scenario, Walker
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.assumptions.alternatives import has_hosts_on_stations, is_in_orbit
 from quorbit.scenario.host_values import links_of_group
+from quorbit.scenario.models import Fault, label_of
 from quorbit.scenario.name_lookup import LABORATORY, Places, shells_of
-from quorbit.study.design.factors import MOST_NAMED, Design, join_words
+from quorbit.scenario.quantities import in_short
+from quorbit.study.design.factors import MOST_NAMED, PROTOCOL, Design, capitalise, join_words
 from quorbit.study.design.names import as_note
+
+_NOT_DETAILS: Final = {"kind", "behaviour", "target", "window_s"}
 
 
 def describe_assumptions(scenarios: Mapping[str, Scenario], design: Design) -> dict[str, list[str]]:
@@ -19,13 +24,32 @@ def describe_assumptions(scenarios: Mapping[str, Scenario], design: Design) -> d
     found: dict[str, dict[str, list[str]]] = {}
     for variant, scenario in scenarios.items():
         assumed = [(each.topic, each.text) for each in list_assumptions(scenario)]
-        for topic, text in (*_describe_committee(scenario), *assumed):
+        for topic, text in (*_describe_chain(scenario), *_describe_committee(scenario), *assumed):
             found.setdefault(topic, {}).setdefault(text, []).append(variant)
     described = {}
     for topic, texts in found.items():
         sentences = [as_note(design, text, variants) for text, variants in texts.items()]
         described[topic] = sentences if len(texts) <= MOST_NAMED + 1 else [sentences[0], "The other variants differ."]
+    if any(factor.key == PROTOCOL and not factor.named for factor in design.factors):  # the variants bear these names
+        described["Protocol"] = [f"{join_words([text.removesuffix('.') for text in found['Protocol']])}."]
     return described
+
+
+def _describe_chain(scenario: Scenario) -> Iterator[tuple[str, str]]:
+    yield "Protocol", f"{label_of(PROTOCOL).value(scenario.consensus.protocol)}."
+    faults = [_describe_fault(each) for each in scenario.active_faults if not each.of_dish]
+    yield "Faults", f"{capitalise('; '.join(faults) or 'none')}."
+
+
+def _describe_fault(fault: Fault) -> str:
+    """Return a phrase such as "crash (target all, 1 faulty replica, from 2 s)", with each key that it sets."""
+    details = [f"target {in_short(fault.targets, MOST_NAMED)}"]
+    for key, value in fault.model_dump(exclude_defaults=True, exclude=_NOT_DETAILS).items():
+        label = label_of(f"fault.{key}")
+        details.append(label.phrase(value) if label.counts else f"{label.noun} {label.value(value)}")
+    until = "" if fault.end_s is None else f" to {fault.end_s:g}"
+    details.append(f"from {fault.begin_s:g}{until} s")
+    return f"{fault.behaviour or fault.kind} ({', '.join(details)})"
 
 
 def _describe_place(scenario: Scenario, group: CommitteeTable) -> str:
