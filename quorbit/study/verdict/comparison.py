@@ -13,8 +13,11 @@ from typing import Any, Final
 
 import numpy as np
 
+from quorbit.measure.lead_in import counted_s
+from quorbit.result.outcome import STOPPED, UNDECIDED
 from quorbit.study.design.factors import Design
 from quorbit.study.findings import Point
+from quorbit.study.metrics.defaults import STALL
 from quorbit.study.metrics.estimates import bound_interval, estimate_rate
 from quorbit.study.metrics.metric import PREDICTED, Metric
 from quorbit.study.metrics.ranking import (
@@ -294,16 +297,31 @@ class Comparison:
 
 def _average_costs(rows: Sequence[Row]) -> dict[str, Any]:
     """Average the block interval, and the messages and kB per block, over the runs that committed something."""
-    runs = [row.numbers for row in rows if row.ok and row.numbers.get("consensus.committed_blocks")]
-    interval, blocks = "consensus.block_interval_ms.mean", "consensus.committed_blocks"
+    blocks = "consensus.committed_blocks"
     costs: dict[str, list[float]] = {"block_interval_ms": [], "messages_per_block": [], "kb_per_block": []}
-    for run in runs:
-        if interval in run:
-            costs["block_interval_ms"].append(run[interval])
+    for row in (row for row in rows if row.ok and row.numbers.get(blocks)):
+        run = row.numbers
+        if (interval_ms := _block_interval_ms(row)) is not None:
+            costs["block_interval_ms"].append(interval_ms)
         # Rows of 1.1.0 or earlier have only the totals.
         costs["messages_per_block"].append(run.get("running.messages_per_block", run["network.messages"] / run[blocks]))
         costs["kb_per_block"].append(run.get("running.bytes_per_block", run["network.bytes"] / run[blocks]) / 1e3)
     return {name: fmean(values) for name, values in costs.items() if values}
+
+
+def _block_interval_ms(row: Row) -> float | None:
+    """Return the time per final block: the inverse of the chain's growth, or else the mean gap between proposals.
+
+    The gaps miss the pause after a pipeline's last burst, and a stall at either end of the run. But unless a run counts
+    blocks, its growth includes the wait for the first commit, so it serves only if the gaps miss a stall.
+    """
+    run = row.numbers
+    gap_ms, per_s = run.get("consensus.block_interval_ms.mean"), run.get("consensus.chain_growth_per_s")
+    beyond_gaps_ms = 1e3 * counted_s(run) - (gap_ms or 0.0) * run.get("consensus.block_interval_ms.count", 0)
+    misses_stall = row.outcome in (STOPPED, UNDECIDED) or 0 < run.get(STALL, 0.0) <= beyond_gaps_ms
+    if per_s and (misses_stall or "engine.counted_blocks" in run):
+        return 1e3 / per_s
+    return gap_ms
 
 
 def finite(value: float) -> float | None:

@@ -20,7 +20,8 @@ from quorbit.study.verdict.wording import Ends, Writer
 from quorbit.time_units import three_digits
 
 MOST_LINES: Final = 4
-"""If a key would have more lines, its values share one wherever they have the same word under the same settings."""
+"""If a key would have more lines, its values share one wherever they have the same word under the same settings. For a
+further metric, they always do."""
 _SEEMS: Final = {1: Word.PERHAPS_HIGHER, -1: Word.PERHAPS_LOWER, 0: Word.UNCLEAR}
 """The template of an untested pair, by its direction."""
 
@@ -35,23 +36,23 @@ class Role(Enum):
 
 def write_contrasts(writer: Writer, pairs: Sequence[Pair], role: Role = Role.MAIN) -> list[Contrast]:
     """Return the findings, clear ones first."""
-    design = writer.design
+    design, most_lines = writer.design, MOST_LINES if role is Role.MAIN else 1
     lines = []
     for factor in range(len(design.factors)):
-        lines += _share_lines(design, [pair for pair in pairs if pair.factor == factor])
+        lines += _share_lines(design, [pair for pair in pairs if pair.factor == factor], most_lines)
     # A study file's question is about its first key.
     leads = design.has_baseline(0)
     lines.sort(key=lambda line: (leads and line[0].factor > 0, not line[0].word.is_clear))
     return [_Line(writer, line, role).as_contrast() for line in lines]
 
 
-def _share_lines(design: Design, pairs: Sequence[Pair]) -> list[list[Pair]]:
+def _share_lines(design: Design, pairs: Sequence[Pair], most_lines: int) -> list[list[Pair]]:
     """Group the pairs of one key into lines."""
     by_value: dict[tuple[object, ...], list[Pair]] = {}
     for pair in pairs:
         value, reference = (design.variants[name][pair.factor] for name in pair.names)
         by_value.setdefault((value, reference, pair.form), []).append(pair)
-    if len(by_value) <= MOST_LINES or design.factors[pairs[0].factor].numeric:
+    if len(by_value) <= most_lines or design.factors[pairs[0].factor].numeric:
         return list(by_value.values())
     by_setting: dict[tuple[object, ...], list[Pair]] = {}
     for line in by_value.values():
@@ -119,10 +120,12 @@ class _Line:
         return as_line(self.design, clause, self.a, without=self.first.factor)
 
     def _choose_templates(self) -> Mapping[Word, str]:
+        if self.factor.numeric and self.factor.key != FLIGHT:
+            return templates.TRENDS
         if self.role is not Role.MAIN:
             return templates.LEVELS
         if self.factor.numeric:
-            return templates.OVER_THE_ORBIT if self.factor.key == FLIGHT else templates.TRENDS
+            return templates.OVER_THE_ORBIT
         return templates.SPEEDS if self.writer.metric.is_latency else templates.LEVELS
 
     def _list_values(self, variants: Iterable[str]) -> list[int]:

@@ -1,11 +1,13 @@
-"""Finds what a study's metric hides: the pairs on which waits, stalls or forks tell another story."""
+"""Finds what a study's metric hides: the pairs on which waits, throughput, stalls or forks tell another story."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
+from quorbit.study.design.factors import PROTOCOL, Design
 from quorbit.study.findings import Contrast
 from quorbit.study.metrics.defaults import COUNTED_STALE, PAUSE, WRONG_VOTES
 from quorbit.study.metrics.metric import Metric
@@ -13,11 +15,13 @@ from quorbit.study.runs.row import Row
 from quorbit.study.verdict.biases import has_faults
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.contrasts import Role, write_contrasts
-from quorbit.study.verdict.pairs import Pair, holds, judge_pair
+from quorbit.study.verdict.pairs import Pair, find_pairs, holds, judge_pair
 from quorbit.study.verdict.wording import Writer
 
 WAITS: Final = ("workload.confirmation_ms.p50", "consensus.transaction_latency_ms.mean")
 """The latencies that clients see. Unlike finality, they include the wait for a block. The first that exists counts."""
+THROUGHPUT: Final = "running.transactions_per_s"
+"""Shows the pace of a chain whose blocks are filled, so that no transaction waits."""
 SIDE_CLAIMS: Final = 5
 """A further metric is tested as one of so many, so that it adds few false findings to those of the main one."""
 FAR_MORE: Final = 2
@@ -34,20 +38,57 @@ class SideFindings(NamedTuple):
 def write_side_findings(main: Comparison, pairs: Sequence[Pair], *, is_exact: bool) -> SideFindings:
     """Judge the pairs by further metrics, also where a doubt withholds the finding of the `main` one."""
     rows, found = main.rows, SideFindings([], [])
-    for key in (*_wait_metrics(rows, main.metric), *loss_metrics(rows, main.metric.text)):
+    for key in (*_pace_metrics(rows, main.metric), *loss_metrics(rows, main.metric.text)):
         side = Comparison.of(rows, main.substitutes.get(key, key), main.over, main.design)
         leading, trade_offs = [], []
-        for pair in pairs:
-            judged = _judge_again(side, pair, SIDE_CLAIMS * len(pairs), is_exact=is_exact)
-            if judged is None:
+        for judged in _find_differences(side, pairs, is_exact=is_exact):
+            if not all(main.estimates[name].count for name in judged.names):
                 continue
+            pair = _as_judged_by(main, judged, pairs, is_exact=is_exact)
             if not holds(main, pair) or _moves_far_more(side, main, pair):
                 leading.append(judged)
-            elif judged.direction != pair.direction:
+            elif _gain(side, judged) != _gain(main, pair):
                 trade_offs.append(judged)
         found.leading.extend(write_contrasts(Writer(side), leading, Role.LEADING))
         found.trade_offs.extend(write_contrasts(Writer(side), trade_offs, Role.TRADE_OFF))
     return found
+
+
+def _find_differences(side: Comparison, pairs: Sequence[Pair], *, is_exact: bool) -> list[Pair]:
+    """Return the pairs that differ much by the metric of `side`. A curve has one, because it may turn elsewhere."""
+    design, claims = side.design, SIDE_CLAIMS * len(pairs)
+    curves = sorted({pair.factor for pair in pairs if design.factors[pair.factor].numeric})
+    candidates = [pair for pair in pairs if pair.factor not in curves] + find_pairs(side, curves, is_exact=is_exact)
+    if side.metric.key == THROUGHPUT:  # protocols fill blocks at their own pace, and `note_loads` says so
+        candidates = [pair for pair in candidates if _have_one_protocol(design, pair)]
+    judged = (_judge_again(side, pair, claims, is_exact=is_exact) for pair in candidates)
+    found = [pair for pair in judged if pair is not None]
+    largest = [pair for pair in found if pair.factor not in curves]
+    for factor in curves:
+        for curve in design.groups(factor):
+            if own := [pair for pair in found if pair.factor == factor and pair.variant in curve]:
+                largest.append(max(own, key=partial(_distance, side)))
+    return largest
+
+
+def _have_one_protocol(design: Design, pair: Pair) -> bool:
+    one, other = (design.values.get(name, {}).get(PROTOCOL) for name in pair.names)
+    return one == other
+
+
+def _distance(comparison: Comparison, pair: Pair) -> float:
+    return abs(comparison.estimates[pair.variant].mean - comparison.estimates[pair.reference].mean)
+
+
+def _as_judged_by(main: Comparison, pair: Pair, known: Sequence[Pair], *, is_exact: bool) -> Pair:
+    """Return the finding of `main` on the two variants of `pair`."""
+    same = (each for each in known if each.names == pair.names)
+    return next(same, None) or judge_pair(main, pair.factor, *pair.names, is_exact=is_exact)
+
+
+def _gain(comparison: Comparison, pair: Pair) -> int:
+    """Return 1 if the variant is better than its reference, -1 if it is worse, and otherwise 0."""
+    return pair.direction if comparison.metric.more_is_better else -pair.direction
 
 
 def _judge_again(side: Comparison, pair: Pair, claims: int, *, is_exact: bool) -> Pair | None:
@@ -75,11 +116,11 @@ def _factor(low: float, high: float) -> float:
     return high / low if low > 0 else math.inf
 
 
-def _wait_metrics(rows: Sequence[Row], metric: Metric) -> list[str]:
-    """Return the first of the `WAITS` that some run has; none unless `metric` is a finality."""
+def _pace_metrics(rows: Sequence[Row], metric: Metric) -> list[str]:
+    """Return the first of the `WAITS` that some run has, or else the throughput; none unless `metric` is a finality."""
     if ".finality_ms." not in metric.key:
         return []
-    for key in WAITS:
+    for key in (*WAITS, THROUGHPUT):
         if any(key in row.numbers for row in rows):
             return [key]
     return []
