@@ -111,14 +111,17 @@ def mine(share, seed):
     return simulate(make_scenario(tables))
 
 
-@pytest.mark.parametrize("share", [0.9, 1.2])
-def test_miners_are_overloaded_beyond_what_blocks_hold_however_lucky_they_are(share):
-    assert [mine(share, seed).workload.stable is False for seed in range(6)] == [share > 1] * 6
+@pytest.mark.validate
+def test_miners_are_overloaded_beyond_what_blocks_hold():
+    below, above = ([mine(share, seed).workload.stable is False for seed in range(10)] for share in (0.9, 1.2))
+    assert all(above)
+    assert sum(below) <= 1  # the t-test errs in one run of forty
 
 
-def test_the_growth_of_overloaded_miners_is_the_excess_of_their_load():
-    result = mine(1.5, seed=1)
-    assert result.workload.backlog_growth_per_s == pytest.approx(10, abs=1.5)
+def test_lucky_miners_who_kept_up_are_overloaded_by_the_excess_of_their_load():
+    result = mine(1.2, seed=5)
+    assert result.consensus.proposed_blocks > 1.2 * 60
+    assert result.workload.backlog_growth_per_s == pytest.approx(4, abs=1)
     assert result.workload.backlog_at_clients is False
     assert any("cannot keep up with the load" in warning for warning in result.warnings)
 

@@ -65,7 +65,7 @@ def test_older_rows_and_a_named_pause_are_judged_by_the_pause_under_that_name():
     assert judge(rows, PAUSE).judged is None
     del rows[0].numbers[STALL]
     study = judge(rows).for_people()
-    assert "Longest pause is higher" in study.answer
+    assert "Longest pause rises" in study.answer
     assert "Longest pause (ms)" in make_tables(study)[0].header
     assert [each.metric for each in study.drawn.values()] == [FINALITY, PAUSE]
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from quorbit.network.tables.text_files import describe_files
@@ -21,22 +21,42 @@ _NOT_DETAILS: Final = {"kind", "behaviour", "target", "window_s"}
 
 def describe_assumptions(scenarios: Mapping[str, Scenario], design: Design) -> dict[str, list[str]]:
     """Return sentences by topic. One that holds only for some variants begins with their names."""
+    return describe_chains(scenarios, design) | _sort_by_topic(scenarios, design, _describe_model)
+
+
+def describe_chains(scenarios: Mapping[str, Scenario], design: Design) -> dict[str, list[str]]:
+    """Return only the sentences on the protocol and the faults."""
+    described = _sort_by_topic(scenarios, design, _describe_chain)
+    if any(factor.key == PROTOCOL and not factor.named for factor in design.factors):  # the variants bear these names
+        described["Protocol"] = [f"{join_words([*dict.fromkeys(map(_name_protocol, scenarios.values()))])}."]
+    return described
+
+
+def _sort_by_topic(
+    scenarios: Mapping[str, Scenario], design: Design, describe: Callable[[Scenario], Iterator[tuple[str, str]]]
+) -> dict[str, list[str]]:
     found: dict[str, dict[str, list[str]]] = {}
     for variant, scenario in scenarios.items():
-        assumed = [(each.topic, each.text) for each in list_assumptions(scenario)]
-        for topic, text in (*_describe_chain(scenario), *_describe_committee(scenario), *assumed):
+        for topic, text in describe(scenario):
             found.setdefault(topic, {}).setdefault(text, []).append(variant)
     described = {}
     for topic, texts in found.items():
         sentences = [as_note(design, text, variants) for text, variants in texts.items()]
         described[topic] = sentences if len(texts) <= MOST_NAMED + 1 else [sentences[0], "The other variants differ."]
-    if any(factor.key == PROTOCOL and not factor.named for factor in design.factors):  # the variants bear these names
-        described["Protocol"] = [f"{join_words([text.removesuffix('.') for text in found['Protocol']])}."]
     return described
 
 
+def _describe_model(scenario: Scenario) -> Iterator[tuple[str, str]]:
+    yield from _describe_committee(scenario)
+    yield from ((each.topic, each.text) for each in list_assumptions(scenario))
+
+
+def _name_protocol(scenario: Scenario) -> str:
+    return label_of(PROTOCOL).value(scenario.consensus.protocol)
+
+
 def _describe_chain(scenario: Scenario) -> Iterator[tuple[str, str]]:
-    yield "Protocol", f"{label_of(PROTOCOL).value(scenario.consensus.protocol)}."
+    yield "Protocol", f"{_name_protocol(scenario)}."
     faults = [_describe_fault(each) for each in scenario.active_faults if not each.of_dish]
     yield "Faults", f"{capitalise('; '.join(faults) or 'none')}."
 
