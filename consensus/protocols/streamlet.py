@@ -26,7 +26,8 @@ Deviations:
   it has voted there already, and it skips its own turn as leader meanwhile. Safety depends only on the order of votes.
 - A certificate also covers its block's ancestors: an honest replica saw them notarized before it voted.
 - The scenario's `block_interval_ms` makes epochs longer than 2Δ; with `propose_empty` off, a leader skips its epoch if
-  there are no transactions to propose or to finalize.
+  there are no transactions to propose or to finalize. So an epoch without a proposal then times out only if the chain
+  has transactions to finalize.
 - We found no program by the authors, so we could not check how one waits for a crashed leader.
 
 Faults: n > 3f. Not responsive. Constant delay δ: a block is final E + 2δ after its proposal, when the next epoch's
@@ -126,6 +127,8 @@ class Streamlet(ChainReplica):
         """The certificate of the head of the longest notarized chain seen."""
         self._epoch_ns = epoch_ns(seat.timeout_ns, seat.delta_ns, EPOCH_DELTAS, self.parameters)
         self._proposed = self._echoed = View(0)
+        self._expects_block = self.parameters.propose_empty
+        """False in an epoch that its leader may have skipped, which therefore does not time out."""
         self._heard_length = 0
         """The length of the longest notarized chain that a proposal has proved, even if its blocks are missing."""
         self._delayed: set[View] = set()
@@ -169,11 +172,18 @@ class Streamlet(ChainReplica):
         self.view = View(self.now_ns // self._epoch_ns + 1)
         self._delayed &= {self.view - 1}
         self.emit(
-            Entered(self.view, self.longest.view < self.view - 1),
+            Entered(self.view, self._expects_block and self.longest.view < self.view - 1),
             SetTimer(_EPOCH, self.view * self._epoch_ns - self.now_ns),
         )
+        # Transactions in this replica's mempool do not count, because the leader may not have them yet.
+        self._expects_block = self.parameters.propose_empty or self._has_unfinished_transactions()
         if self.leader(self.view) == self.me and self._proposed < self.view:
             self._propose()
+
+    def _has_unfinished_transactions(self) -> bool:
+        head = self.tree.get(self.longest.block, self.longest.height)
+        blocks = () if head is None else self.tree.ancestors(head, self.tree.final.height)
+        return any(block.payload.count for block in blocks)
 
     def _propose(self) -> None:
         parent = self.tree.get(self.longest.block, self.longest.height)
@@ -181,8 +191,7 @@ class Streamlet(ChainReplica):
         if parent is None or behind > 1 or (behind > 0 and self._delayed):
             return
         payload = self.payload_for(parent)
-        unfinished = any(block.payload.count for block in self.tree.ancestors(parent, self.tree.final.height))
-        if self.parameters.propose_empty or payload.count or unfinished:
+        if self._expects_block or payload.count:
             self._proposed = self.view
             block = Block(parent.id, Height(parent.height + 1), self.view, self.me, payload)
             self._persist_promise()
@@ -195,6 +204,7 @@ class Streamlet(ChainReplica):
         if fault := self._fault_in(sender, proposal):
             self.reject(sender, fault)
             return
+        self._expects_block |= block.view == self.view
         self._heard_length = max(self._heard_length, self.length(justify))
         if not self.holds_or_waits(justify.block, justify.height, sender, proposal):
             if block.view == self.view:

@@ -1,4 +1,8 @@
-"""Decides which pauses between commits are stalls. Answers, warnings, figures and studies read that decision."""
+"""Decides which pauses between commits are stalls. Answers, warnings, figures and studies read that decision.
+
+A wait for a commit is a stall if a view timed out in it, or if it is long. Before the first commit, or in a lead-in, a
+long wait counts only if replicas were missing.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ from typing import Annotated, Final, NamedTuple
 from quorbit.measure.latency_windows import LatencyWindow, TransactionWaits
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.result_structs import LESS, NEITHER, ReportPart, Unit
-from quorbit.measure.statistics import MS, Summary
+from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, IntArray
 
 NOTABLE_FACTOR: Final = 2.0
@@ -68,20 +72,17 @@ class Stalls(ReportPart, frozen=True, kw_only=True):
     """The pauses between commits in which the chain was held up."""
 
     longest_ms: Annotated[float, Unit("ms"), LESS]
-    """Length of the longest stall; 0 if there was none. Unlike in `consensus.longest_pause_ms`, the ordinary wait for
-    a block and the pauses of an idle chain do not count."""
+    """Length of the longest stall; 0 if there was none."""
     periods_s: Annotated[Sequence[tuple[float, float]], Unit("s")]
-    """Intervals [start, end] of the stalls, in order of time. If leaders wait for transactions, a stall that ended
-    starts when a transaction began to wait."""
+    """Intervals [start, end] of the stalls, in order of time."""
     unfinished: bool
     """True if the last of them made the outcome stopped or undecided."""
     unusual: bool
-    """True if the others stand out from the run's pace. False if there are none, or if timeouts or waits for contacts
-    set that pace."""
+    """True if a stall that ended was long for the run's pace."""
     median_pause_ms: Annotated[float | None, Unit("ms"), NEITHER] = None
     """Median pause between commits, without the longest. Only if the run has several."""
     usual_ms: Annotated[float | None, Unit("ms"), NEITHER] = None
-    """Time that a block usually takes, with which pauses are compared. Only with `median_pause_ms`."""
+    """The usual wait for a commit, with which waits are compared. Only with `median_pause_ms`."""
     notable_pause_s: Annotated[Sequence[float] | None, Unit("s")] = None
     """Start and end of the longest pause. Only in a run without a stall, if it is over twice the median pause and the
     chain was not idle."""
@@ -112,7 +113,8 @@ class Stalls(ReportPart, frozen=True, kw_only=True):
 class StallEvidence:
     """What a run recorded that tells a stall from another pause."""
 
-    finality_ms: Summary | None
+    fastest_ns: int | None
+    """The shortest finality; None if no block became final. An average would include the stalls that it is to show."""
     mining_interval_ms: float | None
     """None unless blocks are mined; 0 if their interval is unknown."""
     transactions: Sequence[LatencyWindow] | None
@@ -127,6 +129,8 @@ class StallEvidence:
     waits_for_contacts: bool
     has_cause: Callable[[Period, int], bool]
     """Tells whether anything disturbed a pause, given the usual time of a block. It may be slow."""
+    is_warm_up: Callable[[Period, int], bool]
+    """Tells likewise whether a wait was part of the chain's start, and lacked no replica."""
 
 
 def list_pauses(lengths_ns: IntArray, until_ns: int) -> list[Period]:
@@ -147,7 +151,9 @@ def find_stalls(pauses: Sequence[Period], unfinished: Period | None, evidence: S
     usual_ns = _usual_ns(other_waits_ns, evidence) if others_ns else None
     long = [] if usual_ns is None else _find_long(waits, usual_ns, evidence)
     is_unusual = bool(long) and _stands_out(longest_of(long), other_waits_ns, round(usual_ns or 0), evidence)
-    found = long if is_unusual else _find_habitual(waits, long, evidence)
+    found = _find_timed_out(waits, evidence)
+    if is_unusual or evidence.waits_for_contacts:
+        found = sorted({*found, *long})
     if unfinished is not None:
         found.append(unfinished)
     notable = None if found else _find_notable(pauses, others_ns, evidence)
@@ -163,6 +169,8 @@ def find_stalls(pauses: Sequence[Period], unfinished: Period | None, evidence: S
 
 
 def _without_idle_time(pause: Period, evidence: StallEvidence) -> Period:
+    if _is_idle(pause, evidence):
+        return Period(pause.end_ns, pause.end_ns)
     if evidence.waits is None:
         return pause
     lacked_quorum = bool(pause.clip(evidence.quorum_gaps))
@@ -170,10 +178,10 @@ def _without_idle_time(pause: Period, evidence: StallEvidence) -> Period:
 
 
 def _usual_ns(others_ns: Sequence[int], evidence: StallEvidence) -> float | None:
-    if evidence.finality_ms is None:
+    if evidence.fastest_ns is None:
         return None
     if evidence.mining_interval_ms is None:
-        return max(median(others_ns or [0]), evidence.finality_ms.p50 * MS, evidence.ordinary_wait_ns)
+        return max(median(others_ns or [0]), evidence.fastest_ns, evidence.ordinary_wait_ns)
     return max(fmean(others_ns or [0]), evidence.mining_interval_ms * MS)
 
 
@@ -186,33 +194,34 @@ def _find_long(pauses: Sequence[Period], usual_ns: float, evidence: StallEvidenc
         lacked_quorum = pause.length_ns > usual_ns and total_ns(pause.clip(evidence.quorum_gaps)) > usual_ns
         if lacked_quorum or pause.length_ns > factor * usual_ns:
             found.append(pause)
-    return [each for each in found if not _is_idle(each, evidence)]
+    return [each for each in found if not evidence.is_warm_up(each, round(usual_ns))]
 
 
 def _stands_out(longest: Period, others_ns: Sequence[int], usual_ns: int, evidence: StallEvidence) -> bool:
     """Return False for a chain that has many such pauses with nothing wrong, as when it commits in bursts."""
-    is_rare = longest.length_ns > STALL_FACTOR * usual_pause_ns(others_ns, evidence.finality_ms)
+    is_rare = longest.length_ns > STALL_FACTOR * max(usual_pause_ns(others_ns, None), evidence.fastest_ns or 0)
     return is_rare or evidence.has_cause(longest, usual_ns)
 
 
-def _find_habitual(pauses: Sequence[Period], long: Sequence[Period], evidence: StallEvidence) -> list[Period]:
-    """Return the waits for a timeout or a contact, in a run in which no pause stands out.
+def _find_timed_out(waits: Sequence[Period], evidence: StallEvidence) -> list[Period]:
+    """Return the waits in which a view timed out, or an hour passed, however usual that is in the run.
 
     Without these, a chain that is held up before every block would compare well with one that is held up once.
     """
     if evidence.mining_interval_ms is not None:
         return []
-    found = set(long if evidence.waits_for_contacts else ())
-    for pause in pauses:
-        timeouts = bisect_left(evidence.timeouts_ns, pause.end_ns) - bisect_left(evidence.timeouts_ns, pause.begin_ns)
-        if (timeouts or pause.length_ns >= LONG_STALL_MS * MS) and not _is_idle(pause, evidence):
-            found.add(pause)
-    return sorted(found)
+    found = []
+    for wait in waits:
+        timeouts = bisect_left(evidence.timeouts_ns, wait.end_ns) - bisect_left(evidence.timeouts_ns, wait.begin_ns)
+        if timeouts or wait.length_ns >= LONG_STALL_MS * MS:
+            found.append(wait)
+    return found
 
 
 def _find_notable(pauses: Sequence[Period], others_ns: Sequence[int], evidence: StallEvidence) -> Period | None:
-    if not pauses or _is_idle(longest := longest_of(pauses), evidence):
+    if not pauses:
         return None
+    longest = longest_of(pauses)
     if 2 * _without_idle_time(longest, evidence).length_ns <= longest.length_ns:
         return None
     return longest if not others_ns or longest.length_ns > NOTABLE_FACTOR * median(others_ns) else None

@@ -13,9 +13,7 @@ from msgspec.structs import replace
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.latency_windows import LatencyWindow, TransactionWaits
 from quorbit.measure.pauses import STALL_FACTOR, pauses_ns
-from quorbit.measure.running_chain import proposed_since
 from quorbit.measure.stalls import (
-    NOTABLE_FACTOR,
     Period,
     RouteGap,
     StallEvidence,
@@ -25,7 +23,7 @@ from quorbit.measure.stalls import (
     longest_of,
     total_ns,
 )
-from quorbit.measure.statistics import MS, Summary, summary
+from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
 from quorbit.network.delivery.faults import Duplicate, Slow
 from quorbit.result.outcome import UNDECIDED
@@ -73,22 +71,25 @@ def measure_stalls(
     """Find the stalls between the commits of a whole run, whose times are indexed [block, replica]."""
     outcome, find_gaps, counted = result.outcome, cache(find_gaps), _counted_period(result)
     timeouts_ns = _find_common_timeouts_ns(result)
-    later_ms = _finality_after_late_start_ms(result, committed_ns)
-    evidence = _collect_evidence(result, later_ms or result.running.finality_ms, find_gaps, timeouts_ns, waits)
+    fastest_ns = min(result.blocks["finality_ns"].drop_null().to_pylist(), default=None)
+    first_ns = int(committed_ns.min(where=committed_ns != NOT_YET, initial=counted.end_ns))
 
-    def lacks_replicas(pause: Period, usual_ns: int) -> bool:
-        in_flight = Period(pause.begin_ns - usual_ns, pause.end_ns)
+    def is_warm_up(wait: Period, usual_ns: int) -> bool:
+        if wait.end_ns > max(first_ns, counted.begin_ns):
+            return False
+        if wait.clip(list_quorum_gaps(result)) or find_timeouts_ns(result, *wait):
+            return False
+        in_flight = Period(wait.begin_ns - usual_ns, wait.end_ns)
         if find_harmful_faults(result, *in_flight) and waits_for_faults(in_flight):
-            return True
-        return bool(find_gaps(pause, usual_ns) or find_leaders(pause, usual_ns, timeouts_ns))
+            return False
+        return not (find_gaps(wait, usual_ns) or find_leaders(wait, usual_ns, timeouts_ns))
 
-    lengths_ns = pauses_ns(committed_ns, honest, later_ms or result.consensus.finality_ms, counted.end_ns)
-    pauses = []
-    for pause in list_pauses(lengths_ns, counted.end_ns):
-        if pause.begin_ns >= counted.begin_ns or _holds_up_lead_in(result, pause, evidence, lacks_replicas):
-            pauses.append(pause)
-        elif pause.end_ns >= counted.begin_ns:
-            pauses.append(Period(counted.begin_ns, pause.end_ns))
+    evidence = _collect_evidence(result, fastest_ns, find_gaps, timeouts_ns, waits, is_warm_up)
+    since_ns = min(fastest_ns or 0, first_ns)  # no commit is due sooner
+    if result.scenario.at_s:  # a window's lead-in is no real start of the chain
+        since_ns = max(since_ns, counted.begin_ns)
+    whole = list_pauses(pauses_ns(committed_ns, honest, None, counted.end_ns), counted.end_ns)
+    pauses = [Period(max(each.begin_ns, since_ns), each.end_ns) for each in whole if each.end_ns >= since_ns]
     unfinished = pauses.pop() if outcome.ends_in_pause else None
     if unfinished and outcome.kind == UNDECIDED and outcome.at_s is None and not evidence.has_cause(unfinished, 0):
         unfinished = None  # the run was only too short for a first commit
@@ -110,41 +111,13 @@ def _counted_period(result: Result) -> Period:
     return Period.of_seconds((min(result.engine.lead_in_s or 0.0, end_s), end_s))
 
 
-def _finality_after_late_start_ms(result: Result, committed_ns: IntArray) -> Summary | None:
-    """Return the finality of the blocks proposed after the first commit, if the wait for it inflates the median."""
-    overall_ms, counted = result.consensus.finality_ms, _counted_period(result)
-    if overall_ms is None or result.consensus.reversals is not None:  # the finality of mined blocks is random
-        return None
-    first_ns = int(committed_ns.min(where=committed_ns != NOT_YET, initial=counted.end_ns))
-    later = proposed_since(result.blocks, max(first_ns, counted.begin_ns))
-    later_ms = summary(later["finality_ns"].drop_null().to_numpy() / MS)
-    return later_ms if later_ms is not None and NOTABLE_FACTOR * later_ms.p50 < overall_ms.p50 else None
-
-
-def _holds_up_lead_in(
-    result: Result, pause: Period, evidence: StallEvidence, lacks_replicas: Callable[[Period, int], bool]
-) -> bool:
-    """Return True if a pause of the lead-in waited for a timeout, a quorum or a leader.
-
-    A lead-in waits for its blocks, so it would hide the only stall of a protocol that keeps its leader. Its other
-    pauses are warm-up, such as TCP's slow start. A window's lead-in is no real start of the chain.
-    """
-    if result.scenario.at_s:
-        return False
-    if any(pause.begin_ns <= at_ns < pause.end_ns for at_ns in evidence.timeouts_ns):
-        return True
-    if pause.clip(evidence.quorum_gaps):
-        return True
-    usual_ns = 0 if evidence.finality_ms is None else round(evidence.finality_ms.p50 * MS)
-    return pause.length_ns > STALL_FACTOR * usual_ns and lacks_replicas(pause, usual_ns)  # routes are costly
-
-
 def _collect_evidence(
     result: Result,
-    finality_ms: Summary | None,
+    fastest_ns: int | None,
     find_gaps: GapFinder,
     timeouts_ns: Mapping[int, int],
     waits: TransactionWaits | None,
+    is_warm_up: Callable[[Period, int], bool],
 ) -> StallEvidence:
     def has_cause(pause: Period, usual_ns: int) -> bool:
         since_ns = pause.begin_ns - usual_ns
@@ -159,7 +132,7 @@ def _collect_evidence(
     consensus = result.consensus
     lacks_waits = waits is None and waits_for_transactions(result.scenario)
     return StallEvidence(
-        finality_ms=finality_ms,
+        fastest_ns=fastest_ns,
         mining_interval_ms=None if consensus.reversals is None else consensus.mining_interval_ms or 0.0,
         transactions=[LatencyWindow(**each) for each in result.transactions.to_pylist()] if lacks_waits else None,
         waits=waits,
@@ -168,6 +141,7 @@ def _collect_evidence(
         timeouts_ns=sorted(timeouts_ns.values()),
         waits_for_contacts=result.network.storage is not None,
         has_cause=has_cause,
+        is_warm_up=is_warm_up,
     )
 
 

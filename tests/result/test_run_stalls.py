@@ -10,7 +10,7 @@ from quorbit import make_scenario, simulate
 from quorbit.diagnosis import route_gaps
 from quorbit.measure.latency_windows import LatencyWindow
 from quorbit.measure.stalls import Period, StallEvidence, find_stalls
-from quorbit.measure.statistics import MS, summary
+from quorbit.measure.statistics import MS
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.delay_map import DelayStep, MatrixDelays
 from quorbit.report.answer import answer
@@ -202,13 +202,14 @@ def test_the_idle_time_of_a_quiet_chain_is_no_stall_in_the_figure():
 @pytest.mark.parametrize(("window_end_ms", "count"), [(300, 1), (2000, 0)])
 def test_a_pending_transaction_makes_a_stall_only_if_it_came_early(window_end_ms, count):
     evidence = StallEvidence(
-        finality_ms=summary(np.array([50.0])),
+        fastest_ns=50 * MS,
         mining_interval_ms=None,
         transactions=[LatencyWindow(0, window_end_ms * MS, 1, 0, None, None)],
         quorum_gaps=[],
         timeouts_ns=[],
         waits_for_contacts=False,
         has_cause=lambda *_: True,
+        is_warm_up=lambda *_: False,
     )
     assert find_stalls([Period(0, 100 * MS), Period(100 * MS, 1000 * MS)], None, evidence).count == count
 
@@ -302,6 +303,22 @@ def test_a_rare_wait_for_the_block_interval_is_no_stall(tmp_path):
     assert result.stalls.count == 0
 
 
+@pytest.mark.parametrize("share", ["all", "none"])
+def test_a_quiet_streamlet_has_no_timeouts(share):
+    tables = {"client": [{"at": "lab/3", "to": "replica/3", "transactions_per_s": 2}], "workload": {"share": share}}
+    tables |= {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 20}}
+    quiet = {"protocol": "streamlet", "delta_ms": 40, "parameters": {"propose_empty": False}}
+    result = simulate(make_scenario(ZERO_LOAD | tables | {"duration_s": 4, "consensus": quiet}))
+    assert result.workload.final > 3
+    assert (result.consensus.view_changes, result.stalls.count) == (0, 0)
+
+
+def test_an_epoch_of_a_quiet_streamlet_times_out_if_its_block_gets_no_quorum(tmp_path):
+    result = run_quiet(tmp_path, [1, 8.1, 13], [crash([0, 1], 8, 10)], "streamlet")
+    changes = [each["at_ns"] for each in result.events.to_pylist() if each["event"] == "view change"]
+    assert 8.1e9 < min(changes) < max(changes) < 10.1e9
+
+
 COUNTED = {"duration_blocks": 8, "duration_s": 30}
 
 
@@ -335,11 +352,11 @@ BRIEFLY = {"window_s": [0, 0.03], "every_s": 1000}
 
 
 @pytest.mark.parametrize("timing", [{}, pytest.param(BRIEFLY | {"window_s": [0, 0.2]}, marks=pytest.mark.validate)])
-def test_a_harmless_fault_does_not_make_the_slow_start_of_a_lead_in_a_stall(timing):
+def test_a_harmless_fault_does_not_make_a_slow_start_a_stall(timing):
     settings = {"consensus": {"delta_ms": 2000}, "workload": {"block_bytes": 4_000_000}}
     settings["fault"] = [crash([3], 0) | timing]
     settings["network"] = over_tcp(restart_after_idle=False)
-    assert run([], duration_s=2, **settings).stalls.count == 1
+    assert run([], duration_s=2, **settings).stalls.count == 0
     assert run([], **settings, **COUNTED).stalls.count == 0
 
 
