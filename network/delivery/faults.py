@@ -49,7 +49,8 @@ FuzzStream = Literal["with the others", "alone", "never"]
 class FaultKind:
     """Base class whose class attributes describe one kind of fault: its name, its settings and what it affects.
 
-    Scenario validation, fuzzing and the launcher read these attributes (see `network.key_declarations`).
+    Scenario validation, fuzzing and the launcher read these attributes (see `network.key_declarations`). So do the
+    explanations of a run, which therefore need not know a kind's name or class.
     """
 
     name: ClassVar[str]
@@ -66,6 +67,10 @@ class FaultKind:
     """True if the fault can target individual links."""
     stops_nodes: ClassVar[bool] = False
     """True if the targeted replicas are down while the fault is active."""
+    loses: ClassVar[bool] = True
+    """True if the fault can keep messages from arriving. A `rate` among its `keys` is the share that it loses."""
+    delays: ClassVar[bool] = False
+    """True if the fault makes messages late, by the `delay_ms` among its `keys`."""
     divides: ClassVar[bool] = False
     """True if the fault blocks all messages between the affected endpoints while it is active."""
     mutes: ClassVar[bool] = False
@@ -83,6 +88,15 @@ class FaultKind:
     "alone" is a separate stream, so that adding a kind does not change scenarios without it. The original kinds share
     one stream ("with the others"), and must keep it so that campaigns stay repeatable.
     """
+
+    @classmethod
+    def holds_up(cls) -> bool:
+        return cls.loses or cls.delays
+
+    @classmethod
+    def isolates(cls) -> bool:
+        """Return True if the fault blocks all messages between its target and the others, in both directions."""
+        return cls.divides and not cls.mutes
 
     @classmethod
     def draw(cls, rng: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
@@ -437,6 +451,8 @@ class Slow(NetworkFault):
 
     name = "slow"
     does = "messages are late"
+    loses = False
+    delays = True
     keys = (
         Key(
             "delay_ms",
@@ -482,6 +498,7 @@ class Duplicate(RandomFault):
 
     name = "duplicate"
     does = "messages arrive twice"
+    loses = False
     keys = (
         Key(
             "rate",

@@ -17,7 +17,6 @@ from quorbit.consensus.replica import Replica
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.result_structs import ReportPart
 from quorbit.network.arrays import SECOND_NS, FloatArray
-from quorbit.network.delivery.faults import Duplicate
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS
@@ -139,7 +138,7 @@ def has_own_timing(scenario: Scenario, protocol: type[Replica]) -> bool:
 def _disturbs_blocks(fault: Fault) -> bool:
     """Return True if `fault` stops, drops or delays blocks in a way that the routes do not show."""
     kind = FAULTS[fault.kind]
-    return kind.stops_nodes or (kind.harms in ("messages", "relays") and kind is not Duplicate)
+    return kind.stops_nodes or (kind.harms in ("messages", "relays") and kind.holds_up())
 
 
 def _mines_like_longest_chain(protocol: type) -> bool:

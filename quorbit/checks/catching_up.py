@@ -23,7 +23,7 @@ from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.network_load import NetworkMetrics
 from quorbit.network.arrays import NEVER_NS, UNREACHABLE, IntArray
-from quorbit.network.delivery.faults import NETWORK_FAULTS, Duplicate
+from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.peer_mesh import adjacency, components
 from quorbit.network.transport.silences import Silence
@@ -333,7 +333,7 @@ def _disturbances(setup: Setup, end_ns: int) -> Iterator[tuple[Episode, frozense
     """
     for fault, episodes in zip(setup.scenario.fault, setup.world.episodes, strict=True):
         kind = NETWORK_FAULTS.get(fault.kind)
-        if kind is not None and kind is not Duplicate:
+        if kind is not None and kind.holds_up():
             for each in episodes:
                 if each.window.begin_ns < end_ns:
                     yield each, None if kind.harms == "relays" or each.target.links else each.target.replicas

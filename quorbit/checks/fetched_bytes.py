@@ -13,14 +13,13 @@ from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.node.wire import Envelope
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.world.run_settings import Setup, slowest_bits_per_s
 
 FACTOR: Final = 3
 """Maximum ratio of fetched bytes to missed bytes."""
 ALLOWANCE_BYTES: Final = 1_000_000
 """Bytes that a replica may fetch beyond `FACTOR`, because a small request may go to several peers."""
-ABSENCES: Final = ("crash", "outage", "partition")
-"""The kinds of fault under which the check applies. Under other faults, responses may be lost, late or false."""
 
 
 @dataclass(slots=True)
@@ -110,8 +109,11 @@ def _describe_counters(counters: _Counters) -> str:
 def _why_not_applicable(setup: Setup) -> str:
     """Return why the limit on a replica's catch-up downloads does not apply to this run, or "" if it applies.
 
-    The limit does not apply if faults or waits for a link may force a replica to repeat its requests many times.
+    The limit does not apply if faults or waits for a link may force a replica to repeat its requests many times. So
+    it holds under faults that make a replica absent, and not under those that make responses lost, late or false.
     """
-    if others := [fault.kind for fault in setup.scenario.active_faults if fault.kind not in ABSENCES]:
-        return f"under {others[0]} faults, requests may have to be repeated"
+    for fault in setup.scenario.active_faults:
+        kind = FAULTS[fault.kind]
+        if not (kind.stops_nodes or kind.harms == "places" or kind.isolates()):
+            return f"under {fault.kind} faults, requests may have to be repeated"
     return "" if setup.world.network.contacts is None else "answers wait for contacts"

@@ -29,6 +29,7 @@ from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario.access_presets import STARLINK_CROSSING_MS
 from quorbit.scenario.assumptions.alternatives import allows_full_model, has_access_delay, has_queues, uses_satellites
 from quorbit.scenario.compute import is_preset_execution
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Feature
 from quorbit.scenario.host_values import endpoints_with_antenna
 from quorbit.scenario.labels import Label
@@ -480,7 +481,7 @@ def _unreached_replicas(setup: Setup, metrics: BlockMetrics, *, unrouted: bool) 
         late = unrouted | (taken_ns > max(LATE_NS, LATE_FACTOR * int(taken_ns.min())))
         suspects = np.flatnonzero(late)[np.argsort(-taken_ns[late], kind="stable")[:MOST_LATE]]
     # An outage is the user's choice, and the result reports its effect.
-    chosen = any(fault.kind == "outage" for fault in setup.scenario.active_faults)
+    chosen = any(FAULTS[fault.kind].harms == "places" for fault in setup.scenario.active_faults)
     cuts = (_describe_cut(setup, metrics, int(rows[index]), live[index]) for index in ([] if chosen else suspects))
     left_out = f"{overdue.sum():,} of {len(rows):,} final blocks never reached"
     if cut := next(filter(None, cuts), ""):

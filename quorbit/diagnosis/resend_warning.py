@@ -7,8 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from quorbit.consensus.protocols.tendermint import REPEAT, TendermintParameters, Timeouts
-from quorbit.network.delivery.faults import Duplicate, Slow
-from quorbit.scenario.fault_kinds import Crash
+from quorbit.scenario.fault_kinds import FAULTS, Crash
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import format_duration
 from quorbit.world.fault_effects import FaultEffect
@@ -38,8 +37,9 @@ def resend_warning(
             continue
         begin_ns, end_ns = steps_ns[step - 1], steps_ns[step]
         is_slow = end_ns - begin_ns > resend_ns and at_ns < end_ns - delta_ns
-        if is_slow and (kind == Crash.name or _has_lost(carried, begin_ns, end_ns)):
-            can_fetch = kind == Crash.name and not own.fetch_on_restart
+        is_restart = FAULTS[kind].stops_nodes
+        if is_slow and (is_restart or _has_lost(carried, begin_ns, end_ns)):
+            can_fetch = is_restart and not own.fetch_on_restart
             yield (
                 f"a timer may decide the recovery from the {kind} fault: replicas resend lost votes only after a"
                 f" round's timeouts plus 4 × consensus.delta_ms, at first {format_duration(resend_ns / 1e9)};"
@@ -59,7 +59,8 @@ def _has_lost(carried: NetworkUsage, begin_ns: int, end_ns: int) -> bool:
 def _ends_of_losses(effects: Sequence[FaultEffect]) -> Iterator[tuple[int, str]]:
     """Yield (time in ns, kind) for each end of a fault that can lose the votes of running replicas."""
     for effect in effects:
-        if effect.count and not effect.of_dish and effect.kind not in (Crash.name, Slow.name, Duplicate.name):
+        kind = FAULTS[effect.kind]
+        if effect.count and not effect.of_dish and kind.loses and not kind.stops_nodes:
             ends_ns = [end_ns for _, end_ns in effect.struck_ns or ()] or map(seconds, effect.window_s[1:])
             yield from ((end_ns, effect.kind) for end_ns in ends_ns)
 

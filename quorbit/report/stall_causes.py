@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final
 
 from quorbit.measure.stalls import Period, longest_of, total_ns
 from quorbit.network.arrays import SECOND_NS
-from quorbit.network.delivery.faults import Partition
 from quorbit.report.number_format import counted, format_percent, format_seconds, name_targets, named_replicas
 from quorbit.result.run_stalls import (
     find_down,
@@ -112,7 +111,7 @@ def _distance_s(fault: FaultReport, at_s: float) -> float:
 
 def describe_fault(fault: FaultReport) -> str:
     targets = "all replicas" if list(fault.target) == ["all"] else name_targets(fault.target)
-    if fault.kind == Partition.name:
+    if FAULTS[fault.kind].isolates():
         return f"a partition cut off {targets}"
     if FAULTS[fault.kind].stops_nodes:
         return f"{targets} went down"

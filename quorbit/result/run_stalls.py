@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from quorbit.consensus.byzantine import declaration_of
+from quorbit.consensus.byzantine.withholding import SendLate
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.latency_windows import LatencyWindow, TransactionWaits
 from quorbit.measure.pauses import STALL_FACTOR, pauses_ns
@@ -25,13 +27,14 @@ from quorbit.measure.stalls import (
 )
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
-from quorbit.network.delivery.faults import Duplicate, Slow
 from quorbit.result.outcome import UNDECIDED
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.shared_parameters import parameters_by_group, waits_for_transactions
 
 if TYPE_CHECKING:
     from quorbit.result.model import FaultReport, Result
     from quorbit.scenario import Scenario
+    from quorbit.scenario.models import Fault
 
 NEGLIGIBLE_DELAY: Final = 0.02
 """An added delay below this share of Δ and of a pause makes neither a timeout nor that pause, even over ten steps."""
@@ -175,7 +178,7 @@ def find_faults(result: Result, since_ns: int, end_ns: int) -> list[FaultReport]
     for fault in result.active_faults:
         times_s = fault.times_s(math.inf)
         overlaps = any(first_s * SECOND_NS < end_ns and since_ns < last_s * SECOND_NS for first_s, last_s in times_s)
-        if overlaps and fault.effect.count and fault.kind != Duplicate.name:
+        if overlaps and fault.effect.count and FAULTS[fault.kind].holds_up():
             found.append(fault)
     return found
 
@@ -184,10 +187,18 @@ def find_harmful_faults(result: Result, since_ns: int, end_ns: int) -> list[Faul
     """Return those of `find_faults` that are strong enough to hold a chain up between the two times."""
     least_ms = NEGLIGIBLE_DELAY * min(result.scenario.consensus.delta_ms, (end_ns - since_ns) / MS)
     written = zip(result.scenario.fault, result.faults, strict=False)
-    slight = [report for fault, report in written if fault.kind == Slow.name and fault.values["delay_ms"] < least_ms]
+    slight = [report for fault, report in written if _added_delay_ms(fault) < least_ms]
     if result.limit is not None:
         slight += [result.faults[number] for number in result.limit.harmless_faults]
     return [each for each in find_faults(result, since_ns, end_ns) if not any(each is other for other in slight)]
+
+
+def _added_delay_ms(fault: Fault) -> float:
+    """Return the delay of a fault that does nothing but add it, and otherwise infinity."""
+    kind = FAULTS[fault.kind]
+    sends_late = fault.behaviour is not None and issubclass(declaration_of(fault.behaviour), SendLate)
+    only_delays = sends_late or (kind.delays and not kind.loses)
+    return fault.values.get("delay_ms", math.inf) if only_delays else math.inf
 
 
 def find_stalling_faults(result: Result, pause: Period, since_ns: int) -> list[FaultReport]:

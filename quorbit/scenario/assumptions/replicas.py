@@ -12,6 +12,7 @@ from quorbit.scenario.assumptions.alternatives import (
 from quorbit.scenario.chains import places_of_chains
 from quorbit.scenario.cities import cities
 from quorbit.scenario.compute import Compute, preset_times
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.models import Scenario, label_of
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, committee_key, shells_of
 
@@ -119,7 +120,7 @@ def block_size(scenario: Scenario) -> Assumption:
 
 def describe_relaying(scenario: Scenario) -> str:
     """Return the clause for a scenario with `byzantine_relays`. A blackhole may cover them under another name."""
-    holes = any(fault.kind == "blackhole" or fault.relay_loss for fault in scenario.active_faults)
+    holes = any(FAULTS[fault.kind].harms == "relays" or fault.relay_loss for fault in scenario.active_faults)
     relays = "Byzantine satellites that are no blackholes" if holes else "Byzantine satellites"
     return f"{relays} still relay the messages of others"
 

@@ -9,7 +9,6 @@ import numpy as np
 from quorbit.bounds.simulated_races import MiningRules
 from quorbit.bounds.stale_races import NEVER_S, Samples
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
-from quorbit.network.delivery.faults import Duplicate, Slow
 from quorbit.scenario.fault_kinds import FAULTS
 
 if TYPE_CHECKING:
@@ -44,7 +43,7 @@ def waits_for_cpus(result: Result, setup: Setup, rules: MiningRules, payload: Pa
 def drops_samples(scenario: Scenario) -> bool:
     """Return True if a fault drops blocks for good. Miners fetch those as parents, but samples form no chain."""
     kinds = (FAULTS[fault.kind] for fault in scenario.active_faults if not fault.of_dish)
-    drops = any(kind.harms in ("messages", "relays") and kind not in (Slow, Duplicate) for kind in kinds)
+    drops = any(kind.harms in ("messages", "relays") and kind.loses for kind in kinds)
     return drops and scenario.network.transport.kind == "none"
 
 
