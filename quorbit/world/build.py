@@ -1,7 +1,7 @@
 """Builds a scenario's `World`: its satellites and stations, the replicas' endpoints, and the delay map between them."""
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import cached_property, partial
@@ -86,8 +86,9 @@ class World:
     - `groups`: the number of each host's `[[committee]]` table. It ends before the hosts that only follow.
     - `episodes`: the periods in which each of the scenario's faults is active.
     - `leaders`: who leads when each fault on the leader begins, by the fault's number. A fault without one is idle.
-    - `isl_warning`, `delta_warning`: those of the `warnings` that blame a lack of ISLs and a short Δ, or "". A run may
-      replace them by what it observes.
+    - `isl_warning`, `delta_warning`: those of the `warnings` that blame a lack of ISLs and a short Δ, or "".
+      `client_warnings` has those on clients without a route, by their number. A run may replace all these by what it
+      observes.
     """
 
     scenario: Scenario
@@ -104,6 +105,7 @@ class World:
     leaders: FaultLeaders = field(default_factory=dict)
     isl_warning: str = ""
     delta_warning: str = ""
+    client_warnings: Mapping[int, str] = field(default_factory=dict)
 
     @property
     def faults(self) -> tuple[Fault, ...]:
@@ -403,7 +405,7 @@ def build_world(
     numbers = {id(table): number for number, table in enumerate(scenario.committee)}
     groups = tuple(numbers[id(table)] for table in (*tables, *placement.later_tables))
     found = tables, (*warnings, *routes.warnings), directory, episodes, placement.membership, groups
-    return World(scenario, constellation, topology, delays, all_delays, *found, {}, routes.on_isls, routes.on_delta)
+    return World(scenario, constellation, topology, delays, all_delays, *found, {}, *routes[1:])
 
 
 def _delay_maps(
@@ -443,6 +445,7 @@ class _RouteWarnings(NamedTuple):
     warnings: list[str]
     on_isls: str = ""
     on_delta: str = ""
+    on_clients: Mapping[int, str] = {}
 
 
 def _route_warnings(
@@ -468,11 +471,11 @@ def _route_warnings(
         warnings += detour_warning(scenario, network.orbits, members, outages)
     if missing and missing.lacks_isls:
         on_isls = warnings[0]
-    if detour_ns is None:
-        warnings += _unreachable_client_warnings(scenario, network.delays, len(members))
+    on_clients = dict(_unreachable_client_warnings(scenario, network.delays, len(members))) if detour_ns is None else {}
+    warnings += on_clients.values()
     if detour_ns is None or scenario.consensus.delta_ms * 1e6 < scenario.network.delays_per_broadcast * detour_ns:
         on_delta = next(short_delta_warning(scenario, delays), "")
-    return _RouteWarnings([*warnings, *filter(None, [on_delta])], on_isls, on_delta)
+    return _RouteWarnings([*warnings, *filter(None, [on_delta])], on_isls, on_delta, on_clients)
 
 
 def _run_warnings(scenario: Scenario) -> tuple[str, ...]:
@@ -616,14 +619,14 @@ def _dropped_satellite_mistakes(scenario: Scenario, constellation: Constellation
             yield Mistake(("client", number, "at"), text, client.at)
 
 
-def _unreachable_client_warnings(scenario: Scenario, all_delays: DelayMap, n: int) -> Iterator[str]:
-    """Yield a warning for each client that has no route to its target replica at the start."""
+def _unreachable_client_warnings(scenario: Scenario, all_delays: DelayMap, n: int) -> Iterator[tuple[int, str]]:
+    """Yield the number and a warning for each client that has no route to its target replica at the start."""
     for number, client in enumerate(scenario.client):
         replica = client.replica
         delay_ns = all_delays.at(0).delay_ns[n + number]
         if (delay_ns[slice(n) if replica is None else slice(replica, replica + 1)] == UNREACHABLE).all():
             deed = "reaches no replica" if replica is None else f"does not reach replica {replica}"
-            yield f"client[{number}] at {client.at} {deed} at the start"
+            yield number, f"client[{number}] at {client.at} {deed} at the start"
 
 
 def _absent_replica_mistakes(scenario: Scenario, hosts: int) -> Iterator[Mistake]:
