@@ -6,17 +6,22 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
+from quorbit.diagnosis.coverage_gaps import coverage_warning
+from quorbit.network.arrays import NEVER_NS
+from quorbit.node.transactions.client_mempools import ClientRecord, Lanes
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.world.missing_routes import describe_uncovered_stations
 from quorbit.world.network_objects import build_delay_map
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
-    from quorbit.node.transactions.client_mempools import Lanes
+    from quorbit.node.transactions.mempool import Pool
     from quorbit.world.fault_effects import FaultEffect
+    from quorbit.world.fault_windows import Episodes
     from quorbit.world.run_settings import Setup
 
 NOTABLE_SHARE: Final = 0.05
@@ -37,34 +42,49 @@ LOSSES: Final = {
 """The explanation to print for each reason for dropping a transaction. A missing route is explained separately."""
 
 
-def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], until_ns: int) -> Iterator[str]:
-    """Yield warnings about clients whose transactions did not reach a replica, each with the reason.
+class ClientWarnings(NamedTuple):
+    warnings: list[str]
+    replaced: set[str]
+    """The run's other warnings that these contain."""
 
-    This covers lost transactions, and those that are overdue when the run ends at `until_ns`.
+
+def warn_of_clients(setup: Setup, pool: Pool, effects: Sequence[FaultEffect], until_ns: int) -> ClientWarnings:
+    """Warn of clients whose transactions were lost, or had not reached a replica by `until_ns`, each with the reason.
+
+    A client without a route gets one warning, which also has what the others say of its start and its coverage.
     """
-    # A transaction is overdue if it has been in transit for longer than the delay bound Δ.
-    yield from _antenna_warning(setup)
-    n, found = setup.hosts, []
-    for number, record in sorted(lanes.clients.items()):
-        submitted = len(record.submitted_ns)
-        if not submitted:
-            continue
-        missing = submitted - record.arrived
-        due = bisect_right(record.submitted_ns, until_ns - setup.config.delta_ns)
-        late = max(0, due - record.arrived - record.lost.total())
-        failed = record.lost + Counter(late=late)
-        if failed.total() >= NOTABLE_SHARE * submitted or _needs_hybrid(setup, number - n):
-            found.append((number - n, missing, submitted, max(failed, key=failed.__getitem__, default="late")))
-    for client, missing, submitted, reason in found[:MOST_NAMED]:
-        why = LOSSES[reason] if reason in LOSSES else _why_no_route(setup, client, effects, late=reason == "late")
+    if not isinstance(pool, Lanes):
+        return ClientWarnings([], set())
+    warnings = list(_antenna_warning(setup))
+    found, has_advised = list(_find_lost_clients(setup, pool, until_ns)), False
+    for client, record, reason in found[:MOST_NAMED]:
+        at, late = setup.scenario.client[client].at, reason == "late"
         if _needs_hybrid(setup, client):
             why = "it has no route, because fibre and satellites are joined only with network.hybrid = true"
-        yield (
-            f"{missing:,} of {submitted:,} transactions of client[{client}] at {setup.scenario.client[client].at}"
-            f" reached no replica: {why}"
-        )
+        elif reason in LOSSES:
+            why = LOSSES[reason]
+        else:
+            gap = "" if has_advised or late else next(coverage_warning(setup, until_ns, [at]), "")
+            has_advised = has_advised or bool(gap)
+            why = _why_no_route(setup, client, record, effects, gap, late=late)
+        sent = len(record.submitted_ns)
+        share = f"{sent - record.arrived:,} of {sent:,}"
+        warnings.append(f"{share} transactions of client[{client}] at {at} reached no replica: {why}")
     if len(found) > MOST_NAMED:
-        yield f"transactions of other clients reached no replica either: {len(found) - MOST_NAMED:,} more"
+        warnings.append(f"transactions of other clients reached no replica either: {len(found) - MOST_NAMED:,} more")
+    replaced = {setup.world.client_warnings.get(client, "") for client, _, reason in found if reason not in LOSSES}
+    replaced.update(coverage_warning(setup, until_ns) if has_advised else ())
+    return ClientWarnings(warnings, replaced)
+
+
+def _find_lost_clients(setup: Setup, lanes: Lanes, until_ns: int) -> Iterator[tuple[int, ClientRecord, str]]:
+    """Yield each client's number, its record and its most frequent reason, which is "late" after more than Δ."""
+    for number, record in sorted(lanes.clients.items()):
+        client, submitted = number - setup.hosts, len(record.submitted_ns)
+        due = bisect_right(record.submitted_ns, until_ns - setup.config.delta_ns)
+        failed = record.lost + Counter(late=max(0, due - record.arrived - record.lost.total()))
+        if submitted and (failed.total() >= NOTABLE_SHARE * submitted or _needs_hybrid(setup, client)):
+            yield client, record, max(failed, key=failed.__getitem__, default="late")
 
 
 def _antenna_warning(setup: Setup) -> Iterator[str]:
@@ -97,10 +117,13 @@ def _needs_hybrid(setup: Setup, client: int) -> bool:
     return apart and not setup.scenario.network.hybrid
 
 
-def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, late: bool) -> str:
+def _why_no_route(
+    setup: Setup, client: int, record: ClientRecord, effects: Sequence[FaultEffect], gap: str, *, late: bool
+) -> str:
     """Return a phrase that explains why a client's transactions reached no replica.
 
-    `late` is True if they are still in transit, and False if they were dropped for lack of a route.
+    `late` is True if they are still in transit, and False if they were dropped for lack of a route. `gap` is the
+    warning on the client's coverage, or "".
     """
     world, network, table = setup.world, setup.scenario.network, setup.scenario.client[client]
     n = setup.hosts
@@ -118,11 +141,14 @@ def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, 
         if FAULTS[effect.kind].harms == "places"
         if episodes and episodes[0].window.begin_ns < world.network.duration_ns
         if could_send(episodes[0].window.begin_ns)
+        if late or 2 * _count_sent_during(record, episodes) >= record.lost["no_route"]  # a wait may outlast its cause
     ]
     own = [name for name, strikes in outages if strikes]
     if own and intact.at(0).reachable[n + client, targets].any():
-        return f"{lacks} because of the {own[0]}"
+        return f"{lacks} because of the {own[0]}{gap and f'; {gap}'}"
     suspects = f"; the {outages[0][0]} may be the cause" if outages else ""
+    if gap:
+        return f"{lacks}{suspects}; {gap}"
     if world.all_delays.at(0).reachable[n + client, targets].any():
         if late:
             return f"they queue on slow links or wait for a route{suspects}"
@@ -132,6 +158,11 @@ def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, 
         return lacks + (f", and network.{key} gives it no link to a replica" if key and not outages else suspects)
     blind = describe_uncovered_stations([table.at], world.topology)
     return f"{lacks}; at the start {blind or 'no chain of links leads from it to a replica'}{suspects}"
+
+
+def _count_sent_during(record: ClientRecord, episodes: Episodes) -> int:
+    sent_by = partial(bisect_right, record.submitted_ns)
+    return sum(sent_by(each.window.end_ns or NEVER_NS) - sent_by(each.window.begin_ns) for each in episodes)
 
 
 def backlog_cause(setup: Setup, lanes: Lanes, metrics: BlockMetrics, backlog: int) -> str | None:
@@ -145,14 +176,11 @@ def backlog_cause(setup: Setup, lanes: Lanes, metrics: BlockMetrics, backlog: in
     in_transit = sum(len(each.submitted_ns) - each.arrived - each.lost.total() for each in lanes.clients.values())
     if 2 * in_transit > backlog:
         return f"{in_transit:,} of them have not reached a replica"
-    waiting = Counter({number: lane.entered_by(metrics.duration_ns) for number, lane in lanes.lanes.items()})
     served: set[int] = set()
     for block, _, final_ns in metrics.blocks(*metrics.final_ns):
-        for lane, _, count in block.payload.lanes:
-            waiting[lane] -= count
-            if count and 2 * final_ns >= metrics.duration_ns:
-                served.add(lane)
-    starved = Counter({lane: count for lane, count in waiting.items() if lane not in served})
+        if 2 * final_ns >= metrics.duration_ns:
+            served.update(lane for lane, _, count in block.payload.lanes if count)
+    starved = Counter({lane: count for lane, count in count_waiting(lanes, metrics).items() if lane not in served})
     if 2 * starved.total() <= backlog:
         return None
     ((lane, _),) = starved.most_common(1)
@@ -160,7 +188,21 @@ def backlog_cause(setup: Setup, lanes: Lanes, metrics: BlockMetrics, backlog: in
     if censored:
         return f"censors leave out the transactions of client[{censored - setup.hosts}]"
     where = f"they stay at replicas such as replica {replica}, whose transactions no final block took in that time"
-    rules = setup.submissions
-    if rules is not None and rules.share_interval_ns is None and not rules.side_by_side:
+    if keeps_transactions(setup):
         return f'{where}; with workload.share = "all" they would be passed on to the leaders'
     return where
+
+
+def count_waiting(lanes: Lanes, metrics: BlockMetrics) -> Counter[int]:
+    """Count by lane the transactions that entered a mempool, and were not final at the end."""
+    waiting = Counter({number: lane.entered_by(metrics.duration_ns) for number, lane in lanes.lanes.items()})
+    for block, _, _ in metrics.blocks(*metrics.final_ns):
+        for lane, _, count in block.payload.lanes:
+            waiting[lane] -= count
+    return waiting
+
+
+def keeps_transactions(setup: Setup) -> bool:
+    """Return True if a client's transactions wait until the replica that received them leads."""
+    rules = setup.submissions
+    return rules is not None and rules.share_interval_ns is None and not rules.side_by_side
