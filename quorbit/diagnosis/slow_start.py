@@ -99,7 +99,10 @@ def find_cold_start(setup: Setup, metrics: BlockMetrics) -> SlowStart | None:
         return None
     # Votes may have opened the connections before, so the run must show the delay too.
     taken_ns, slow_ns, fast_ns = large.compare(cold, one_way_ns)
-    if np.mean(2 * taken_ns > slow_ns + fast_ns) < 0.5:
+    shows_delay = 2 * taken_ns > slow_ns + fast_ns
+    # Both times leave out the bit rates, which may take far longer than slow start adds.
+    is_notable = taken_ns > COLD_FACTOR * (taken_ns - (slow_ns - fast_ns))
+    if np.mean(shows_delay & is_notable) < 0.5:
         return None
     return SlowStart(len(cold), len(large.final), cold_ns, warm_ns)
 

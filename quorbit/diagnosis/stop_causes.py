@@ -14,6 +14,7 @@ from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.pace import own_waits_s
 from quorbit.consensus.replica import Chained, Checkpoints, Lockstep
 from quorbit.consensus.types import Committee, ReplicaId, View
+from quorbit.diagnosis.client_warnings import count_waiting, keeps_transactions
 from quorbit.diagnosis.cuts import (
     crashed_hosts,
     cut_off_hosts,
@@ -35,7 +36,9 @@ from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.throughput import count_backlog
 from quorbit.network.arrays import NEVER_NS
+from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.scenario.quantities import in_short
+from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.world.missing_routes import (
     PAIRS_NAMED,
     describe_uncovered_stations,
@@ -58,7 +61,7 @@ MISSED_EPOCHS: Final = 2
 MISSED_BLOCKS: Final = 12
 """Miners find no block in this many mean intervals with a probability of exp(-12), or 6 in a million."""
 SATURATED: Final = 0.8
-"""From this utilisation on, processors are named for a chain that never committed. They idle until the first block."""
+"""Processors are named only if their work can fill this share of a pause. They idle until the first block."""
 FEWER_FAULTS: Final = "let fewer replicas fail, or end the fault with fault.window_s"
 
 
@@ -96,18 +99,24 @@ def find_stop(
     at_s = at_ns / 1e9 if before_ns else None
     unusual_ns = _unusual_pause_ns(setup, metrics, before_ns)
     by_ns = min(round(at_ns + unusual_ns + timeout_ns), metrics.duration_ns)
-    # A fault that began long after the last commit is named only if no earlier one explains the stop.
     for since_ns in sorted({lasting_begins_ns(setup, each)[-1] for each in (by_ns - 1, metrics.duration_ns - 1)}):
         if (stop := _stop_for_good(setup, metrics, at_s, since_ns)) is not None:
             earlier = _too_few_routes(setup, metrics, since_ns) if since_ns else None
+            if before_ns and since_ns > by_ns and not waits_for_transactions(setup.scenario):
+                earlier = Cause()  # the fault rules out further blocks, but began too late to have caused the stop
             return (stop if earlier is None else Stop(at_s, earlier))._replace(is_proven=True)
     if before_ns and (may_idle or last_ns <= _familiar_pause_ns(setup, metrics)):
         return None
     patience_ns = _patience_ns(setup, metrics, at_ns, by_ns)
-    cause = _too_few_routes(setup, metrics, metrics.duration_ns)
+    if setup.world.network.contacts is None:
+        cause = _too_few_routes(setup, metrics, metrics.duration_ns)
+    else:
+        cause = _divided(setup, metrics, (), at_ns, only_faults=False)
     if cause is not None or (patience_ns is None and not before_ns):
         return Stop(at_s, cause or Cause())
-    is_busy = busy_share > (at_ns / metrics.duration_ns if before_ns else SATURATED)
+    # The processors' work must be enough to fill the pause, and more than fits into the time before it.
+    pause_share = last_ns / metrics.duration_ns
+    is_busy = busy_share > max(SATURATED * pause_share, 1 - pause_share)
     if patience_ns is None or (is_busy and before_ns):  # busy processors may yet finish a first block
         patience_ns = timeout_ns
     if last_ns > unusual_ns + patience_ns:
@@ -127,12 +136,15 @@ def blame_processors(busy_share: float) -> Cause:
 
 
 def is_idle(setup: Setup, metrics: BlockMetrics, pool: Pool) -> bool:
-    """Return True if leaders do not propose empty blocks, and no transaction is overdue at the end."""
+    """Return True if leaders do not propose empty blocks, and no transaction that they have is overdue at the end."""
     if getattr(protocol_parameters(setup.scenario, setup.protocol), "propose_empty", True):
         return False
     end_ns = metrics.duration_ns
     due_ns = round(STALL_FACTOR * usual_pause_ns((), metrics.finality_ms))
     recent = pool.arrived(end_ns) - pool.arrived(max(0, end_ns - due_ns))
+    log = metrics.block_log
+    if isinstance(pool, Lanes) and keeps_transactions(setup) and log.has_stable_leader and log.blocks:
+        return count_waiting(pool, metrics)[log.blocks[-1].proposer] <= recent
     return count_backlog(metrics, pool, end_ns) <= recent
 
 
@@ -176,7 +188,9 @@ def _stop_for_good(setup: Setup, metrics: BlockMetrics, at_s: float | None, sinc
     return None if cause is None else Stop(at_s, cause)
 
 
-def _divided(setup: Setup, metrics: BlockMetrics, gone: Collection[int], since_ns: int) -> Cause | None:
+def _divided(
+    setup: Setup, metrics: BlockMetrics, gone: Collection[int], since_ns: int, *, only_faults: bool = True
+) -> Cause | None:
     """Return a cause if a lasting cut leaves no side with a quorum, or with enough leaders."""
     if _has_gone_on(setup, metrics, since_ns):  # some protocols need no quorum that can answer
         return None
@@ -187,7 +201,7 @@ def _divided(setup: Setup, metrics: BlockMetrics, gone: Collection[int], since_n
         is_cut = not absent.issubset(gone)
         return is_cut and bool(_count_votes(setup, voters, absent) or _too_few_leaders(setup, metrics, absent))
 
-    if (found := find_lasting_cut(setup, since_ns, metrics.duration_ns, stops, only_faults=True)) is None:
+    if (found := find_lasting_cut(setup, since_ns, metrics.duration_ns, stops, only_faults=only_faults)) is None:
         return None
     cut, sides = found
     absent = _outside_strongest(sides, voters, _votes(setup), gone)
