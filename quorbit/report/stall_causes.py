@@ -4,21 +4,32 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from itertools import accumulate
+from collections.abc import Collection, Iterator, Sequence
+from functools import partial
+from itertools import accumulate, chain
 from typing import TYPE_CHECKING, Final
 
+import numpy as np
+
+from quorbit.diagnosis.cuts import overlaps
 from quorbit.measure.stalls import Period, longest_of, total_ns
-from quorbit.network.arrays import SECOND_NS
+from quorbit.measure.statistics import MS
+from quorbit.network.arrays import SECOND_NS, IntArray
 from quorbit.report.number_format import counted, format_percent, format_seconds, name_targets, named_replicas
 from quorbit.result.run_stalls import (
+    BRIEF_SHARE,
     find_down,
     find_faults,
     find_harmful_faults,
+    find_onset,
     find_stalling_faults,
     find_timeouts_ns,
+    has_harmful_loss,
+    list_periods,
     list_quorum_gaps,
+    may_explain,
 )
+from quorbit.result.stable_leader import sole_leader
 from quorbit.scenario.fault_kinds import FAULTS
 
 if TYPE_CHECKING:
@@ -32,8 +43,11 @@ def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: 
     """Return a clause for each possible cause of a stall, in a chain whose blocks usually take `usual_ns`."""
     # Blocks that were under way when a fault ended may still become final before the chain stalls.
     span = Period(pause.begin_ns - usual_ns, pause.end_ns)
+    matters = partial(may_explain, pause=pause, onset=find_onset(result, pause, span.begin_ns))
     down, unrouted = span.clip(list_quorum_gaps(result)), span.clip(_list_route_gaps(result))
-    crashes, routes = list(_describe_crashes(result, *span)), list(_describe_route_gaps(unrouted))
+    down = down if matters(down) else []
+    crashed = [replica for replica, periods in find_down(result, *span).items() if matters(periods)]
+    crashes, routes = list(_describe_crashes(result, down, crashed)), list(_describe_route_gaps(unrouted))
     if 2 * total_ns(down) > pause.length_ns:
         return crashes + routes
     if 2 * total_ns(span.clip(_list_route_gaps(result, with_faults=False))) > pause.length_ns:
@@ -41,11 +55,10 @@ def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: 
         outages = [each for each in find_faults(result, *span) if FAULTS[each.kind].harms in ("places", "relays")]
         return [*(crashes if down else ()), *map(describe_fault, outages[:MOST_FAULTS]), *routes]
     faults = find_stalling_faults(result, pause, span.begin_ns)
-    others = [
-        *_describe_disturbances(result, faults, span.begin_ns),
-        *_describe_unrouted_leaders(result, pause),
-        *routes,
-    ]
+    unrouted_clauses = [*_describe_unrouted_leaders(result, pause), *routes]
+    if not (down or unrouted_clauses or has_harmful_loss(result, *span)) and _are_part_of_the_pace(result, faults):
+        return []
+    others = [*_describe_disturbances(result, faults, span), *unrouted_clauses]
     returned_ns = down[-1].end_ns if down else pause.end_ns
     timeouts_ns = find_timeouts_ns(result, *pause) if with_timeouts else []
     later_ns = [at_ns for at_ns in timeouts_ns if at_ns > returned_ns]
@@ -55,6 +68,16 @@ def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: 
     elif timeouts_ns:
         others.append(f"{counted(len(timeouts_ns), 'view')} timed out")
     return crashes + others
+
+
+def _are_part_of_the_pace(result: Result, faults: Sequence[FaultReport]) -> bool:
+    """Return True if faults only kept followers of a sole leader away for the whole run, which affects every block."""
+    whole = Period.of_seconds((0, result.engine.virtual_s))
+    for fault in faults:
+        is_absence = FAULTS[fault.kind].stops_nodes or FAULTS[fault.kind].isolates()
+        if not is_absence or whole.clip(list_periods(result, fault)) != [whole]:
+            return False
+    return bool(faults) and sole_leader(result) is not None
 
 
 def _list_route_gaps(result: Result, *, with_faults: bool = True) -> list[Period]:
@@ -75,12 +98,24 @@ def _describe_unrouted_leaders(result: Result, pause: Period) -> Iterator[str]:
 
 def list_lasting_causes(result: Result) -> list[str]:
     """Return a clause for each possible cause of timeouts throughout a run."""
-    end_ns = round(result.engine.virtual_s * SECOND_NS)
-    faults = find_harmful_faults(result, 0, end_ns)
-    causes = [*_describe_crashes(result, 0, end_ns), *_describe_disturbances(result, faults, 0)]
+    whole = Period.of_seconds((0, result.engine.virtual_s))
+    matters = partial(_met_many_timeouts, result, np.array(find_timeouts_ns(result, *whole), dtype=np.int64))
+    gaps, down = list_quorum_gaps(result), find_down(result, *whole)
+    faults = [each for each in find_harmful_faults(result, *whole) if matters(list_periods(result, each))]
+    causes: list[str] = []
+    if matters(list(chain(*down.values()))):
+        causes += _describe_crashes(result, gaps if matters(gaps) else [], down)
+    causes += _describe_disturbances(result, faults, whole)
     if result.outcome.needed_timeout_ms is not None:
         causes.append("the timeout is too short")
     return causes
+
+
+def _met_many_timeouts(result: Result, timeouts_ns: IntArray, periods: Sequence[Period]) -> bool:
+    """Return True if a notable share of the timeouts fell into `periods`, or so soon after that a timer was running."""
+    timeout_ns = round((result.consensus.view_timeout_ms or 0.0) * MS)
+    felt = [(each.begin_ns, each.end_ns + each.length_ns + timeout_ns) for each in periods]  # timers back off
+    return bool(overlaps(timeouts_ns, timeouts_ns, felt).sum() > BRIEF_SHARE * len(timeouts_ns))
 
 
 def join_causes(causes: Sequence[str]) -> str:
@@ -90,19 +125,19 @@ def join_causes(causes: Sequence[str]) -> str:
     return f": {', '.join(causes[:-1])}, and {causes[-1]}"
 
 
-def _describe_disturbances(result: Result, suspects: Sequence[FaultReport], since_ns: int) -> Iterator[str]:
+def _describe_disturbances(result: Result, suspects: Sequence[FaultReport], span: Period) -> Iterator[str]:
     """Name the faults other than crashes, and the network's own loss.
 
-    The fault that began nearest to `since_ns` is the likeliest cause, and comes first.
+    The fault that began nearest to the start of `span` is the likeliest cause, and comes first.
     """
     faults = [each for each in suspects if not FAULTS[each.kind].stops_nodes]
-    faults.sort(key=lambda fault: _distance_s(fault, since_ns / SECOND_NS))
+    faults.sort(key=lambda fault: _distance_s(fault, span.begin_ns / SECOND_NS))
     yield from map(describe_fault, faults[:MOST_FAULTS])
     if unnamed := faults[MOST_FAULTS:]:
         yield f"{counted(len(unnamed), 'more fault')} struck"
-    if loss := result.scenario.network.loss:
+    if has_harmful_loss(result, *span):
         sent = "messages" if result.scenario.network.transport.kind == "none" else "packets"
-        yield f"the network lost {format_percent(loss)} of its {sent}"
+        yield f"the network lost {format_percent(result.scenario.network.loss)} of its {sent}"
 
 
 def _distance_s(fault: FaultReport, at_s: float) -> float:
@@ -118,14 +153,15 @@ def describe_fault(fault: FaultReport) -> str:
     return f'the fault "{fault.behaviour or fault.kind}" hit {targets}'
 
 
-def _describe_crashes(result: Result, since_ns: int, end_ns: int) -> Iterator[str]:
-    if gaps := Period(since_ns, end_ns).clip(list_quorum_gaps(result)):
+def _describe_crashes(result: Result, gaps: Sequence[Period], replicas: Collection[int]) -> Iterator[str]:
+    """Name the `gaps` without a quorum, or else the `replicas` that were down."""
+    if gaps:
         down = _describe_down(result, gaps[0].begin_ns, gaps[-1].end_ns)
         # A quiet chain may have lost its quorum long before a transaction came.
         whole = [each for each in list_quorum_gaps(result) if each.clip(gaps)]
         lacked = format_seconds(total_ns(whole) / SECOND_NS, 0.01)
         yield f"{down}, which left no quorum for {lacked}"
-    elif replicas := find_down(result, since_ns, end_ns):
+    elif replicas:
         yield f"{named_replicas(replicas)} {_were(len(replicas))} down"
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
@@ -38,8 +38,10 @@ if TYPE_CHECKING:
 
 NEGLIGIBLE_DELAY: Final = 0.02
 """An added delay below this share of Δ and of a pause makes neither a timeout nor that pause, even over ten steps."""
+NEGLIGIBLE_LOSSES: Final = 0.1
+"""A random loss is no cause if it is expected to hit fewer packets than this."""
 BRIEF_SHARE: Final = 0.25
-"""Faults that cover less of a pause do not explain it, even with timers that back off for as long again."""
+"""Late faults that cover less of a pause do not explain it, even with timers that back off for as long again."""
 
 GapFinder = Callable[[Period, int], list[RouteGap]]
 """Returns the gaps in the routes during a pause, given the usual time of a block in ns."""
@@ -125,8 +127,8 @@ def _collect_evidence(
     def has_cause(pause: Period, usual_ns: int) -> bool:
         since_ns = pause.begin_ns - usual_ns
         return bool(
-            result.scenario.network.loss
-            or find_faults(result, since_ns, pause.end_ns)
+            has_harmful_loss(result, since_ns, pause.end_ns)
+            or find_harmful_faults(result, since_ns, pause.end_ns)
             or find_down(result, since_ns, pause.end_ns)
             or find_timeouts_ns(result, *pause)
             or find_gaps(pause, usual_ns)
@@ -186,8 +188,11 @@ def find_faults(result: Result, since_ns: int, end_ns: int) -> list[FaultReport]
 def find_harmful_faults(result: Result, since_ns: int, end_ns: int) -> list[FaultReport]:
     """Return those of `find_faults` that are strong enough to hold a chain up between the two times."""
     least_ms = NEGLIGIBLE_DELAY * min(result.scenario.consensus.delta_ms, (end_ns - since_ns) / MS)
-    written = zip(result.scenario.fault, result.faults, strict=False)
-    slight = [report for fault, report in written if _added_delay_ms(fault) < least_ms]
+    least_rate = _least_loss_rate(result, since_ns, end_ns)
+    slight = []
+    for fault, report in zip(result.scenario.fault, result.faults, strict=False):
+        if _added_delay_ms(fault) < least_ms or fault.values.get("rate", 1) < least_rate:
+            slight.append(report)
     if result.limit is not None:
         slight += [result.faults[number] for number in result.limit.harmless_faults]
     return [each for each in find_faults(result, since_ns, end_ns) if not any(each is other for other in slight)]
@@ -201,26 +206,64 @@ def _added_delay_ms(fault: Fault) -> float:
     return fault.values.get("delay_ms", math.inf) if only_delays else math.inf
 
 
+def has_harmful_loss(result: Result, since_ns: int, end_ns: int) -> bool:
+    """Return True if `network.loss` lost anything, and is high enough to hold a chain up between the two times."""
+    transport = result.network.transport
+    has_lost = "loss" in result.network.drops if transport is None else transport.retransmitted_bytes > 0
+    return has_lost and result.scenario.network.loss >= _least_loss_rate(result, since_ns, end_ns)
+
+
+def _least_loss_rate(result: Result, since_ns: int, end_ns: int) -> float:
+    """Return the rate below which a random loss is negligible between two times.
+
+    One lost packet of the whole run can make a stall. But if a fault began in that time, it is the likelier cause,
+    unless the loss is high enough to hit any one block.
+    """
+    packets, rules = result.network.messages, result.scenario.network.transport.rules
+    if rules is not None:
+        packets += result.network.sent_bytes // rules.segment_bytes
+    periods = (each for fault in find_faults(result, since_ns, end_ns) for each in list_periods(result, fault))
+    has_begun = any(max(0, since_ns) < each.begin_ns < end_ns for each in periods)
+    blocks = result.consensus.committed_blocks if has_begun else 1
+    return min(1.0, NEGLIGIBLE_LOSSES * blocks / max(1, packets))
+
+
+def list_periods(result: Result, fault: FaultReport) -> list[Period]:
+    return [Period.of_seconds(each) for each in fault.times_s(result.engine.virtual_s)]
+
+
+def find_onset(result: Result, pause: Period, since_ns: int) -> Period:
+    """Return the time from `since_ns` until a pause had become a stall, by its length or by a timeout."""
+    if waits_for_transactions(result.scenario):  # a quiet chain may be idle for any time, and views may time out then
+        return Period(since_ns, pause.end_ns)
+    usual_ns = stalls_of(result).usual_ns or pause.length_ns
+    long_ns = min(pause.begin_ns + STALL_FACTOR * usual_ns, pause.end_ns)
+    return Period(since_ns, min([long_ns, *find_timeouts_ns(result, *pause)]))
+
+
+def may_explain(periods: Sequence[Period], pause: Period, onset: Period) -> bool:
+    """Return True if a disturbance was there at the onset of a pause, or for a notable part of it."""
+    return bool(onset.clip(periods)) or total_ns(pause.clip(periods)) > BRIEF_SHARE * pause.length_ns
+
+
 def find_stalling_faults(result: Result, pause: Period, since_ns: int) -> list[FaultReport]:
-    """Return the harmful faults from `since_ns` to a pause's end, unless they were brief and came after a timeout."""
-    faults = find_harmful_faults(result, since_ns, pause.end_ns)
-    stalled_ns = min(find_timeouts_ns(result, *pause), default=pause.end_ns)
-    # In a quiet chain, views may time out for lack of transactions.
-    if waits_for_transactions(result.scenario) or find_harmful_faults(result, since_ns, stalled_ns):
-        return faults
-    periods = [Period.of_seconds(each) for fault in faults for each in fault.times_s(result.engine.virtual_s)]
-    return faults if total_ns(pause.clip(periods)) > BRIEF_SHARE * pause.length_ns else []
+    """Return the harmful faults from `since_ns` on that may explain a pause. Late ones are judged together."""
+    faults, onset = find_harmful_faults(result, since_ns, pause.end_ns), find_onset(result, pause, since_ns)
+    early = [each for each in faults if onset.clip(list_periods(result, each))]
+    late = [period for each in faults if each not in early for period in list_periods(result, each)]
+    return faults if may_explain(late, pause, onset) else early
 
 
-def find_down(result: Result, since_ns: int, end_ns: int) -> set[int]:
-    """Return the replicas that were down at some time between the two."""
-    down: set[int] = set()
+def find_down(result: Result, since_ns: int, end_ns: int) -> dict[int, list[Period]]:
+    """Return the replicas that were down at some time between the two, each with its periods within that time."""
+    periods: dict[int, list[Period]] = defaultdict(list)
     for each in result.events.select(["at_ns", "event", "replica"]).to_pylist():
-        if each["event"] == "crash" and each["at_ns"] < end_ns:
-            down.add(each["replica"])
-        elif each["event"] == "restart" and each["at_ns"] <= since_ns:
-            down.discard(each["replica"])
-    return down
+        if each["event"] == "crash":
+            periods[each["replica"]].append(Period(each["at_ns"], end_ns))
+        elif each["event"] == "restart" and (own := periods[each["replica"]]):
+            own[-1] = Period(own[-1].begin_ns, each["at_ns"])
+    within = {replica: Period(since_ns, end_ns).clip(own) for replica, own in periods.items()}
+    return {replica: own for replica, own in within.items() if own}
 
 
 def find_timeouts_ns(result: Result, begin_ns: int, end_ns: int) -> list[int]:
