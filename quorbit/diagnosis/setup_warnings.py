@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from typing import Final
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.messages import Message
@@ -12,15 +13,15 @@ from quorbit.node.wire import can_aggregate
 from quorbit.world.run_settings import Setup
 from quorbit.world.stakes import committee_with, format_stake
 
+PROGRAMS_DID_NOT_RUN: Final = "the scenario's programs did not run in this simulation, and quorbit emulate runs them"
+"""Answers say this themselves, so it is not printed beside one."""
+
 
 def setup_warnings(setup: Setup) -> Iterator[str]:
     """Yield warnings about a run's configuration that affect how its result should be read."""
     yield from setup.world.warnings
     if setup.scenario.program:
-        yield (
-            f"the scenario's programs did not run: this is {setup.scenario.consensus.protocol} at the same places, and "
-            "quorbit emulate runs them"
-        )
+        yield PROGRAMS_DID_NOT_RUN
     if any(station.dish for station in setup.scenario.ground_station):
         from quorbit.scenario.assumptions.network import nearest_dish_warnings
 

@@ -57,12 +57,7 @@ def describe_stale_blocks(result: Result) -> Iterator[Line]:
     consensus, rate = result.consensus, result.consensus.stale_rate
     if leads_with_estimate(consensus):
         yield from describe_estimated_losses(consensus)
-        seen = f"{rate.count or 'none'} of {counted(rate.of, 'decided block')}"
-        if _compares_groups(consensus):
-            yield Line(f"Losses are estimated from the delays of blocks; the run itself lost {seen}.")
-        else:
-            why = f"the run is too short to count it: {seen} went stale"
-            yield Line(f"The stale rate is estimated from the delays of blocks, because {why}.")
+        yield Line("Where the run is too short to count a stale rate, it is estimated from the delays of blocks.")
         if not _has_sampled_losses(consensus):
             yield from describe_counted_losses(result)
         return

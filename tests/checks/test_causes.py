@@ -13,6 +13,7 @@ from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.consensus.protocols.mysticeti import Mysticeti
 from quorbit.node.protocol_registry import load_protocol, protocol_names
 from quorbit.report.answer import answer
+from quorbit.report.cross_check_sentences import other_warnings
 from quorbit.report.page.run_page import report_page
 from quorbit.report.summary import render_summary
 from quorbit.result.model import Result
@@ -468,4 +469,9 @@ def test_a_block_that_fits_into_no_pass_names_the_key(block_max_bytes, fits):
 
 def test_the_headline_says_that_a_scenario_s_programs_did_not_run():
     result = run_matrix("pbft", constant(4, 10), 0.1, program=[{"command": ["etcd"]}])
-    assert answer(result).details[0] == "This is simulated pbft: the scenario's programs did not run."
+    assert (
+        answer(result).details[0]
+        == "This is simulated pbft: the scenario's programs did not run (see quorbit emulate)."
+    )
+    assert result.warnings
+    assert not other_warnings(result)

@@ -18,6 +18,7 @@ from quorbit.diagnosis.limit_search import LimitSearch
 from quorbit.report.answer import answer, other_violations
 from quorbit.report.number_format import counted_in
 from quorbit.report.page.run_page import report_page
+from quorbit.report.run_tables import fork_rows
 from quorbit.report.stall_sentences import has_stalled
 from quorbit.report.summary import render_summary
 from quorbit.result.model import LatenessPercentiles
@@ -331,7 +332,9 @@ def test_a_longest_chain_answers_with_its_stale_blocks() -> None:
         found.headline
         == f"An estimated {100 * stale.estimated:.1f} % of the blocks go stale, at a block interval of 1 s."
     )
-    assert f"{stale.count} of {stale.of} decided blocks went stale" in found.text
+    assert found.text.count("estimated from the delays of blocks") == 1
+    assert f"{stale.count} of {stale.of}" not in found.text  # the table below has the count
+    assert f"{stale.count} of {stale.of} blocks" in dict(fork_rows(result.consensus, with_theory=False))["Stale rate"]
 
 
 def test_nothing_was_final() -> None:

@@ -132,7 +132,9 @@ def test_refusals(command, sentence, capsys):
 def test_the_verdict_says_that_programs_did_not_run(capsys):
     caveat = "This is simulated PBFT: etcd did not run (see quorbit emulate)."
     assert main(["sweep", "etcd.toml", "--set", "consensus.protocol=pbft", "--repeat", "1"]) == 0
-    assert capsys.readouterr().out.splitlines()[1].startswith(f"- {caveat}")
+    printed = capsys.readouterr()
+    assert printed.out.splitlines()[1].startswith(f"- {caveat}")
+    assert "programs did not run" not in printed.out + printed.err
     assert json.loads(Path("studies/etcd/study.json").read_text())["sentences"][0] == caveat
     for out in "ab":
         assert main(["run", "etcd.toml", "--set", "consensus.protocol=pbft", "--out", out]) == 0

@@ -278,7 +278,7 @@ def test_a_quorum_of_ones_own_is_warned_of(protocol: str, quorum: int, why: str)
 def test_programs_that_do_not_run_are_warned_of() -> None:
     result = simulate(make_scenario({**LABORATORY, "program": [{"command": ["etcd"]}]}))
     (warning,) = result.to_dict()["warnings"]
-    assert "programs did not run: this is pbft at the same places, and quorbit emulate runs them" in warning
+    assert "programs did not run in this simulation, and quorbit emulate runs them" in warning
 
 
 def bound_text(tables: dict[str, Any]) -> str:
