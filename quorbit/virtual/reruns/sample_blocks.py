@@ -110,7 +110,7 @@ def _checked_rules(result: Result, setup: Setup) -> MiningRules:
     if why := why_no_races(setup.scenario, setup.protocol):
         raise NoEstimateError(why, remedy="")
     if drops_samples(setup.scenario):
-        raise NoEstimateError("a fault drops sample blocks, and no transport sends them again")
+        raise NoEstimateError("a fault can drop sample blocks, and no transport sends them again")
     rules = _rules_of(setup)
     if rules is None:
         raise NoEstimateError("the miners break ties in different ways", remedy="")
