@@ -115,7 +115,7 @@ def find_stop(
     if cause is not None or (patience_ns is None and not before_ns):
         return Stop(at_s, cause or Cause())
     # The processors' work must be enough to fill the pause, and more than fits into the time before it.
-    pause_share = last_ns / metrics.duration_ns
+    pause_share = last_ns / max(1, metrics.duration_ns)
     is_busy = busy_share > max(SATURATED * pause_share, 1 - pause_share)
     if patience_ns is None or (is_busy and before_ns):  # busy processors may yet finish a first block
         patience_ns = timeout_ns
