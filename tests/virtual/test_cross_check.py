@@ -240,11 +240,12 @@ def test_a_run_with_queues_is_not_called_ideal():
     assert answer(checked(MINERS, "network.model=links")).details[-1].startswith("This run has no TCP. With ")
 
 
-def test_a_network_that_loses_messages_is_not_called_ideal():
+@pytest.mark.parametrize(("loss", "lack"), [(0.1, "This run loses messages"), (1e-9, "This run has no TCP")])
+def test_a_network_that_loses_messages_is_not_called_ideal(loss, lack):
     block = ScaledTime(metric="running.finality_ms.p50", ratio=0.5, estimate_ms=15)
     check = CrossCheck(adds_transport=True, full=Rerun(name="TCP", settings=[], blocks=6, block=block))
-    lossy = run_matrix("pbft", constant(4, 10), 0.1, network={"model": "fixed", "delay_ms": 10, "loss": 0.01})
-    assert answer(msgspec.structs.replace(lossy, cross_check=check)).details[-1].startswith("This run loses messages")
+    lossy = run_matrix("pbft", constant(4, 10), 0.1, network={"model": "fixed", "delay_ms": 10, "loss": loss})
+    assert answer(msgspec.structs.replace(lossy, cross_check=check)).details[-1].startswith(lack)
 
 
 @pytest.mark.parametrize(("ratio", "end"), [(1.02, ", unless TCP is tuned."), (1.2, " (about 36 ms with tuned TCP).")])
