@@ -18,13 +18,14 @@ from quorbit.diagnosis.limit_search import LimitSearch
 from quorbit.report.answer import answer, other_violations
 from quorbit.report.number_format import counted_in
 from quorbit.report.page.run_page import report_page
+from quorbit.report.page.time_parts import split_finality
 from quorbit.report.run_tables import fork_rows
 from quorbit.report.stall_sentences import has_stalled
 from quorbit.report.summary import render_summary
 from quorbit.result.model import LatenessPercentiles
 from tests.few_satellites import HOUR_MS, five_satellites
 from tests.laboratory import constant, run_matrix
-from tests.report.finality import finality_parts
+from tests.report.finality import gain_without, shown_parts
 from tests.shipped_runs import demo
 
 
@@ -119,7 +120,7 @@ def test_nothing_is_the_least_if_blocks_were_faster_than_possible() -> None:
         wrong = replace(result, bound=replace(result.bound, ok=False, finality_ms=bound_ms))
         assert told in answer(wrong).text
         assert answer(wrong).headline.endswith(": this cannot be right.")
-        assert not finality_parts(wrong)
+        assert not split_finality(wrong)
 
 
 def test_what_broke_comes_first() -> None:
@@ -409,8 +410,9 @@ def test_one_view_change_is_told_in_the_singular() -> None:
 
 
 def test_light_is_all_where_nothing_else_takes_time() -> None:
-    found = finality_parts(run_matrix("pbft", constant(4, 10), 1.0))
-    assert found == {"light": 30.0, "timeouts": 0.0, "others": 0.0}
+    result = run_matrix("pbft", constant(4, 10), 1.0)
+    assert split_finality(result) == {"light": 30.0, "limit": 0.0, "timeouts": 0.0, "others": 0.0}
+    assert not shown_parts(result), "a bar of one part shows nothing"
 
 
 @pytest.mark.parametrize(
@@ -423,37 +425,42 @@ def test_light_is_all_where_nothing_else_takes_time() -> None:
 def test_what_was_made_slow_is_found(settings: list[str], part: str) -> None:
     """The parts add up to the median, and most of what is above the bound is what was made slow."""
     result = simulate(load_scenario("smoke", settings))
-    found = finality_parts(result)
+    found = split_finality(result)
     assert result.consensus.finality_ms is not None
-    assert found.total() == pytest.approx(result.consensus.finality_ms.p50)
-    assert found[part] > 0.8 * (found.total() - found["light"]) > 1
+    assert sum(found.values()) == pytest.approx(result.consensus.finality_ms.p50)
+    assert gain_without(result, part) > 0.8 * found["others"] > 1
 
 
 @pytest.mark.validate
 def test_the_timers_of_gossip_are_not_called_transmission():
-    found = finality_parts(simulate(load_scenario("cosmos_hub", ["committee.0.count=12", "duration_s=20"])))
-    assert found["relaying"] > 5 * (found["link_rates"] + found["others"])
+    result = simulate(load_scenario("cosmos_hub", ["committee.0.count=12", "duration_s=20"]), cross_check=True)
+    assert gain_without(result, "relaying") > 5 * abs(gain_without(result, "link_rates"))
+    assert shown_parts(result)["relaying"] == pytest.approx(gain_without(result, "relaying"), rel=0.25)
 
 
 def test_a_cause_that_no_rerun_removes_gets_no_name():
     compact = ["network.compact={enabled=true,misses=1}", "workload.block_bytes=5000"]
-    found = finality_parts(simulate(load_scenario("smoke", [*compact, "duration_s=2"])))
-    assert found["others"] == pytest.approx(found.total() - found["light"], rel=0.05)
-    assert found["others"] > 10
+    found = shown_parts(simulate(load_scenario("smoke", [*compact, "duration_s=2"]), cross_check=True))
+    assert list(found) == ["propagation delay", "everything else"]
+    assert found["everything else"] > 10
 
 
 @pytest.mark.validate
 def test_all_is_processors_where_no_message_takes_time() -> None:
-    """Without their time, a replica alone would make blocks without end."""
-    result = simulate(load_scenario("smoke", ["committee.0.count=1", "duration_s=0.01"]))
-    found = finality_parts(result)
-    assert found["processors"] == found.total() > 0
+    """Without their time, a replica alone would make blocks without end. So the second run doubles it."""
+    alone = ["committee.0.count=1", "duration_s=0.01"]
+    once, twice = (
+        simulate(load_scenario("smoke", [*alone, f"compute.sign_us={us}", f"compute.verify_us={us}"]))
+        for us in (200, 400)
+    )
+    assert twice.consensus.finality_ms.p50 == pytest.approx(2 * once.consensus.finality_ms.p50)
+    assert once.consensus.finality_ms.p50 > 0 == split_finality(once)["light"]
 
 
 def test_timeouts_are_told_apart() -> None:
     down = {"kind": "crash", "target": "replica/2", "window_s": [0]}
-    found = finality_parts(run_matrix("hotstuff", constant(5, 10), 3.0, fault=[down], consensus={"delta_ms": 20}))
-    assert found["timeouts"] > 10 > found["processors"]
+    found = split_finality(run_matrix("hotstuff", constant(5, 10), 3.0, fault=[down], consensus={"delta_ms": 20}))
+    assert found["timeouts"] > 10 > found["others"]
 
 
 @pytest.mark.validate
@@ -462,27 +469,41 @@ def test_what_a_partition_costs_is_not_put_down_to_processors() -> None:
     away = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [0.3, 2.7]}
     costs = {"signatures": "modelled", "sign_us": 100, "verify_us": 0}
     consensus = {"delta_ms": 20}
-    found = finality_parts(
-        run_matrix("alpenglow", constant(6, 10), 3.0, fault=[away], consensus=consensus, compute=costs)
+    cut, whole = (
+        run_matrix("alpenglow", constant(6, 10), duration_s, fault=faults, consensus=consensus, compute=costs)
+        for duration_s, faults in ((3.0, [away]), (0.5, []))
     )
-    assert found["timeouts"] > 2 > found["processors"] > 0
+    found = split_finality(cut)
+    assert found["timeouts"] > 2 > gain_without(whole, "processors") > 0
+    assert found["others"] == pytest.approx(gain_without(whole, "processors"), abs=0.1)
 
 
 @pytest.mark.validate
 def test_what_a_fault_costs_that_lasts_all_the_time_is_not_said_of_links() -> None:
     away = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [0]}
-    found = finality_parts(run_matrix("alpenglow", constant(6, 10), 2.0, fault=[away], consensus={"delta_ms": 20}))
-    assert found["link_rates"] == 0
-    assert found["timeouts"] > 5
+    cut, whole = (
+        run_matrix("alpenglow", constant(6, 10), 2.0, fault=faults, consensus={"delta_ms": 20})
+        for faults in ([away], [])
+    )
+    cost_ms = cut.consensus.finality_ms.p50 - whole.consensus.finality_ms.p50
+    assert cost_ms > 5
+    assert shown_parts(cut) == pytest.approx({"propagation delay": 20, "faults and everything else": cost_ms})
+
+
+def test_a_slight_fault_that_lasts_all_the_time_is_not_blamed_for_the_rest() -> None:
+    slight = {"kind": "slow", "target": "replica/1", "delay_ms": 0.01}
+    costs = {"signatures": "modelled", "verify_us": 2000}
+    result = run_matrix("pbft", constant(4, 10), 0.5, fault=[slight], compute=costs)
+    assert list(shown_parts(result)) == ["propagation delay", "faults and everything else"]
 
 
 @pytest.mark.validate
 def test_hours_of_an_outage_are_not_put_down_to_links() -> None:
     """The outage begins and ends within the life of a block, whose contacts are known, and what is out is not."""
     out = {"kind": "outage", "target": "gs/svalbard", "window_s": [3600, 25_200]}
-    found = finality_parts(simulate(five_satellites(["svalbard"], duration_s=43_200, fault=[out])))
-    assert found["link_rates"] == 0
-    assert found["timeouts"] > 3 * HOUR_MS
+    found = shown_parts(simulate(five_satellites(["svalbard"], duration_s=43_200, fault=[out])))
+    assert "link rates" not in found
+    assert sum(ms for called, ms in found.items() if called.startswith("faults")) > 3 * HOUR_MS
 
 
 @pytest.mark.validate

@@ -14,6 +14,7 @@ from quorbit.cli import main
 from quorbit.report.page.run_page import report_page
 from quorbit.result.model import Result
 from quorbit.world import build
+from tests.laboratory import constant, run_matrix
 from tests.shipped_runs import demo
 
 
@@ -107,7 +108,7 @@ def test_a_violation_is_the_answer_also_where_it_was_expected() -> None:
 
 @pytest.mark.validate
 def test_the_page_of_a_replica_alone() -> None:
-    """Nothing spreads, nothing but its processor takes time, and that fills the bar."""
+    """Nothing spreads, and nothing but its processor takes time. A bar of that one part is left out."""
     result = simulate(load_scenario("smoke", ["committee.0.count=1", "duration_s=0.01", 'question=""']))
     page = report_page(result, Path("runs/one"))
     words = Text(page).words
@@ -115,6 +116,13 @@ def test_the_page_of_a_replica_alone() -> None:
     assert "pbft, 1 replica, " in words
     assert 'id="propagation"' not in page
     assert "inf" not in words.split("Numbers")[1].split("The file")[0]
+    assert "What takes the time" not in words
+
+
+@pytest.mark.validate
+def test_parts_of_under_a_millisecond_fill_the_bar() -> None:
+    costs = {"signatures": "modelled", "sign_us": 50, "verify_us": 0}
+    page = report_page(run_matrix("pbft", constant(4, 0.1), 0.003, compute=costs), Path("runs/one"))
     shares = [float(share) for share in re.findall(r"flex-grow: ([\d.]+)", page.split("<main>")[1])]
     assert sum(shares) >= 1, "less would leave a part of the bar empty"
 

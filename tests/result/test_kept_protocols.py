@@ -15,7 +15,7 @@ import pytest
 from quorbit import Result, ScenarioError, load_scenario, simulate
 from quorbit.cli import main
 from quorbit.node.protocol_source import KEPT
-from quorbit.report.stored_report_parts import NOTES_FILE
+from quorbit.report.stored_report_parts import NOTES_FILE, stored_notes
 
 ROOT = Path(__file__).parents[2]
 MARK = "import os\nopen(os.path.join(os.environ['MARKS'], __name__), 'w').close()\n"
@@ -43,6 +43,23 @@ planes = 6
 satellites_per_plane = 11
 altitude_km = 780
 inclination_deg = 86.4
+"""
+COUNTED = """
+from quorbit.consensus.protocols.tendermint import Tendermint
+
+STARTS = []
+
+class Mine(Tendermint):
+    def on_start(self, recovered):
+        STARTS.append(self.me)
+        super().on_start(recovered)
+"""
+LIMITED = """
+duration_s = 3
+consensus = { protocol = "kept_mine:Mine", delta_ms = 2000 }
+committee = [{ on = "laboratory", count = 4, uplink_mbps = 20 }]
+network = { model = "fixed", delay_ms = 40, transport.kind = "tcp" }
+workload.block_bytes = 300_000
 """
 MODULES = {"kept_mine": PROTOCOL, "kept_settings": "", "kept_later": "", "kept_computed": ""}
 SCRIPT = """
@@ -239,6 +256,25 @@ def test_opening_a_run_without_notes_imports_nothing_whatever_it_names(run, mark
         assert main(words.split()) == 0
     assert not list(marks.iterdir())
     assert sys.path == path
+
+
+@pytest.mark.validate
+def test_the_bars_in_the_notes_of_an_earlier_release_are_ignored(run):
+    before = stored_notes(Result.read(run))
+    file = run / "protocol" / NOTES_FILE
+    bars = {"finality_parts_ms": {"light": 1, "transmission": 2}, "propagation_parts_ms": {"routes": 1, "uplinks": 2}}
+    file.write_text(json.dumps(json.loads(file.read_text()) | bars))
+    assert stored_notes(Result.read(run)) == before
+    assert before.failure is not None
+
+
+@pytest.mark.validate
+def test_without_the_cross_check_a_run_and_its_page_start_the_protocol_once(tmp_path):
+    file, out = write_protocol(tmp_path, {"kept_mine": COUNTED}, LIMITED), str(tmp_path / "run")
+    assert main(["run", str(file), "--no-cross-check", "--out", out]) == 0
+    assert main(["report", out]) == 0
+    assert "everything else</dt>" in (tmp_path / "run/report.html").read_text(encoding="utf-8")
+    assert sorted(sys.modules["kept_mine"].STARTS) == [0, 1, 2, 3]
 
 
 @pytest.mark.validate

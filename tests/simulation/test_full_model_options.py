@@ -16,7 +16,7 @@ from quorbit.scenario.load import changed_scenario, load_warnings
 from quorbit.scenario.unused.keys import unused_key_warnings
 from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.world.build import build_world
-from tests.report.finality import finality_parts
+from tests.report.finality import gain_without
 
 FULL = "network.model=full"
 BLOCKS = ("workload.block_bytes=100000", "network.isl_rate_gbps=0.05", "consensus.delta_ms=2000", "duration_s=1")
@@ -54,9 +54,10 @@ def test_loads_and_drops_are_reported_and_waits_are_absent(tmp_path):
 
 @pytest.mark.validate
 def test_the_page_gives_the_time_of_queues_together_with_the_link_rates(tmp_path):
-    result = run(FULL, "duration_s=3")
-    parts, page = finality_parts(result), report_page(result, tmp_path)
-    assert parts["link_rates"] > 0
+    narrow = smoke(*BLOCKS, FULL, "duration_s=3", "network.isl_rate_gbps=0.005", "network.transport.kind=quic")
+    result = simulate(narrow, cross_check=True)
+    page = report_page(result, tmp_path)
+    assert gain_without(result, "link_rates") > 0
     assert "link rates</dt>" in page
     assert "busy; messages wait" not in page
 

@@ -7,7 +7,7 @@ import pytest
 from quorbit import ScenarioError, make_scenario, simulate
 from quorbit.scenario.assumptions import TOPICS
 from quorbit.virtual import assemble
-from tests.report.finality import finality_parts
+from tests.report.finality import gain_without
 
 FREE = {"signatures": "modelled", "sign_us": 0, "verify_us": 0}
 SLOW = {"sign_us": 10_000}
@@ -46,7 +46,7 @@ def test_slow_replicas_delay_a_block_only_if_a_quorum_needs_them(slow, finality_
     cpu_ns = result.replicas["cpu_ns"].to_pylist()
     assert [each > 0 for each in cpu_ns] == [False] * (4 - slow) + [True] * slow
     assert sum(cpu_ns) / 1e6 == result.compute.work_ms.sign - result.compute.work_ms.undone
-    assert finality_parts(result)["processors"] == pytest.approx(finality_ms - 60)
+    assert gain_without(result, "processors") == pytest.approx(finality_ms - 60)
 
 
 def test_own_times_come_before_the_own_preset_and_that_before_compute():

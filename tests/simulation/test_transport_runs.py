@@ -13,10 +13,12 @@ from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.network.transport.connections import TransportConfig
 from quorbit.network.transport.rules import TransportRules
 from quorbit.report.page.run_page import report_page
+from quorbit.report.page.time_parts import split_finality
 from quorbit.scenario import ScenarioError
+from quorbit.virtual.reruns.cross_check import with_cross_check
 from tests.laboratory import MS, constant
 from tests.laws.harness import advice_on_timeouts, settings_in
-from tests.report.finality import finality_parts
+from tests.report.finality import gain_without
 
 S = 1000 * MS
 FREE = {"signatures": "modelled", "sign_us": 0, "verify_us": 0}
@@ -165,16 +167,16 @@ def test_what_a_full_queue_drops_is_sent_again():
 
 def test_the_transport_takes_its_share_of_finality_and_the_bound_stays_that_of_light():
     result = run(block_bytes=10**6, kind="tcp")
-    parts = finality_parts(result)
     assert result.ok
-    assert parts["light"] == pytest.approx(240)
-    assert parts["slow_start"] + parts["transport"] == pytest.approx(result.consensus.finality_ms.p50 - 240)
-    assert parts["slow_start"] > 600
+    assert split_finality(result)["light"] == pytest.approx(240)
+    assert run(block_bytes=10**6, kind="none").consensus.finality_ms.p50 == pytest.approx(240)
+    assert gain_without(result, "slow_start") > 600
 
 
 @pytest.mark.validate
 def test_the_page_shows_the_share_of_the_transport(tmp_path):
-    assert '<i class="slow_start"' in report_page(run(block_bytes=10**6, kind="tcp"), tmp_path)
+    result = with_cross_check(run(block_bytes=10**6, kind="tcp"), forced=False)
+    assert '<i class="slow_start"' in report_page(result, tmp_path)
 
 
 @pytest.mark.quick_cases(1)

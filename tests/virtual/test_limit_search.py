@@ -85,6 +85,7 @@ def test_the_answer_has_one_line_on_the_limit_and_the_bar_agrees(name):
     assert not any("slow start" in each for each in other_warnings(result))
     parts = {part["name"]: part["ms"] for part in finality_bar(result)}
     assert parts[name] > 0.8 * (sum(parts.values()) - parts["light"])
+    assert not {each["name"] for each in finality_bar(plain(*CASES[name]))} & set(CASES), "only a search names a limit"
 
 
 @slow
@@ -102,7 +103,9 @@ def test_miners_get_a_line_and_a_bar_for_propagation(tmp_path):
     parts = {part["name"]: part["ms"] for part in propagation_bar(result)}
     assert sum(parts.values()) == pytest.approx(result.propagation.t90_ms.p50)
     assert parts["uplinks"] == pytest.approx(3 * 200_000 * 8 / 4e3, rel=0.1)
+    assert parts["routes"] == result.limit.estimate_ms
     assert "uplinks</dt>" in report_page(result, tmp_path)
+    assert not propagation_bar(plain(*MINERS, *CASES["uplinks"]))
 
 
 @slow
@@ -110,6 +113,8 @@ def test_two_limits_that_hide_each_other_are_named_together():
     result = checked(*CASES["uplinks"], "network.terrestrial_rate_gbps=0.00133")
     assert set(result.limit.names) == {"uplinks", "link_rates"}
     assert " together with " in answer(result).text
+    (part,) = (each for each in finality_bar(result) if each["name"] in CASES)
+    assert set(part["called"].split(" and ")) == {"uplinks", "link rates"}
 
 
 @slow

@@ -24,14 +24,14 @@ from quorbit.report.globe.scene import why_no_globe
 from quorbit.report.line import OPTION_LABEL
 from quorbit.report.number_format import number, time_text
 from quorbit.report.page.glossary import Glossary
-from quorbit.report.page.time_bars import finality_bar, propagation_bar
+from quorbit.report.page.time_bars import finality_bar, propagation_bar, wait_bar
 from quorbit.report.race_tables import RIVAL_COLUMNS, rival_rows
 from quorbit.report.races import Races
 from quorbit.report.run_tables import cells, facts_table, head, times_table
 from quorbit.report.stall_sentences import has_stalled, has_unusual_stall, is_long_pause
 from quorbit.report.stored_report_parts import failure_excerpt
 from quorbit.report.summary import count_checks, describe_setup, run_name, shown_propagation, untold_invalidity
-from quorbit.report.time_sentences import client_wait_parts, describe_lost_transactions
+from quorbit.report.time_sentences import describe_lost_transactions
 from quorbit.result.outcome import SPLIT, UNEVEN
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions import list_assumptions
@@ -60,10 +60,10 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
     names = [name for name in figures_of(result) if FIGURES[name].is_informative(result)]
     figures = [_build_if_possible(partial(_figure, result, name), lacking) for name in names]
     shown = {
-        "limits": _build_if_possible(lambda: finality_bar(result), lacking),
-        "spread": _build_if_possible(lambda: propagation_bar(result), lacking),
+        "limits": finality_bar(result),
+        "spread": propagation_bar(result),
         "spread_percent": shown_propagation(result)[0],
-        "waits": [{"name": name, "called": label, "ms": ms} for name, label, ms in client_wait_parts(result)],
+        "waits": wait_bar(result),
         "story": _build_if_possible(lambda: failure_excerpt(result, progress), lacking),
         "globe": _build_if_possible(lambda: "" if why_no_globe(result.scenario) else globe_page(result), lacking),
         "figures": list(filter(None, figures)),

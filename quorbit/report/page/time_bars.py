@@ -1,26 +1,22 @@
-"""The bars of a run's page that split a block's time into its causes."""
+"""The bars of a run's page that split a time into its causes. A bar needs two parts to show anything."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from quorbit.report.stored_report_parts import finality_parts_ms, propagation_parts_ms
-from quorbit.scenario.assumptions.limits import LIMITS
+from quorbit.report.limit_sentences import named_limits
+from quorbit.report.page.time_parts import is_always_under_faults, split_finality, split_propagation
+from quorbit.report.time_sentences import client_wait_parts
+from quorbit.scenario.assumptions.limits import FAULTS
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 _PARTS: Final = {
     "light": ("propagation delay", "The lower bound, which the lengths of the routes set."),
-    "routes": ("routes and the rest", "What remains without the other parts, such as the propagation delay."),
-    **{name: (limit.label, f"The time saved with {limit.lifted}.") for name, limit in LIMITS.items()},
-    "transport": ("transport", "The time saved without TCP or QUIC."),
+    "routes": ("routes and the rest", "What remains without the limit, such as the propagation delay."),
     "others": ("everything else", "Its causes were not measured."),
-    # Only in the notes that releases up to 1.6.0 stored with a user's protocol.
-    "transmission": ("transmission", "The time saved with unlimited link rates."),
-    "queues": ("queues", "The part of the links' time that messages waited for each other."),
-    "gossip": ("gossip's timers", "The time saved without sleeps and flushes."),
 }
 """The label and the explanation of each part."""
 _STORE_AND_FORWARD_PARTS: Final = {
@@ -31,30 +27,43 @@ _STORE_AND_FORWARD_PARTS: Final = {
 """Overrides of `_PARTS` for store-and-forward networks, where a slightly late message may wait hours for a contact."""
 
 
+def wait_bar(result: Result) -> list[dict[str, Any]]:
+    parts = [{"name": name, "called": label, "ms": ms} for name, label, ms in client_wait_parts(result)]
+    return parts if len(parts) > 1 else []
+
+
 def finality_bar(result: Result) -> list[dict[str, Any]]:
-    parts = finality_parts_ms(result)
+    parts = split_finality(result)
+    if not parts:
+        return []
     words = _PARTS | {"timeouts": (_name_disturbances(result), "")}
     if result.network.storage is not None:
         words = words | _STORE_AND_FORWARD_PARTS
-    if result.timers is not None and 2 * (bound_ms := parts.get("light", 0.0)) > sum(parts.values()):
+    if is_always_under_faults(result) and FAULTS not in named_limits(result):
+        # No undisturbed block shows how much of the rest is theirs.
+        words = words | {"others": ("faults and everything else", words["others"][1])}
+    if result.timers is not None and 2 * (bound_ms := parts["light"]) > sum(parts.values()):
         # Timers and the lower bound each make over half of the time, so the bound includes the timers.
         wait_ms = min(result.timers.wait_ms, bound_ms)
-        parts = {**parts, "light": bound_ms - wait_ms, "timeouts": parts.get("timeouts", 0.0) + wait_ms}
+        parts = {**parts, "light": bound_ms - wait_ms, "timeouts": parts["timeouts"] + wait_ms}
         words = words | {"light": (words["light"][0], ""), "timeouts": ("timers", "")}
-    return _labelled(parts, words)
+    return _labelled(result, parts, words)
 
 
 def propagation_bar(result: Result) -> list[dict[str, Any]]:
-    return _labelled(propagation_parts_ms(result), _PARTS)
+    return _labelled(result, split_propagation(result), _PARTS)
 
 
-def _labelled(parts: Mapping[str, float], words: Mapping[str, tuple[str, str]]) -> list[dict[str, Any]]:
-    """Give each part its label and its explanation. Negligible parts are omitted."""
-    return [
-        {"name": name, "called": words[name][0], "meaning": words[name][1], "ms": ms}
-        for name, ms in sorted(parts.items(), key=lambda part: part[0] == "others")
-        if name in words and ms >= max(0.05, 1e-3 * sum(parts.values()))
-    ]
+def _labelled(result: Result, parts: Mapping[str, float], words: Mapping[str, tuple[str, str]]) -> list[dict[str, Any]]:
+    """Give each part the name of its colour, its label and its explanation. Negligible parts are omitted."""
+    looks = {name: {"name": name, "called": called, "meaning": meaning} for name, (called, meaning) in words.items()}
+    if limits := named_limits(result):
+        called = " and ".join(each.label for each in limits)
+        lifted = " and ".join(each.lifted for each in limits)
+        looks["limit"] = {"name": limits[0].name, "called": called, "meaning": f"The estimated gain with {lifted}."}
+    least_ms = max(0.05, 1e-3 * sum(parts.values()))
+    shown = [{**looks[name], "ms": ms} for name, ms in parts.items() if name in looks and ms >= least_ms]
+    return shown if len(shown) > 1 else []
 
 
 def _name_disturbances(result: Result) -> str:

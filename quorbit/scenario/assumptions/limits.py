@@ -84,8 +84,6 @@ FAULTS: Final = Limit("faults", "faults", "the network's lasting faults", "none 
 LIMITS: Final = {
     each.name: each for each in (FAULTS, LOSS, UPLINKS, LINK_RATES, PROCESSORS, SLOW_START, RELAYING, PACING)
 }
-"""In the order in which a page lifts them. Loss comes early, since its noise would pass for the effect of the others,
-and relaying after the rates, since direct broadcasts can be slower on narrow links."""
 
 
 def find_lifts(scenario: Scenario, protocol: type[Replica]) -> dict[str, Changes]:
