@@ -469,13 +469,13 @@ def test_what_a_partition_costs_is_not_put_down_to_processors() -> None:
     away = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [0.3, 2.7]}
     costs = {"signatures": "modelled", "sign_us": 100, "verify_us": 0}
     consensus = {"delta_ms": 20}
-    cut, whole = (
-        run_matrix("alpenglow", constant(6, 10), duration_s, fault=faults, consensus=consensus, compute=costs)
-        for duration_s, faults in ((3.0, [away]), (0.5, []))
+    slow, free = (
+        run_matrix("alpenglow", constant(6, 10), 3.0, fault=[away], consensus=consensus, compute=each)
+        for each in (costs, costs | {"sign_us": 0})
     )
-    found = split_finality(cut)
-    assert found["timeouts"] > 2 > gain_without(whole, "processors") > 0
-    assert found["others"] == pytest.approx(gain_without(whole, "processors"), abs=0.1)
+    found, processors_ms = split_finality(slow), slow.consensus.finality_ms.p50 - free.consensus.finality_ms.p50
+    assert found["timeouts"] > 2 > processors_ms > 0
+    assert found["others"] == pytest.approx(processors_ms)
 
 
 @pytest.mark.validate
