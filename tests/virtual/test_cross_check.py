@@ -5,6 +5,7 @@ import re
 import shlex
 from functools import cache
 from pathlib import Path
+from unittest.mock import Mock
 
 import msgspec
 import numpy as np
@@ -23,7 +24,7 @@ from quorbit.study.metrics.defaults import FINALITY
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.checked_runs import check_variants
 from quorbit.study.runs.row import Row, run_jobs
-from quorbit.virtual.reruns import cross_check, cross_check_plan
+from quorbit.virtual.reruns import cross_check, cross_check_plan, search_budget
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from quorbit.virtual.reruns.cross_check_plan import restarts_often
 from tests.laboratory import constant, run_matrix
@@ -588,7 +589,7 @@ def no_budget(monkeypatch):
 
 
 def test_without_budget_a_run_gets_the_option_alone(command, no_budget, monkeypatch):
-    monkeypatch.setattr("quorbit.virtual.reruns.lifted_reruns.LiftedReruns.can_afford", lambda *_: False)
+    monkeypatch.setattr(search_budget.SearchBudget, "require", Mock(side_effect=search_budget.OverBudgetError))
     _, out, (warning,) = command("run", TURNS)
     assert warning.endswith(f"delays large messages; to turn it off, add --set {TUNED}")
     assert "tuned TCP" not in out

@@ -15,7 +15,7 @@ from quorbit.report.page.time_bars import finality_bar, propagation_bar
 from quorbit.scenario.assumptions.limits import as_settings, find_lifts
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.load import changed_scenario
-from quorbit.virtual.reruns import lifted_reruns
+from quorbit.virtual.reruns import lifted_reruns, search_budget
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from quorbit.virtual.reruns.limit_search import search_limit
 
@@ -156,8 +156,8 @@ def test_uplinks_from_a_file_of_stations_are_named_without_an_option(tmp_path):
 
 @slow
 def test_a_search_that_costs_far_more_than_its_run_is_skipped_unless_it_is_forced(monkeypatch):
-    monkeypatch.setattr(lifted_reruns, "FEW_SECONDS", 0)
-    monkeypatch.setattr(lifted_reruns.LiftedReruns, "_cost_of_run", lambda _: 1)
+    monkeypatch.setattr(search_budget, "FEW_SECONDS", 0)
+    monkeypatch.setattr(search_budget, "_cost_of_run", lambda *_: 1)
     result = plain(*CASES["uplinks"])
     search = search_limit(result, forced=False)
     assert not search.tried_ms
@@ -189,7 +189,7 @@ def test_a_lasting_fault_outweighs_a_smaller_limit(hit):
 
 @slow
 def test_slow_hosts_that_lead_late_are_found(monkeypatch):
-    monkeypatch.setattr(lifted_reruns, "MOST_ROUNDS", 4)
+    monkeypatch.setattr(search_budget, "MOST_ROUNDS", 4)
     groups = 'committee=[{on="laboratory",count=8},{on="laboratory",count=12,uplink_mbps=2}]'
     network = 'network={model="fixed",delay_ms=20,transport={kind="tcp",warm=true}}'
     others = ("consensus.protocol=jolteon", "workload.block_bytes=10000", "compute.verify_us=2000")

@@ -1,8 +1,12 @@
-"""Repeats a run's first blocks without some of its limits, within a budget, and with the cross-check's shortcuts."""
+"""Measures the median time of a few blocks that stand for a run, with some of its limits lifted.
+
+Reruns differ only in what is lifted. Each begins in the state that the run's median block met: under the faults that
+lasted, with a leader whose blocks were typical, and with the cross-check's shortcuts. It ends once the budget's number
+of blocks has finished, and its time is the median of those that have settled.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from contextlib import redirect_stdout
 from io import StringIO
 from math import inf
@@ -10,40 +14,34 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
-from quorbit.consensus.pace import blocks_in_flight
 from quorbit.consensus.replica import Dag, Replica
 from quorbit.diagnosis.cross_check import NOTABLE_RATIO, is_notable
 from quorbit.measure.statistics import MS
 from quorbit.scenario.assumptions.limits import Changes, with_changes
 from quorbit.scenario.merge.origin import FIRST_LEADER
-from quorbit.virtual.reruns.cross_check_plan import OVERRUN, SHORT_EVENTS, block_metric_of, estimate_costs, spent_events
+from quorbit.virtual.reruns.cross_check_plan import block_metric_of
 from quorbit.virtual.reruns.first_blocks import block_times_ns, held_steady, rerun_blocks
-from quorbit.virtual.reruns.limit_suspects import blocks_in_series, find_lasting_faults
+from quorbit.virtual.reruns.limit_suspects import find_lasting_faults
 from quorbit.world.build import World, build_world
-from quorbit.world.run_settings import protocol_parameters
 
 if TYPE_CHECKING:
     from quorbit.measure.block_log import BlockLog
     from quorbit.result.model import Result
+    from quorbit.virtual.reruns.search_budget import SearchBudget
 
-FEW_SECONDS: Final = 3 * SHORT_EVENTS
-"""The events that the reruns may cost after a cheaper run."""
-FEWEST_ROUNDS, MOST_ROUNDS = 4, 24
-"""The length of a rerun. A round is a block, or those that are made side by side, as in a DAG."""
-FEWEST_MINED: Final = 2
-"""The shortest rerun of a chain that forks, all of whose blocks count."""
 PATIENCE: Final = 2
 """A rerun ends when it has proposed this multiple of the blocks that it should need."""
 
 
-class OverBudgetError(Exception):
-    """The budget does not allow a rerun."""
-
-
 class LiftedBlocks(NamedTuple):
+    """What a rerun has measured."""
+
     finished: int
     """The number of blocks that finished, up to the wanted one."""
+    is_complete: bool
+    """True if all wanted blocks finished."""
     median_ms: float
+    """Infinite if no block finished."""
     grows: bool
     """True if the blocks became notably slower, or some never finished."""
     timeouts: int
@@ -51,74 +49,59 @@ class LiftedBlocks(NamedTuple):
 
 
 class LiftedReruns:
-    """Reruns of equal length. Costs are estimated in events, so that the outcome is the same on every machine."""
+    """The reruns of one run, which share their beginning, their length and their satellites."""
 
-    def __init__(
-        self, result: Result, protocol: type[Replica], numbers: Mapping[str, float], count: int, *, forced: bool
-    ) -> None:
-        """Choose the length with which `count` reruns fit into the budget. `forced` lets them exceed it."""
-        self._result, self._forks = result, protocol.facts.forks
+    def __init__(self, result: Result, protocol: type[Replica], budget: SearchBudget) -> None:
+        self._result, self._forks, self.budget = result, protocol.facts.forks, budget
+        self._metric = block_metric_of(result.scenario)
+        self._lasting_faults = find_lasting_faults(result)
+        self._start = _typical_leader(result, protocol, budget.blocks) | _early_faults(result, self._lasting_faults)
         self._world: World | None = None
-        self.lasting_faults = find_lasting_faults(result)
-        self.metric = block_metric_of(result.scenario)
-        self._costs = costs = estimate_costs(result.scenario, numbers, suspect=True)
-        budget = max(FEW_SECONDS, self._cost_of_run())
-        self._left = inf if forced else budget
-        self._events_left = OVERRUN * self._left
-        width = blocks_in_flight(protocol, protocol_parameters(result.scenario, protocol))
-        if isinstance(protocol.facts.shape, Dag):
-            width = result.committee_size
-        later = blocks_in_series(result.scenario, protocol) - 1
-        affordable = (budget / count - costs.start) / max(1.0, width * costs.own_block) - later
-        rounds = int(np.clip(affordable, FEWEST_MINED if self._forks else FEWEST_ROUNDS, MOST_ROUNDS))
-        self.blocks = width * rounds
-        has_one_proposer = not (self._forks or isinstance(protocol.facts.shape, Dag))
-        turns = _turns_before_typical(result, self.blocks) if has_one_proposer else 0
-        self._start: Changes = {FIRST_LEADER: result.scenario.consensus.first_leader + turns}
-        for number in self.lasting_faults:
-            fault = result.scenario.fault[number]  # `held_steady` does not move one that repeats
-            self._start["fault", number, "window_s"] = tuple(at_s - fault.begin_s for at_s in fault.window_s)
-        self._proposals = width * (rounds + later)
-        self.cost_of_each = costs.start + min(self._proposals, len(result.blocks)) * costs.own_block
-
-    def _cost_of_run(self) -> float:
-        engine = self._result.engine
-        if self._forks and engine.is_batched:  # a rerun cannot use that engine
-            return self._costs.start + spent_events(engine.deliveries, batched=True)
-        return self._costs.start + len(self._result.blocks) * self._costs.own_block
-
-    def can_afford(self, count: int) -> bool:
-        """Return True if the last of `count` more reruns would begin within the budget."""
-        return (count - 1) * self.cost_of_each <= self._left and self._events_left > 0
 
     def measure(self, changes: Changes) -> LiftedBlocks:
         """Rerun the first blocks with `changes`. Raises `OverBudgetError`, and what `simulate` raises."""
-        if not self.can_afford(1):
-            raise OverBudgetError
-        run_s = self._result.engine.virtual_s
-        scenario = held_steady(with_changes(self._result.scenario, self._start | changes), run_s, self.lasting_faults)
+        self.budget.require(1)
+        changed = with_changes(self._result.scenario, self._start | changes)
+        scenario = held_steady(changed, self._result.engine.virtual_s, self._lasting_faults)
         self._world = build_world(scenario, before=self._world, to_run=False, warn=False)
         with redirect_stdout(StringIO()):  # the run itself has shown what a protocol prints
-            run = rerun_blocks(self._world, self._is_over, self._events_left)
-        self._left -= self.cost_of_each
-        self._events_left -= run.events
-        if self._events_left < 0:
-            raise OverBudgetError
-        times_ns = block_times_ns(run.block_log, self.metric)[: self.blocks]
-        timeouts = len(run.block_log.view_changes_ns)
-        if not len(times_ns):
-            return LiftedBlocks(0, inf, grows=True, timeouts=timeouts)
-        earlier_ns, later_ns = np.split(times_ns, [len(times_ns) // 2])
-        grows = len(times_ns) < self.blocks or np.median(later_ns) > NOTABLE_RATIO * np.median(earlier_ns)
-        # The first blocks of a BFT chain have no load yet, and meet idle links and processors.
-        median_ns = np.median(times_ns if self._forks else later_ns)
-        return LiftedBlocks(len(times_ns), float(median_ns) / MS, bool(grows), timeouts)
+            run = rerun_blocks(self._world, self._is_over, self.budget.events_left)
+        self.budget.charge(run.events)
+        return self._summarise(run.block_log)
 
     def _is_over(self, block_log: BlockLog) -> bool:
-        proposed = len(block_log.blocks)
-        if proposed > PATIENCE * self._proposals:
+        proposed, wanted = len(block_log.blocks), self.budget.blocks
+        if proposed > PATIENCE * self.budget.proposals:
             return True
-        return proposed >= self.blocks and len(block_times_ns(block_log, self.metric)) >= self.blocks
+        return proposed >= wanted and len(block_times_ns(block_log, self._metric)) >= wanted
+
+    def _summarise(self, block_log: BlockLog) -> LiftedBlocks:
+        times_ns = block_times_ns(block_log, self._metric)[: self.budget.blocks]
+        finished, timeouts = len(times_ns), len(block_log.view_changes_ns)
+        if not finished:
+            return LiftedBlocks(finished=0, is_complete=False, median_ms=inf, grows=True, timeouts=timeouts)
+        earlier_ns, later_ns = np.split(times_ns, [finished // 2])
+        is_complete = finished == self.budget.blocks
+        grows = not is_complete or np.median(later_ns) > NOTABLE_RATIO * np.median(earlier_ns)
+        # The first blocks of a BFT chain have no load yet, and meet idle links and processors.
+        settled_ns = times_ns if self._forks else later_ns
+        return LiftedBlocks(finished, is_complete, float(np.median(settled_ns)) / MS, bool(grows), timeouts)
+
+
+def _early_faults(result: Result, lasting: list[int]) -> Changes:
+    """Return the changes that make the lasting faults begin at once. `held_steady` does not move one that repeats."""
+    changes: Changes = {}
+    for number in lasting:
+        fault = result.scenario.fault[number]
+        changes["fault", number, "window_s"] = tuple(at_s - fault.begin_s for at_s in fault.window_s)
+    return changes
+
+
+def _typical_leader(result: Result, protocol: type[Replica], blocks: int) -> Changes:
+    """Return the change that lets a rerun of this many blocks begin with a typical leader."""
+    has_one_proposer = not (protocol.facts.forks or isinstance(protocol.facts.shape, Dag))
+    turns = _turns_before_typical(result, blocks) if has_one_proposer else 0
+    return {FIRST_LEADER: result.scenario.consensus.first_leader + turns}
 
 
 def _turns_before_typical(result: Result, blocks: int) -> int:

@@ -34,7 +34,7 @@ def blocks_in_series(scenario: Scenario, protocol: type[Replica]) -> int:
     return 1 if protocol.facts.forks else scenario_pace(scenario, protocol).finality_blocks
 
 
-def list_limits(scenario: Scenario, protocol: type[Replica]) -> dict[str, Changes]:
+def _list_limits(scenario: Scenario, protocol: type[Replica]) -> dict[str, Changes]:
     """Return the changes that lift each limit on a block's time. Pacing is one only if later blocks make it final."""
     lifts = find_lifts(scenario, protocol)
     if blocks_in_series(scenario, protocol) == 1:
@@ -49,7 +49,7 @@ def rank_limits(
     result: Result, protocol: type[Replica], numbers: Mapping[str, float], time_ms: float
 ) -> dict[str, Changes]:
     """Return the limits that are worth a rerun, the likeliest first, for a run whose blocks took `time_ms`."""
-    lifts = list_limits(result.scenario, protocol)
+    lifts = _list_limits(result.scenario, protocol)
     # The answer of a chain that stopped names its faults anyway.
     if not result.outcome.is_interrupted and (faults := _lift_lasting_faults(result)):
         lifts[limits.FAULTS.name] = faults

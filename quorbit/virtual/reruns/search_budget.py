@@ -1,0 +1,84 @@
+"""Decides how long the reruns of the search for a limit are, and when the search must end.
+
+The search may cost as much as the run, or a few seconds if that is more. Its reruns are equally long, and as long as
+lets all of them fit. A rerun begins only while some of the budget is left. Since an estimate can be wrong, the
+reruns are also given up once their clocks have counted `OVERRUN` times the budget.
+
+Costs are estimated in events, so that the outcome is the same on every machine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from math import inf
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+
+from quorbit.consensus.pace import blocks_in_flight
+from quorbit.consensus.replica import Dag, Replica
+from quorbit.virtual.reruns.cross_check_plan import OVERRUN, SHORT_EVENTS, RerunCosts, estimate_costs, spent_events
+from quorbit.virtual.reruns.limit_suspects import blocks_in_series
+from quorbit.world.run_settings import protocol_parameters
+
+if TYPE_CHECKING:
+    from quorbit.result.model import Result
+
+FEW_SECONDS: Final = 3 * SHORT_EVENTS
+"""The events that the reruns may cost after a cheaper run."""
+FEWEST_ROUNDS, MOST_ROUNDS = 4, 24
+"""The length of a rerun. A round is a block, or those that are made side by side, as in a DAG."""
+FEWEST_MINED: Final = 2
+"""The shortest rerun of a chain that forks, all of whose blocks count."""
+
+
+class OverBudgetError(Exception):
+    """The budget does not allow a rerun."""
+
+
+class SearchBudget:
+    """The length of a search's reruns, and what they may still cost."""
+
+    def __init__(
+        self, result: Result, protocol: type[Replica], numbers: Mapping[str, float], count: int, *, forced: bool
+    ) -> None:
+        """Choose the length with which `count` reruns fit into the budget. `forced` lets them exceed it."""
+        costs = estimate_costs(result.scenario, numbers, suspect=True)
+        budget = max(FEW_SECONDS, _cost_of_run(result, protocol, costs))
+        width = _blocks_per_round(result, protocol)
+        later_rounds = blocks_in_series(result.scenario, protocol) - 1
+        affordable = (budget / count - costs.start) / max(1.0, width * costs.own_block) - later_rounds
+        rounds = int(np.clip(affordable, FEWEST_MINED if protocol.facts.forks else FEWEST_ROUNDS, MOST_ROUNDS))
+        self.blocks = width * rounds
+        """The number of blocks that a rerun should finish."""
+        self.proposals = width * (rounds + later_rounds)
+        """The number of blocks that it must propose for that."""
+        self._cost_of_each = costs.start + min(self.proposals, len(result.blocks)) * costs.own_block
+        self.cost_of_all = count * self._cost_of_each
+        self._left = inf if forced else budget
+        self.events_left = OVERRUN * self._left
+
+    def require(self, count: int) -> None:
+        """Raise `OverBudgetError` unless the last of `count` more reruns would begin within the budget."""
+        if (count - 1) * self._cost_of_each > self._left or self.events_left <= 0:
+            raise OverBudgetError
+
+    def charge(self, events: int) -> None:
+        """Pay for a rerun whose clock has counted `events`. Raises `OverBudgetError` if it was given up."""
+        self._left -= self._cost_of_each
+        self.events_left -= events
+        if self.events_left < 0:
+            raise OverBudgetError
+
+
+def _cost_of_run(result: Result, protocol: type[Replica], costs: RerunCosts) -> float:
+    engine = result.engine
+    if protocol.facts.forks and engine.is_batched:  # a rerun cannot use that engine
+        return costs.start + spent_events(engine.deliveries, batched=True)
+    return costs.start + len(result.blocks) * costs.own_block
+
+
+def _blocks_per_round(result: Result, protocol: type[Replica]) -> int:
+    if isinstance(protocol.facts.shape, Dag):
+        return result.committee_size
+    return blocks_in_flight(protocol, protocol_parameters(result.scenario, protocol))
