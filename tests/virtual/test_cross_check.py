@@ -1,6 +1,7 @@
 """The cross-check of a run and of a study: what it measures, says, stores and leaves alone."""
 
 import json
+import math
 import re
 import shlex
 from functools import cache
@@ -17,6 +18,7 @@ from quorbit import Result, load_scenario, load_study, make_scenario, run_study,
 from quorbit.cli import main
 from quorbit.diagnosis.caveats import QUEUED_COPIES
 from quorbit.diagnosis.cross_check import PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
+from quorbit.diagnosis.limit_search import LimitSearch
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.report.answer import answer
 from quorbit.report.page.run_page import report_page
@@ -24,9 +26,10 @@ from quorbit.study.metrics.defaults import FINALITY
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.checked_runs import check_variants
 from quorbit.study.runs.row import Row, run_jobs
-from quorbit.virtual.reruns import cross_check, cross_check_plan, search_budget
+from quorbit.virtual.reruns import cross_check, cross_check_plan, lifted_reruns, search_budget
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from quorbit.virtual.reruns.cross_check_plan import restarts_often
+from quorbit.virtual.reruns.shared_reruns import with_estimate_of
 from tests.laboratory import constant, run_matrix
 
 pytestmark = [pytest.mark.validate, pytest.mark.cross_check]
@@ -515,6 +518,70 @@ def test_a_run_that_slow_start_decides_gives_both_figures_and_the_option(tables,
     assert estimate.estimate_ms == pytest.approx(tuned.running.finality_ms.p50, rel=0.1)
     assert f"tuned connections, median finality would be about {estimate.estimate} instead of" in " ".join(out.split())
     assert (kinds(default), tuned.cross_check) == (["slow_start"], None)
+
+
+@pytest.fixture
+def rerun_counts(monkeypatch):
+    """Count the reruns of the search for the limit, and those of the cross-check."""
+    spies = Mock(wraps=cross_check.rerun_blocks), Mock(wraps=cross_check.rerun_blocks)
+    monkeypatch.setattr(lifted_reruns, "rerun_blocks", spies[0])
+    monkeypatch.setattr(cross_check, "rerun_blocks", spies[1])
+    return lambda: tuple(each.call_count for each in spies)
+
+
+WITH_CLIENT = (
+    "client=[{at='lab/0',transactions_per_s=5}]",
+    "workload={transaction_bytes=50000}",
+    "consensus.parameters.block_interval_ms=1500",
+    "duration_s=30",
+)
+MINED_IN_TURNS = ("consensus.protocol=longest_chain", "consensus.parameters.block_interval_s=30", "duration_s=600")
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        pytest.param([], id="finality"),
+        pytest.param(WITH_CLIENT, id="a client"),
+        pytest.param(MINED_IN_TURNS, id="miners"),
+    ],
+)
+def test_the_cross_check_takes_over_the_reruns_of_the_search(settings, rerun_counts):
+    run = simulate(make_scenario(TURNS, settings))
+    result = with_cross_check(run, forced=False)
+    assert rerun_counts() == (len(result.limit.tried_ms), 0)
+    tuned = result.cross_check.tuned
+    assert (tuned.settings, tuned.block.estimate_ms) == (result.limit.settings, result.limit.estimate_ms)
+    plan = cross_check_plan.plan_cross_check(run.scenario, dict(flat_numbers(run.to_dict())), math.inf)
+    alone = cross_check.run_cross_check(run.scenario, plan).tuned
+    assert [each.ratio for each in tuned.times] == pytest.approx([each.ratio for each in alone.times], rel=0.1)
+    assert (tuned.mean_delay_ratio or 1) == pytest.approx(alone.mean_delay_ratio or 1, rel=0.1)
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        pytest.param(["duration_s=4"], id="few blocks"),
+        pytest.param(["fault.0={kind='crash', target='replica/3', window_s=[0]}", "duration_s=60"], id="timeouts"),
+    ],
+)
+def test_an_option_has_one_estimate_also_if_the_reruns_cannot_be_shared(settings, rerun_counts):
+    result = checked(TURNS, *settings)
+    tuned = result.cross_check.tuned
+    assert rerun_counts()[1] == 2
+    assert (tuned.settings, tuned.block.estimate_ms) == (result.limit.settings, result.limit.estimate_ms)
+    assert tuned.block.ratio * result.running.finality_ms.p50 == pytest.approx(tuned.block.estimate_ms, rel=1e-3)
+
+
+def test_only_the_same_option_gets_the_estimate_of_the_search():
+    block = ScaledTime(metric=FINALITY, ratio=0.5, estimate_ms=500)
+    check = CrossCheck(tuned=Rerun(name="tuned TCP", settings=[TUNED], blocks=6, block=block))
+    plan = cross_check_plan.CrossCheckPlan(numbers={FINALITY: 1000})
+    same, other = (
+        with_estimate_of(LimitSearch(metric=FINALITY, estimate_ms=400, settings=settings), check, plan).tuned.block
+        for settings in ([TUNED], [TUNED, "network.transport.warm=true"])
+    )
+    assert (same.estimate_ms, same.ratio, other) == (400, 0.4, block)
 
 
 def test_queues_and_tuning_are_measured_apart():

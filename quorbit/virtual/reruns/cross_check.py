@@ -11,7 +11,7 @@ far less than a time on which blocks were taken. Three shortcuts keep the reruns
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, redirect_stdout
 from io import StringIO
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -32,6 +32,7 @@ from quorbit.scenario.assumptions.network import NO_RESTART, ONE_ANTENNA, TCP_AN
 from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.quantities import MAX_TIME_S
 from quorbit.virtual.reruns.cross_check_plan import (
+    FEWEST_TYPICAL,
     GIVEN_UP,
     TABLE_SAMPLES,
     CrossCheckPlan,
@@ -47,6 +48,7 @@ from quorbit.virtual.reruns.cross_check_plan import (
 from quorbit.virtual.reruns.first_blocks import FirstBlocks, block_times_ns, find_long_faults, held_steady, rerun_blocks
 from quorbit.virtual.reruns.limit_search import search_limit
 from quorbit.virtual.reruns.sample_blocks import sample_stale_rates
+from quorbit.virtual.reruns.shared_reruns import SharedReruns, with_estimate_of
 from quorbit.world.build import World, build_world
 
 if TYPE_CHECKING:
@@ -54,8 +56,6 @@ if TYPE_CHECKING:
 
 DELTA_FACTORS: Final = (1, 4, 16, 64)
 """The multiples of Δ that are tried, one after the other, while views time out under the fuller model."""
-FEWEST_TYPICAL: Final = 3
-"""A ratio of medians rests on at least this many blocks."""
 SLOWEST: Final = 100
 """A rerun has time for blocks that take this many times as long as the run's."""
 
@@ -98,13 +98,22 @@ class _Sample(NamedTuple):
 
 def with_cross_check(result: Result, *, forced: bool) -> Result:
     """Return `result` with the effects of its simplifications, and with its limit. `forced` ignores the cost."""
-    limit = search_limit(result, forced=forced)
-    checked = _with_simplifications(result, forced=forced)
-    return checked if limit is None else msgspec.structs.replace(checked, limit=limit)
+    plan, often = _plan_for(result, forced=forced)
+    shared = SharedReruns(plan)
+    limit = search_limit(result, forced=forced, on_rerun=shared.offer)
+    if limit is not None:
+        result = msgspec.structs.replace(result, limit=limit)
+    if plan is None:
+        return result
+    if result.partial:
+        check = CrossCheck(skipped="the run was stopped early")
+    else:
+        check = with_estimate_of(limit, _check_after_search(result.scenario, plan, shared), plan)
+    return _with_caveats_of(msgspec.structs.replace(check, restarts_often=often), result)
 
 
-def _with_simplifications(result: Result, *, forced: bool) -> Result:
-    """Return `result` with the reruns under fuller models, whose caveats replace the guessed ones."""
+def _plan_for(result: Result, *, forced: bool) -> tuple[CrossCheckPlan | None, bool]:
+    """Return the plan of a run's cross-check, and whether the run has often restarted in slow start."""
     numbers, engine = dict(flat_numbers(result.to_dict())), result.engine
     spent = spent_events(engine.deliveries, batched=engine.is_batched)
     is_sound = result.ok and not (result.partial or result.invalid or result.outcome.is_interrupted)
@@ -114,12 +123,33 @@ def _with_simplifications(result: Result, *, forced: bool) -> Result:
     suspect = often or is_suspect(guesses)
     allowed = math.inf if forced else allowed_events(spent, suspect=suspect)
     plan = plan_cross_check(result.scenario, numbers if is_sound else {}, allowed, suspect=suspect, tuned=tuned)
-    if plan is None:
-        return result
-    check = (
-        CrossCheck(skipped="the run was stopped early") if result.partial else run_cross_check(result.scenario, plan)
-    )
-    check = msgspec.structs.replace(check, restarts_often=often)
+    return plan, often
+
+
+def _check_after_search(scenario: Scenario, plan: CrossCheckPlan, shared: SharedReruns) -> CrossCheck:
+    """Make those of the planned reruns that the search for the limit has not made."""
+    tuned = _compare_shared(scenario, plan, shared) if shared.has_pair else None
+    shared.runs.clear()
+    if tuned is None:
+        return run_cross_check(scenario, plan)
+    rest = msgspec.structs.replace(plan, parts=[each for each in plan.parts if each != "tuned"])
+    return msgspec.structs.replace(run_cross_check(scenario, rest), tuned=tuned)
+
+
+def _compare_shared(scenario: Scenario, plan: CrossCheckPlan, shared: SharedReruns) -> Rerun | None:
+    """Return the effect of tuned TCP from the search's reruns; None unless they give every planned figure."""
+    try:
+        reruns = _Reruns(scenario, msgspec.structs.replace(plan, blocks=shared.blocks), shared.runs)
+        tuned = reruns.compare(TUNED_TCP.name, [NO_RESTART])
+    except _SkippedError:
+        return None
+    lacks_figure = (plan.client_metric and tuned.client is None) or (plan.compares_tables and not tuned.losses)
+    return None if lacks_figure else tuned
+
+
+def _with_caveats_of(check: CrossCheck, result: Result) -> Result:
+    """Return `result` with its cross-check, whose caveats replace the guessed ones."""
+    guesses = result.caveats or ()
     caveats = check.revise(guesses)
     before, after = ([note.warning for note in as_notes(each)] for each in (guesses, caveats))
     warnings = [each for each in result.warnings if each in after or each not in before]
@@ -137,7 +167,7 @@ def run_cross_check(
     if not plan.parts:
         return plan.without_reruns()
     try:
-        reruns = _Reruns(scenario, plan)
+        reruns = _Reruns(scenario, plan, {})
     except _SkippedError as error:
         on_skip(error)
         return CrossCheck(skipped=str(error), too_costly=isinstance(error, _TooCostlyError))
@@ -182,8 +212,12 @@ def _untested(plan: CrossCheckPlan, rerun: Rerun) -> str | None:
 class _Reruns:
     """The reruns of one scenario, which share its satellites, the blocks under its own model, and a limit on cost."""
 
-    def __init__(self, scenario: Scenario, plan: CrossCheckPlan) -> None:
-        """Rerun the first blocks under the scenario's own model. Raises `_SkippedError`."""
+    def __init__(self, scenario: Scenario, plan: CrossCheckPlan, made: Mapping[tuple[str, ...], FirstBlocks]) -> None:
+        """Rerun the first blocks under the scenario's own model. Raises `_SkippedError`.
+
+        `made` has the reruns that need not be made again, by their settings.
+        """
+        self._made = made
         self._scenario = scenario
         self._plan = plan
         self.events_left = plan.most_events
@@ -267,6 +301,16 @@ class _Reruns:
 
     def _sample(self, settings: Sequence[str], give_up: Callable[[BlockLog], bool] = lambda _: False) -> _Sample | None:
         """Rerun the first blocks with `settings`; None if too few of them finish. Raises `_SkippedError`."""
+        blocks = self._plan.blocks
+        run = self._made.get(tuple(settings)) or self._rerun(settings, give_up)
+        times_ns = block_times_ns(run.block_log, self._plan.block_metric)
+        if len(times_ns) >= blocks:
+            return _Sample(settings, run, times_ns[blocks // 2 : blocks])
+        if self.events_left < 0:
+            raise _TooCostlyError(GIVEN_UP)
+        return None
+
+    def _rerun(self, settings: Sequence[str], give_up: Callable[[BlockLog], bool]) -> FirstBlocks:
         blocks, metric = self._plan.blocks, self._plan.block_metric
 
         def is_over(block_log: BlockLog) -> bool:
@@ -285,12 +329,7 @@ class _Reruns:
         except Exception as error:  # whatever it is, it must not cost the user a finished run
             raise _SkippedError(f"the rerun failed with {type(error).__name__}") from None
         self.events_left -= run.events
-        times_ns = block_times_ns(run.block_log, metric)
-        if len(times_ns) >= blocks:
-            return _Sample(settings, run, times_ns[blocks // 2 : blocks])
-        if self.events_left < 0:
-            raise _TooCostlyError(GIVEN_UP)
-        return None
+        return run
 
     def _shortened(self, scenario: Scenario) -> Scenario:
         """Apply the shortcuts, and give the scenario enough time for its blocks."""

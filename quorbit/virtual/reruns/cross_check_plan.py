@@ -53,6 +53,8 @@ OVERRUN: Final = 2.0
 LENGTHS: Final = (24, 18, 12)
 CHEAP_EVENTS: Final = 100_000
 """A rerun has the most blocks of `LENGTHS` with which the cross-check costs no more than this, or else the fewest."""
+FEWEST_TYPICAL: Final = 3
+"""A ratio of medians rests on at least this many blocks."""
 TABLE_SAMPLES: Final = 3
 """Where a run predicts each host group's stale rate, a rerun also sends about this many blocks from each."""
 OFTEN: Final = 0.1

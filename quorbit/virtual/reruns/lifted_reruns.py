@@ -7,6 +7,7 @@ of blocks has finished, and its time is the median of those that have settled.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from contextlib import redirect_stdout
 from io import StringIO
 from math import inf
@@ -17,10 +18,10 @@ import numpy as np
 from quorbit.consensus.replica import Dag, Replica
 from quorbit.diagnosis.cross_check import NOTABLE_RATIO, is_notable
 from quorbit.measure.statistics import MS
-from quorbit.scenario.assumptions.limits import Changes, with_changes
+from quorbit.scenario.assumptions.limits import Changes, as_settings, with_changes
 from quorbit.scenario.merge.origin import FIRST_LEADER
 from quorbit.virtual.reruns.cross_check_plan import block_metric_of
-from quorbit.virtual.reruns.first_blocks import block_times_ns, held_steady, rerun_blocks
+from quorbit.virtual.reruns.first_blocks import FirstBlocks, block_times_ns, held_steady, rerun_blocks
 from quorbit.virtual.reruns.limit_suspects import find_lasting_faults
 from quorbit.world.build import World, build_world
 
@@ -31,6 +32,9 @@ if TYPE_CHECKING:
 
 PATIENCE: Final = 2
 """A rerun ends when it has proposed this multiple of the blocks that it should need."""
+
+OnRerun = Callable[[Sequence[str], FirstBlocks], None]
+"""Gets each rerun, with the settings that lift its limits."""
 
 
 class LiftedBlocks(NamedTuple):
@@ -51,11 +55,12 @@ class LiftedBlocks(NamedTuple):
 class LiftedReruns:
     """The reruns of one run, which share their beginning, their length and their satellites."""
 
-    def __init__(self, result: Result, protocol: type[Replica], budget: SearchBudget) -> None:
+    def __init__(self, result: Result, protocol: type[Replica], budget: SearchBudget, on_rerun: OnRerun) -> None:
         self._result, self._forks, self.budget = result, protocol.facts.forks, budget
         self._metric = block_metric_of(result.scenario)
         self._lasting_faults = find_lasting_faults(result)
         self._start = _typical_leader(result, protocol, budget.blocks) | _early_faults(result, self._lasting_faults)
+        self._on_rerun = on_rerun
         self._world: World | None = None
 
     def measure(self, changes: Changes) -> LiftedBlocks:
@@ -67,6 +72,7 @@ class LiftedReruns:
         with redirect_stdout(StringIO()):  # the run itself has shown what a protocol prints
             run = rerun_blocks(self._world, self._is_over, self.budget.events_left)
         self.budget.charge(run.events)
+        self._on_rerun(list(as_settings(self._result.scenario, changes)), run)
         return self._summarise(run.block_log)
 
     def _is_over(self, block_log: BlockLog) -> bool:

@@ -33,7 +33,7 @@ from quorbit.virtual.reruns.cross_check_plan import (
     why_no_reruns,
 )
 from quorbit.virtual.reruns.left_out_faults import find_harmless_faults, is_disturbed
-from quorbit.virtual.reruns.lifted_reruns import LiftedBlocks, LiftedReruns
+from quorbit.virtual.reruns.lifted_reruns import LiftedBlocks, LiftedReruns, OnRerun
 from quorbit.virtual.reruns.limit_suspects import rank_limits
 from quorbit.virtual.reruns.search_budget import OverBudgetError, SearchBudget
 
@@ -77,7 +77,7 @@ class _SlowTime(NamedTuple):
         return float(lifted.median_ms * difference ** (lifted.median_ms / baseline.median_ms))
 
 
-def search_limit(result: Result, *, forced: bool) -> LimitSearch | None:
+def search_limit(result: Result, *, forced: bool, on_rerun: OnRerun = lambda settings, run: None) -> LimitSearch | None:
     """Search for the limit of a run; None if it needs no search. `forced` ignores the cost."""
     numbers = dict(flat_numbers(result.to_dict()))
     time = _find_slow_time(result, numbers)
@@ -91,7 +91,7 @@ def search_limit(result: Result, *, forced: bool) -> LimitSearch | None:
         if not lifts:
             return LimitSearch(metric=time.metric)
         budget = SearchBudget(result, protocol, numbers, 1 + len(lifts), forced=forced)
-        return _Search(result, time, lifts, LiftedReruns(result, protocol, budget)).run()
+        return _Search(result, time, lifts, LiftedReruns(result, protocol, budget, on_rerun)).run()
     except Exception as error:  # whatever it is, it must not cost the user a finished run
         return LimitSearch(metric=time.metric, skipped=f"a rerun failed with {type(error).__name__}")
 
