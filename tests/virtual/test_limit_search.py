@@ -6,7 +6,7 @@ from functools import cache
 import msgspec
 import pytest
 
-from quorbit import Result, make_scenario, simulate
+from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.report.answer import answer
 from quorbit.report.cross_check_sentences import other_warnings
@@ -17,6 +17,7 @@ from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.load import changed_scenario
 from quorbit.virtual.reruns import lifted_reruns, search_budget
 from quorbit.virtual.reruns.cross_check import with_cross_check
+from quorbit.virtual.reruns.cross_check_plan import spent_events
 from quorbit.virtual.reruns.limit_search import search_limit
 
 slow = pytest.mark.validate
@@ -163,6 +164,18 @@ def test_a_search_that_costs_far_more_than_its_run_is_skipped_unless_it_is_force
     assert not search.tried_ms
     assert "--cross-check" in search.skipped
     assert search_limit(result, forced=True).names == ("uplinks",)
+
+
+@slow
+def test_the_search_after_a_thousand_mined_blocks_costs_a_small_share_of_them():
+    """The run has an engine that is ten times as fast as that of its reruns."""
+    result = simulate(load_scenario("internet_gossip", ["duration_s=600000", "compute.verify_us=300000"]))
+    delivered = []
+    search = search_limit(result, forced=False, on_rerun=lambda _, run: delivered.append(run.report.deliveries))
+    assert (result.engine.is_batched, search.names) == (True, ("processors",))
+    assert spent_events(sum(delivered), batched=False) < 0.15 * spent_events(result.engine.deliveries, batched=True)
+    whole = simulate(changed_scenario(result.scenario, [*search.settings, "duration_blocks=100"]))
+    assert whole.propagation.t90_ms.p50 == pytest.approx(search.estimate_ms, rel=0.2)
 
 
 @slow

@@ -1,8 +1,9 @@
 """Decides how long the reruns of the search for a limit are, and when the search must end.
 
-The search may cost as much as the run, or a few seconds if that is more. Its reruns are equally long, and as long as
-lets all of them fit. A rerun begins only while some of the budget is left. Since an estimate can be wrong, the
-reruns are also given up once their clocks have counted `OVERRUN` times the budget.
+The search may cost as much as a short run, or a few seconds if that is more. A long run has no more to explain than a
+short one, so its share falls to a tenth at a thousand rounds. The reruns are equally long, and as long as lets all of
+them fit. A rerun begins only while some of the budget is left. Since an estimate can be wrong, the reruns are also
+given up once their clocks have counted `OVERRUN` times the budget.
 
 Costs are estimated in events, so that the outcome is the same on every machine.
 """
@@ -25,7 +26,11 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 FEW_SECONDS: Final = 3 * SHORT_EVENTS
-"""The events that the reruns may cost after a cheaper run."""
+"""A cheaper run counts as if it had cost this many events."""
+SHORT_ROUNDS: Final = 100
+"""The search may cost as much as this many of the run's rounds."""
+SMALL_SHARE: Final = 0.1
+"""The share of its cost that a run of any length allows."""
 FEWEST_ROUNDS, MOST_ROUNDS = 4, 24
 """The length of a rerun. A round is a block, or those that are made side by side, as in a DAG."""
 FEWEST_MINED: Final = 2
@@ -44,8 +49,9 @@ class SearchBudget:
     ) -> None:
         """Choose the length with which `count` reruns fit into the budget. `forced` lets them exceed it."""
         costs = estimate_costs(result.scenario, numbers, suspect=True)
-        budget = max(FEW_SECONDS, _cost_of_run(result, protocol, costs))
         width = _blocks_per_round(result, protocol)
+        share = float(np.clip(SHORT_ROUNDS * width / len(result.blocks), SMALL_SHARE, 1.0))
+        budget = share * max(FEW_SECONDS, _cost_of_run(result, protocol, costs))
         later_rounds = blocks_in_series(result.scenario, protocol) - 1
         affordable = (budget / count - costs.start) / max(1.0, width * costs.own_block) - later_rounds
         rounds = int(np.clip(affordable, FEWEST_MINED if protocol.facts.forks else FEWEST_ROUNDS, MOST_ROUNDS))
