@@ -169,13 +169,29 @@ def test_a_search_that_costs_far_more_than_its_run_is_skipped_unless_it_is_force
 @slow
 def test_the_search_after_a_thousand_mined_blocks_costs_a_small_share_of_them():
     """The run has an engine that is ten times as fast as that of its reruns."""
-    result = simulate(load_scenario("internet_gossip", ["duration_s=600000", "compute.verify_us=300000"]))
+    result = simulate(load_scenario("internet_gossip", ["duration_s=600000", "network.validation_us=300000"]))
     delivered = []
     search = search_limit(result, forced=False, on_rerun=lambda _, run: delivered.append(run.report.deliveries))
     assert (result.engine.is_batched, search.names) == (True, ("processors",))
     assert spent_events(sum(delivered), batched=False) < 0.15 * spent_events(result.engine.deliveries, batched=True)
     whole = simulate(changed_scenario(result.scenario, [*search.settings, "duration_blocks=100"]))
     assert whole.propagation.t90_ms.p50 == pytest.approx(search.estimate_ms, rel=0.2)
+
+
+@pytest.mark.parametrize("kind", ["tcp", "quic"])
+def test_the_search_is_skipped_if_a_rerun_would_have_to_send_huge_blocks(kind):
+    """The run is cheap, since its uplinks let little through. Without them, one event would compute all windows."""
+    tables = {
+        "duration_s": 10,
+        "committee": [{"on": "laboratory", "count": 4, "uplink_mbps": 10}],
+        "network": {"model": "fixed", "delay_ms": 40, "transport": {"kind": kind}},
+        "workload": {"block_bytes": 10**11, "transaction_bytes": 10**9},
+        "compute": {"signatures": "modelled"},
+    }
+    reruns = []
+    search = search_limit(simulate(make_scenario(tables)), forced=False, on_rerun=lambda _, run: reruns.append(run))
+    assert not reruns
+    assert "--cross-check" in search.skipped
 
 
 @slow

@@ -23,6 +23,7 @@ from quorbit.virtual.reruns.limit_suspects import blocks_in_series
 from quorbit.world.run_settings import protocol_parameters
 
 if TYPE_CHECKING:
+    from quorbit.network.arrays import FloatArray
     from quorbit.result.model import Result
 
 FEW_SECONDS: Final = 3 * SHORT_EVENTS
@@ -35,6 +36,8 @@ FEWEST_ROUNDS, MOST_ROUNDS = 4, 24
 """The length of a rerun. A round is a block, or those that are made side by side, as in a DAG."""
 FEWEST_MINED: Final = 2
 """The shortest rerun of a chain that forks, all of whose blocks count."""
+_WINDOW: Final = 10.0
+"""The cost of computing one full window of a connection, and the three that a warm one rehearses for it."""
 
 
 class OverBudgetError(Exception):
@@ -53,13 +56,16 @@ class SearchBudget:
         share = float(np.clip(SHORT_ROUNDS * width / len(result.blocks), SMALL_SHARE, 1.0))
         budget = share * max(FEW_SECONDS, _cost_of_run(result, protocol, costs))
         later_rounds = blocks_in_series(result.scenario, protocol) - 1
-        affordable = (budget / count - costs.start) / max(1.0, width * costs.own_block) - later_rounds
+        windows = float(_cost_of_windows(result).mean())
+        affordable = (budget / count - costs.start) / max(1.0, width * (costs.own_block + windows)) - later_rounds
         rounds = int(np.clip(affordable, FEWEST_MINED if protocol.facts.forks else FEWEST_ROUNDS, MOST_ROUNDS))
         self.blocks = width * rounds
         """The number of blocks that a rerun should finish."""
         self.proposals = width * (rounds + later_rounds)
         """The number of blocks that it must propose for that."""
-        self._cost_of_each = costs.start + min(self.proposals, len(result.blocks)) * costs.own_block
+        # Without its limit, a rerun may send every block in full, even if the run got nowhere with its first.
+        sending = self.proposals * windows
+        self._cost_of_each = costs.start + min(self.proposals, len(result.blocks)) * costs.own_block + sending
         self.cost_of_all = count * self._cost_of_each
         self._left = inf if forced else budget
         self.events_left = OVERRUN * self._left
@@ -81,7 +87,19 @@ def _cost_of_run(result: Result, protocol: type[Replica], costs: RerunCosts) -> 
     engine = result.engine
     if protocol.facts.forks and engine.is_batched:  # a rerun cannot use that engine
         return costs.start + spent_events(engine.deliveries, batched=True)
-    return costs.start + len(result.blocks) * costs.own_block
+    sending = float(_cost_of_windows(result)[result.blocks["final"].to_numpy()].sum())
+    return costs.start + len(result.blocks) * costs.own_block + sending
+
+
+def _cost_of_windows(result: Result) -> FloatArray:
+    """Return what it costs to send each of the run's blocks to all others, in windows that fill a socket buffer.
+
+    A connection may compute all of them within one event, so the clock can neither count nor interrupt that work.
+    """
+    transport, size_bytes = result.scenario.network.transport, result.blocks["payload_bytes"].to_numpy()
+    window_bytes = inf if transport.kind == "none" else 1e6 * transport.buffer_mb
+    costs: FloatArray = _WINDOW * (result.committee_size - 1) * (size_bytes // window_bytes)
+    return costs
 
 
 def _blocks_per_round(result: Result, protocol: type[Replica]) -> int:
