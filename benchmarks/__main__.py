@@ -28,6 +28,7 @@ QUICK: Final[dict[str, Job]] = {
     "fibre": engine.fibre,
     "short-runs": engine.short_runs,
     "gossip": engine.gossip,
+    "simblock-job": engine.simblock_job,
     "outages": engine.outages,
     "votes": engine.votes,
 }

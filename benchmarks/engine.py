@@ -17,6 +17,8 @@ DEMO = ROOT / "scenarios" / "starlink_shell1_hotstuff.toml"
 
 SHORT_RUNS = Path(__file__).with_name("short_runs.toml")
 _THOUSAND_BLOCKS_S = 600_000
+SIMBLOCK_JOB = ("internet_gossip", f"duration_s={_THOUSAND_BLOCKS_S}", "network.uplink=until_arrival")
+"""SimBlock's default job: 300 peers and 1,000 blocks."""
 
 _LABORATORY = """
 title = "A large committee in a laboratory"
@@ -40,12 +42,13 @@ _OVER_TCP = _FIXED + '\ntransport = { kind = "tcp", handshake_trips = 0 }'
 """Network settings for TCP without handshakes, so that the run sends the same messages as on the ideal network."""
 _VIEWS = 7
 _WITH_ORPHANS = """
-import contextlib, ctypes, os, subprocess, sys
+import contextlib, ctypes, os, resource, subprocess, sys
 assert ctypes.CDLL(None).prctl(36, 1, 0, 0, 0) == 0  # PR_SET_CHILD_SUBREAPER
 subprocess.run(sys.argv[1:], check=True)
 with contextlib.suppress(ChildProcessError):
     while True:
         os.wait()
+print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss / 1024)
 """
 """Runs a command on Linux and waits for the processes that outlive it. Otherwise a study's workers would not count."""
 
@@ -78,10 +81,15 @@ def fibre(tree: Tree) -> dict[str, float]:
     return {"fibre": run_command("fibre_pbft", "duration_s=3", tree=tree)[1]}
 
 
+def command_cost(tree: Tree, folder: Path, *words: str) -> tuple[float, float]:
+    """Run `quorbit` in `folder`. Return the CPU seconds of all its processes, and the largest one's peak in MiB."""
+    printed, cpu_s = tree.python("-c", _WITH_ORPHANS, sys.executable, "-m", "quorbit", *words, folder=folder)
+    return cpu_s, float(printed.split()[-1])
+
+
 def _short_runs_s(tree: Tree, *options: str) -> float:
-    study = (sys.executable, "-m", "quorbit", "sweep", str(SHORT_RUNS), "--workers", "1", *options)
     with TemporaryDirectory() as folder:
-        return tree.python("-c", _WITH_ORPHANS, *study, folder=Path(folder))[1]
+        return command_cost(tree, Path(folder), "sweep", str(SHORT_RUNS), "--workers", "1", *options)[0]
 
 
 def short_runs(tree: Tree) -> dict[str, float]:
@@ -98,6 +106,14 @@ def gossip(tree: Tree) -> dict[str, float]:
     return {"gossip-300": cpu_s, "gossip-300-memory": peak_mib(engine)}
 
 
+def simblock_job(tree: Tree) -> dict[str, float]:
+    # The reruns also have a figure of their own, which noise and a faster engine cannot hide.
+    (_, cpu_s), (_, plain_s) = (
+        run_for_result(*SIMBLOCK_JOB, tree=tree, options=options) for options in ([], ["--no-cross-check"])
+    )
+    return {"simblock-job": cpu_s, "simblock-job-checked": cpu_s / plain_s}
+
+
 def many_peers(tree: Tree) -> dict[str, float]:
     engine, _ = run_command("internet_gossip", "committee.1.count=9850", "duration_s=1800", tree=tree)
     return {"gossip-10000-memory": peak_mib(engine)}
@@ -110,12 +126,12 @@ def outages(tree: Tree) -> dict[str, float]:
 
 def votes(tree: Tree) -> dict[str, float]:
     # Long enough for one decision, which takes longer than three delays because each verifies all votes in turn.
-    thousand, over_tcp = (
-        run_command(_laboratory("pbft", 1_000, 0.5, verify_us=130, delays=delays), tree=tree)[0]
+    (thousand, cpu_s), (over_tcp, _) = (
+        run_command(_laboratory("pbft", 1_000, 0.5, verify_us=130, delays=delays), tree=tree)
         for delays in (_FIXED, _OVER_TCP)
     )
     return {
-        "pbft-1000": thousand["cpu_s"],
+        "pbft-1000": cpu_s,
         "pbft-1000-memory": peak_mib(thousand),
         "pbft-1000-tcp": over_tcp["cpu_s"] / thousand["cpu_s"],
         "pbft-1000-tcp-memory": peak_mib(over_tcp),
@@ -130,11 +146,11 @@ def deliveries(tree: Tree) -> dict[str, float]:
 
 def ten_thousand(tree: Tree) -> dict[str, float]:
     pbft, pbft_s = run_command(_laboratory("pbft", 10_000, 2.6, verify_us=130), tree=tree)
-    views, _ = run_command(_laboratory("hotstuff", 10_000, _VIEWS * 0.2), tree=tree)
+    views, views_s = run_command(_laboratory("hotstuff", 10_000, _VIEWS * 0.2), tree=tree)
     return {
         "pbft-10000": pbft_s,
         "pbft-10000-memory": peak_mib(pbft),
-        "hotstuff-10000": views["cpu_s"] / _VIEWS,
+        "hotstuff-10000": views_s,
         "hotstuff-10000-memory": peak_mib(views),
     }
 
@@ -158,11 +174,16 @@ def run_for_result(
             (folder / "scenario.toml").write_text(scenario, encoding="utf-8")
             scenario = "scenario.toml"
         sets = [part for key in changed for part in ("--set", key)]
-        words = "run", scenario, "--json", "--out", "run", *options, *sets
-        printed, cpu_s = tree.python("-m", "quorbit", *words, folder=folder)
-    result = json.loads(printed)
+        words = "run", scenario, "--out", "run", *options, *sets
+        _, cpu_s = tree.python("-m", "quorbit", *words, folder=folder)
+        return read_result(folder / "run"), cpu_s
+
+
+def read_result(folder: Path) -> dict[str, Any]:
+    """Read a stored run. With `--json`, the command would not compose the answer that a user gets."""
+    result = json.loads((folder / "result.json").read_text(encoding="utf-8"))
     assert result["consensus"]["committed_blocks"] > 0, "a benchmark that commits nothing measures nothing"
-    return result, cpu_s
+    return result
 
 
 def _first_line_s(tree: Tree) -> float:

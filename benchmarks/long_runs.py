@@ -1,10 +1,14 @@
-"""Benchmarks of long runs with moving satellites. They leave out start-up and the cross-check."""
+"""Benchmarks of long runs with moving satellites, as whole commands."""
 
 from __future__ import annotations
 
-import json
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
+import tomli_w
+
+from benchmarks.engine import command_cost, read_result
 from benchmarks.trees import Tree
 
 _MINERS: Final = {
@@ -24,47 +28,40 @@ _MEETINGS: Final = {
     "committee": [{"on": "s1"}],
     "shell": [_SHELL | {"isl": "nearest"}],
 }
-_MONTH: Final = {
-    "duration_s": 30 * 86_400,
-    "consensus.parameters.block_interval_s": 7200,
-    "network.reconfiguration_interval_s": 15,
-    "shell.0.planes": 5,
-    "shell.0.satellites_per_plane": 8,
-    "shell.0.phasing": 1,
-}
-_TIMED_RUN: Final = """
-import json, resource, sys, time
-import scipy.spatial
-from quorbit import load_scenario, make_scenario, simulate
-simulate(load_scenario("smoke", ["duration_s=0.2"]))  # loads the modules
-scenarios = [make_scenario(json.loads(sys.argv[1]), set=changes) for changes in json.loads(sys.argv[2])]
-began_s = time.process_time()
-digest = [simulate(scenario).digest for scenario in scenarios][-1]
-print(time.process_time() - began_s, resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024, int(digest[:12], 16))
-"""
+_MONTH: Final = (
+    f"duration_s={30 * 86_400}",
+    "consensus.parameters.block_interval_s=7200",
+    "network.reconfiguration_interval_s=15",
+    "shell.0.planes=5",
+    "shell.0.satellites_per_plane=8",
+    "shell.0.phasing=1",
+)
 
 
-def timed_runs(tree: Tree, scenario: dict[str, Any], *variants: dict[str, Any]) -> list[float]:
-    """Run a scenario once, or once with each of the changes `variants`, in one process.
+def timed_run(tree: Tree, scenario: dict[str, Any], *changed: str) -> tuple[float, float, float]:
+    """Run `quorbit run` on a scenario's tables, with the `--set` values in `changed`.
 
-    Returns the CPU seconds, the peak memory in MiB, and the beginning of the last digest as a number.
+    Returns the command's CPU seconds, its peak memory in MiB, and the beginning of the digest as a number.
     """
-    printed, _ = tree.python("-c", _TIMED_RUN, json.dumps(scenario), json.dumps(variants or [{}]))
-    return [float(word) for word in printed.split()]
+    with TemporaryDirectory() as name:
+        folder, sets = Path(name), [f"--set={each}" for each in changed]
+        (folder / "scenario.toml").write_text(tomli_w.dumps(scenario), encoding="utf-8")
+        cpu_s, peak_mib = command_cost(tree, folder, "run", "scenario.toml", "--out", "run", *sets)
+        return cpu_s, peak_mib, int(read_result(folder / "run")["digest"][:12], 16)
 
 
 def miners(tree: Tree) -> dict[str, float]:
-    cpu_s, _, digest = timed_runs(tree, _MINERS)
+    cpu_s, _, digest = timed_run(tree, _MINERS)
     return {"miners-moving": cpu_s, "miners-moving-digest": digest}
 
 
 def meetings(tree: Tree) -> dict[str, float]:
-    cpu_s, _, digest = timed_runs(tree, _MEETINGS)
+    cpu_s, _, digest = timed_run(tree, _MEETINGS)
     return {"meetings": cpu_s, "meetings-digest": digest}
 
 
 def fleet_month(tree: Tree) -> dict[str, float]:
     if not (tree.root / "network/routes/link_periods.py").exists():
         return {}  # up to 1.3.0, it takes too long
-    cpu_s, peak_mib, _ = timed_runs(tree, _MEETINGS, _MONTH)
+    cpu_s, peak_mib, _ = timed_run(tree, _MEETINGS, *_MONTH)
     return {"fleet-month": cpu_s, "fleet-month-memory": peak_mib}

@@ -1,7 +1,4 @@
-"""Benchmarks of a paper's size under the full model. All but the studies leave out start-up and the cross-check.
-
-Relative to 1.4.0, the targets are 0.25 for the orbit, 0.3 for the neighbours, 0.6 for HotStuff and 0.9 for the miners.
-"""
+"""Benchmarks of a paper's size under the full model, as whole commands."""
 
 from __future__ import annotations
 
@@ -11,7 +8,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-from benchmarks.long_runs import timed_runs
+import tomli_w
+
+from benchmarks.engine import command_cost
+from benchmarks.long_runs import timed_run
 from benchmarks.trees import ROOT, Tree
 
 _STARLINK: Final = {"constellation": "starlink_shell1", "network": {"model": "full"}}
@@ -61,10 +61,18 @@ def _counts_blocks(tree: Tree) -> bool:
     return bool(tree.python("-c", _COUNTS_BLOCKS)[0])
 
 
-def _cost(name: str, tree: Tree, scenario: dict[str, Any], *variants: dict[str, Any]) -> dict[str, float]:
-    cpu_s, peak_mib, digest = timed_runs(tree, scenario, *variants)
-    figures = {name: cpu_s, f"{name}-memory": peak_mib}
-    return figures if variants else figures | {f"{name}-digest": digest}
+def _cost(name: str, tree: Tree, scenario: dict[str, Any]) -> dict[str, float]:
+    cpu_s, peak_mib, digest = timed_run(tree, scenario)
+    return {name: cpu_s, f"{name}-memory": peak_mib, f"{name}-digest": digest}
+
+
+def _cost_of_orbit(tree: Tree, scenario: dict[str, Any]) -> dict[str, float]:
+    varied = f"at_s={','.join(map(str, _ORBIT_S))}"
+    with TemporaryDirectory() as folder:
+        Path(folder, "scenario.toml").write_text(tomli_w.dumps(scenario), encoding="utf-8")
+        words = "sweep", "scenario.toml", "--vary", varied, "--repeat", "1", "--workers", "1"
+        cpu_s, peak_mib = command_cost(tree, Path(folder), *words)
+    return {"paper-orbit": cpu_s, "paper-orbit-memory": peak_mib}
 
 
 def windows(tree: Tree) -> dict[str, float]:
@@ -73,8 +81,8 @@ def windows(tree: Tree) -> dict[str, float]:
         pbft, neighbours = {"duration_blocks": 5}, {"duration_blocks": 20}
     else:
         pbft, neighbours = {"duration_s": 2}, {"duration_s": 0.8}
-    orbit = _cost("paper-orbit", tree, _PBFT | pbft, *({"at_s": at_s} for at_s in _ORBIT_S))
-    return orbit | _cost("paper-neighbours", tree, _NEIGHBOURS | neighbours, {"at_s": 600})
+    window = _cost("paper-neighbours", tree, _NEIGHBOURS | neighbours | {"at_s": 600})
+    return _cost_of_orbit(tree, _PBFT | pbft) | window
 
 
 def hotstuff(tree: Tree) -> dict[str, float]:

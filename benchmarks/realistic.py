@@ -45,14 +45,14 @@ def miners_over_tcp(tree: Tree) -> dict[str, float]:
 
 
 def gossip_in_cities(tree: Tree) -> dict[str, float]:
-    announced, pushed = (run_command(_MINERS_IN_CITIES, *each, tree=tree)[0] for each in (_ANNOUNCED, _PUSHED))
-    return {"cities-announced": announced["cpu_s"], "cities-pushed": pushed["cpu_s"]}
+    announced_s, pushed_s = (run_command(_MINERS_IN_CITIES, *each, tree=tree)[1] for each in (_ANNOUNCED, _PUSHED))
+    return {"cities-announced": announced_s, "cities-pushed": pushed_s}
 
 
 def dag(tree: Tree) -> dict[str, float]:
-    ideal, _ = run_command(STARLINK, *_MYSTICETI, _IDEAL, "duration_s=0.45", tree=tree)
-    over_tcp, _ = run_command(STARLINK, *_MYSTICETI, "duration_s=0.45", tree=tree)
-    return {"dag-100": ideal["cpu_s"], "dag-100-tcp": over_tcp["cpu_s"]}
+    _, ideal_s = run_command(STARLINK, *_MYSTICETI, _IDEAL, "duration_s=0.45", tree=tree)
+    _, over_tcp_s = run_command(STARLINK, *_MYSTICETI, "duration_s=0.45", tree=tree)
+    return {"dag-100": ideal_s, "dag-100-tcp": over_tcp_s}
 
 
 def dag_memory(tree: Tree) -> dict[str, float]:
@@ -61,5 +61,5 @@ def dag_memory(tree: Tree) -> dict[str, float]:
 
 
 def blackholes(tree: Tree) -> dict[str, float]:
-    engine, _ = run_command(f"{STARLINK}\n{_BLACKHOLES}", "committee.0.count=1000", "duration_s=0.95", tree=tree)
-    return {"pbft-1000-blackholes": engine["cpu_s"]}
+    _, cpu_s = run_command(f"{STARLINK}\n{_BLACKHOLES}", "committee.0.count=1000", "duration_s=0.95", tree=tree)
+    return {"pbft-1000-blackholes": cpu_s}

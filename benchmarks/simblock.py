@@ -26,7 +26,7 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow
 
-from benchmarks.engine import run_command
+from benchmarks.engine import SIMBLOCK_JOB, run_command
 from benchmarks.trees import WORKING, machine, timed
 from quorbit import Result, Scenario, simulate
 from quorbit.scenario import make_scenario
@@ -233,7 +233,6 @@ def _reference_of(name: str) -> dict[str, Any]:
 
 def compare_speed(simblock: Sequence[str]) -> int:
     """Run the user's SimBlock and Quorbit in turn, and print their CPU times. Both must be set to the same job."""
-    changes = (f"duration_s={SPEED_BLOCKS * 600}", "network.uplink=until_arrival")
     run_command("smoke")  # Python compiles a program when it runs for the first time
     print(f"Quorbit at {WORKING.commit} on {machine()}; 300 peers and {SPEED_BLOCKS:,} blocks")
     print("CPU-s: SimBlock   Quorbit   ratio")
@@ -243,7 +242,7 @@ def compare_speed(simblock: Sequence[str]) -> int:
             _, theirs_s = timed(simblock, Path.cwd())
         except (OSError, subprocess.CalledProcessError) as error:
             sys.exit(f"SimBlock did not run: {error}\n{getattr(error, 'stderr', '')}".strip())
-        _, ours_s = run_command("internet_gossip", *changes)
+        _, ours_s = run_command(*SIMBLOCK_JOB)
         ratios.append(theirs_s / ours_s)
         print(f"{theirs_s:15.2f}{ours_s:10.2f}{ratios[-1]:8.2f}", flush=True)
     print(f"median {median(ratios):.2f}")
