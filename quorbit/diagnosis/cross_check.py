@@ -195,7 +195,8 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
     tuned: Rerun | None = None
     """The effect of tuned TCP, if the cost allows it. With `adds_transport`, it includes that of `full`, and is there
     only if that moves a time by over a quarter. Otherwise it is on the scenario's own model, and only if the run has
-    `network.transport.restarted_messages` and little random loss."""
+    `network.transport.restarted_messages` and little random loss. If `limit` has the same settings, `block` has its
+    estimate."""
     restarts_often: bool = False
     """True if so many messages restarted in slow start that this may have decided the run's times."""
     one_antenna: Rerun | None = None
