@@ -195,6 +195,17 @@ def test_the_search_is_skipped_if_a_rerun_would_have_to_send_huge_blocks(kind):
 
 
 @slow
+def test_a_faster_rerun_ends_at_the_blocks_of_its_baseline(monkeypatch):
+    monkeypatch.setattr("quorbit.virtual.reruns.first_blocks.EVENTS_PER_CHECK", 10)
+    blocks = []
+    search = search_limit(
+        plain(*CASES["uplinks"]), forced=False, on_rerun=lambda _, run: blocks.append(len(run.block_log.blocks))
+    )
+    assert search.names == ("uplinks",)
+    assert blocks[1] <= blocks[0] + 1 < search_budget.MOST_ROUNDS
+
+
+@slow
 def test_a_rerun_that_fails_does_not_lose_the_run(monkeypatch):
     monkeypatch.setattr(lifted_reruns, "rerun_blocks", lambda *_: 1 / 0)
     result = with_cross_check(plain(*CASES["uplinks"]), forced=False)

@@ -143,6 +143,8 @@ class _Search:
             self._harmless_faults = find_harmless_faults(self._result, baseline, budget.blocks)
             if not self._stands_for_run(baseline):
                 return self._report("the first blocks are not typical of the run")
+            if self._time.median_ms < inf:
+                budget.end_at(baseline.finished)
             self._try_limits()
         except OverBudgetError:
             return self._report(too_costly(budget.cost_of_all).skipped)

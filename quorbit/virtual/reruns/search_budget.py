@@ -1,7 +1,7 @@
 """Decides how long the reruns of the search for a limit are, and when the search must end.
 
 The search may cost as much as a short run, or a few seconds if that is more. A long run has no more to explain than a
-short one, so its share falls to a tenth at a thousand rounds. The reruns are equally long, and as long as lets all of
+short one, so its share falls to a tenth at a thousand rounds. The reruns get as many blocks as lets all of
 them fit. A rerun begins only while some of the budget is left. Since an estimate can be wrong, the reruns are also
 given up once their clocks have counted `OVERRUN` times the budget.
 
@@ -61,6 +61,7 @@ class SearchBudget:
         rounds = int(np.clip(affordable, FEWEST_MINED if protocol.facts.forks else FEWEST_ROUNDS, MOST_ROUNDS))
         self.blocks = width * rounds
         """The number of blocks that a rerun should finish."""
+        self._enough_blocks = 2 * FEWEST_ROUNDS * width
         self.proposals = width * (rounds + later_rounds)
         """The number of blocks that it must propose for that."""
         # Without its limit, a rerun may send every block in full, even if the run got nowhere with its first.
@@ -69,6 +70,11 @@ class SearchBudget:
         self.cost_of_all = count * self._cost_of_each
         self._left = inf if forced else budget
         self.events_left = OVERRUN * self._left
+
+    def end_at(self, blocks: int) -> None:
+        """End later reruns at the `blocks` that the baseline has finished, if these suffice: more have no match."""
+        if blocks >= self._enough_blocks:
+            self.blocks = blocks
 
     def require(self, count: int) -> None:
         """Raise `OverBudgetError` unless the last of `count` more reruns would begin within the budget."""
