@@ -10,7 +10,6 @@ from quorbit.virtual.reruns.limit_search import search_limit
 from tests.laws.limited_scenarios import draw
 
 pytestmark = pytest.mark.validate
-MISSES = {13: pytest.mark.xfail(reason="Mahi-Mahi's finality varies too much within 20 rounds", strict=True)}
 
 
 def check_estimate(scenario):
@@ -23,7 +22,7 @@ def check_estimate(scenario):
 
 
 @pytest.mark.ci_cases("1", "2", "4", "6")
-@pytest.mark.parametrize("number", [pytest.param(each, marks=MISSES.get(each, ())) for each in range(20)])
+@pytest.mark.parametrize("number", range(20))
 def test_the_limit_that_decides_by_construction_is_named(number):
     limit, tables = draw(number)
     assert check_estimate(make_scenario(tables)) == [limit]
