@@ -11,12 +11,13 @@ from bisect import bisect_right
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 from weakref import WeakKeyDictionary
 
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
+from quorbit.network.lazy_matrix import SharedRows, entries_of, map_entries, rows_of
 
 
 class Routes(Protocol):
@@ -80,17 +81,39 @@ class Snapshot:
         for array in (self.delay_ns, self.hops, self.ns_per_byte):
             array.setflags(write=False)
 
+    @cached_property
+    def delays_from(self) -> Sequence[IntArray]:
+        """For each source, its row of `delay_ns` without a copy. Its entry for the source itself is undefined."""
+        rows: Sequence[IntArray] = rows_of(self.delay_ns)
+        return rows
+
+    @cached_property
+    def rates_from(self) -> Sequence[FloatArray]:
+        """What `delays_from` is for `ns_per_byte`."""
+        rows: Sequence[FloatArray] = rows_of(self.ns_per_byte)
+        return rows
+
+    @property
+    def slowest_ns(self) -> int:
+        """The longest of the least one-way delays; 0 without any route."""
+        return int(entries_of(self.delay_ns).max(initial=0))
+
+    @property
+    def lacks_routes(self) -> bool:
+        return bool(entries_of(self.delay_ns).min(initial=0) < 0)
+
     @property
     def mean_delay_ns(self) -> FloatArray:
         """The matrix of mean one-way delays, including jitter. Pairs without a route have `UNREACHABLE`."""
         if self.jitter is None:
-            return self.delay_ns.astype(np.float64)
+            means_ns: FloatArray = map_entries(lambda delay_ns: delay_ns.astype(np.float64), self.delay_ns)
+            return means_ns
         return self.delay_ns + self.jitter.draws * self.jitter.mean_ns
 
     @property
     def reachable(self) -> BoolArray:
         """A boolean matrix that is True at [source, target] if a route exists. The diagonal is True."""
-        return np.not_equal(self.delay_ns, UNREACHABLE)
+        return _reachable(self.delay_ns)
 
     def among(self, count: int) -> Snapshot:
         """Return this snapshot restricted to the first `count` senders and receivers."""
@@ -102,38 +125,48 @@ class Snapshot:
 class OneHop(Snapshot):
     """The delays at one moment of a network in which every connected pair has a direct link.
 
-    The matrices `hops` and `ns_per_byte` are computed on demand, because each takes 800 MB for 10,000 replicas.
+    The matrices `hops` and `ns_per_byte` are computed on demand, and share their rows if `delay_ns` does.
     """
 
     def __init__(
-        self, delay_ns: IntArray, ns_per_byte: FloatArray, routes: Routes | None, jitter_ns: FloatArray | None
+        self, delay_ns: IntArray, ns_per_byte: float | FloatArray, routes: Routes | None, jitter_ns: FloatArray | None
     ) -> None:
-        jitter = None if jitter_ns is None else Jitter(_linked(delay_ns).astype(np.int64), jitter_ns)
+        jitter = None if jitter_ns is None else Jitter(_where_linked(delay_ns, 1), jitter_ns)
         vars(self).update(delay_ns=delay_ns, routes=routes, jitter=jitter, _rates=ns_per_byte)
         delay_ns.setflags(write=False)
 
     @cached_property
     def hops(self) -> IntArray:
         """The hop count for each [source, target]: 1 if the two differ and are connected, otherwise 0."""
-        return _linked(self.delay_ns).astype(np.int64)
+        hops: IntArray = _where_linked(self.delay_ns, 1)
+        return hops
 
     @cached_property
     def ns_per_byte(self) -> FloatArray:
         """The time in ns to transmit one byte, as a matrix indexed by [source, target]. Pairs without a link have 0."""
-        rates: FloatArray = vars(self)["_rates"]
-        return np.where(_linked(self.delay_ns), rates, 0.0)
+        rates: FloatArray = _where_linked(self.delay_ns, vars(self)["_rates"])
+        return rates
 
     def among(self, count: int) -> Snapshot:
         of, rates = slice(count), vars(self)["_rates"]
         jitter_ns = None if self.jitter is None else self.jitter.mean_ns[of, of]
-        return OneHop(self.delay_ns[of, of], rates[of, of], self.routes, jitter_ns)
+        whole: Any = self.delay_ns
+        delay_ns: Any = SharedRows(whole.rows[:, of], whole.row_of[of]) if type(whole) is SharedRows else whole[of, of]
+        return OneHop(delay_ns, rates[of, of] if np.ndim(rates) else rates, self.routes, jitter_ns)
 
 
-def _linked(delay_ns: IntArray) -> BoolArray:
-    """Return a boolean matrix that is True at [source, target] if the two differ and a route connects them."""
-    linked: BoolArray = np.not_equal(delay_ns, UNREACHABLE)
-    np.fill_diagonal(linked, False)
-    return linked
+def _where_linked(delay_ns: IntArray, value: float | FloatArray) -> Any:
+    """Return a matrix that has `value` at [source, target] if the two differ and a route connects them, and else 0."""
+    found = map_entries(lambda some_ns: np.where(some_ns != UNREACHABLE, value, 0), delay_ns)
+    if isinstance(found, np.ndarray):
+        np.fill_diagonal(found, 0)
+    return found
+
+
+def _reachable(delay_ns: IntArray) -> BoolArray:
+    if isinstance(delay_ns, SharedRows):
+        return delay_ns.whole(delay_ns.rows != UNREACHABLE, diagonal=True)
+    return np.not_equal(delay_ns, UNREACHABLE)
 
 
 class DelayMap(ABC):
@@ -233,19 +266,30 @@ class DirectRoutes:
     """The routes of a network in which each connected pair has its own direct link, as over fibre."""
 
     names: tuple[str, ...]
-    reachable: BoolArray
+    delay_ns: IntArray
 
     @cached_property
     def links(self) -> IntArray:
         """The directed links, as rows of (source, target) indices. Endpoints that share a location need no link."""
-        _, place = np.unique(np.array(self.names), return_inverse=True)
-        return np.argwhere(self.reachable & np.not_equal.outer(place, place[: self.reachable.shape[1]]))
+        apart = np.not_equal.outer(self.places, self.places[: self.delay_ns.shape[1]])
+        return np.argwhere(_reachable(self.delay_ns) & apart)
+
+    @cached_property
+    def places(self) -> IntArray:
+        """For each member, a number that it shares with those at the same endpoint."""
+        return np.unique(np.array(self.names), return_inverse=True)[1]
+
+    def are_links(self, sources: IntArray, targets: IntArray) -> BoolArray:
+        """Mark which of these pairs are among `links`, without listing those."""
+        linked: BoolArray = self.delay_ns[sources, targets] != UNREACHABLE
+        linked &= self.places[sources] != self.places[targets]
+        return linked
 
     def path(self, source: int, target: int) -> tuple[str, ...]:
         """Return the names of `source` and `target`, only one if they are the same, or () without a link."""
         if source == target:
             return (self.names[source],)
-        if not self.reachable[source, target]:
+        if self.delay_ns.item(source, target) == UNREACHABLE:
             return ()
         return self.names[source], self.names[target]
 
@@ -282,6 +326,7 @@ class MatrixDelays(DelayMap):
         accounted: bool = False,
         receivers: int | None = None,
         later: Sequence[DelayStep] = (),
+        row_of: IntArray | None = None,
     ) -> None:
         """Build the delay map from `delay_ns`, a matrix of one-way delays that is `UNREACHABLE` where there is no link.
 
@@ -289,6 +334,8 @@ class MatrixDelays(DelayMap):
         - `accounted`: whether to keep traffic statistics per link
         - `receivers`: if given, only this many endpoints, counted from the first, can receive
         - `later`: changes of the delays and jitter during the run, in time order
+        - `row_of`: if given, `delay_ns` has a row for each site, and this is each endpoint's. The network must then
+          have one rate, and neither jitter nor later changes.
         """
         # Matrices are indexed by [source, target], and the diagonal of `delay_ns` is taken as 0. If `delay_ns` is a
         # function that builds the matrix, `forget` can free the memory.
@@ -296,8 +343,10 @@ class MatrixDelays(DelayMap):
         count = len(self.endpoints)
         self._shape = count, count if receivers is None else receivers
         self._make = delay_ns if callable(delay_ns) else lambda: delay_ns
-        self._delay_ns: IntArray | None = _checked_delays(self._make(), *self._shape)
-        self._ns_per_byte = np.broadcast_to(np.asarray(ns_per_byte, dtype=np.float64), self._shape)
+        self._row_of = row_of
+        self._delay_ns: IntArray | None = self._build()
+        rates = np.asarray(ns_per_byte, dtype=np.float64)
+        self._ns_per_byte = np.broadcast_to(rates, self._shape) if rates.ndim else float(rates)
         self._jitter_ns = jitter_ns
         self._outages = tuple(outages)
         self._accounted = accounted
@@ -335,29 +384,42 @@ class MatrixDelays(DelayMap):
         self._delay_ns = self._only = None
         self._snapshots.clear()
 
+    def _build(self) -> IntArray:
+        return _checked_delays(self._make(), *self._shape) if self._row_of is None else self._make()
+
     def _snapshot(self, step: int, active: frozenset[int]) -> Snapshot:
         if self._delay_ns is None:
-            self._delay_ns = _checked_delays(self._make(), *self._shape)
-        _, delay_ns, jitter_ns = self._later[step - 1] if step else (0, self._delay_ns, self._jitter_ns)
-        delay_ns = delay_ns.view()
-        if active:
-            delay_ns = delay_ns.copy()
-            delay_ns[self._cut([self._outages[index] for index in active])] = UNREACHABLE
+            self._delay_ns = self._build()
+        _, rows_ns, jitter_ns = self._later[step - 1] if step else (0, self._delay_ns, self._jitter_ns)
+        outages = [self._outages[index] for index in active]
+        delay_ns: Any
+        if self._row_of is not None:
+            delay_ns = SharedRows(*self._cut(rows_ns, self._row_of, outages) if outages else (rows_ns, self._row_of))
+        elif outages:
+            delay_ns, _ = self._cut(rows_ns, np.arange(len(rows_ns)), outages)
             np.fill_diagonal(delay_ns, 0)
-        routes = DirectRoutes(self.endpoints, delay_ns != UNREACHABLE) if self._accounted else None
+        else:
+            delay_ns = rows_ns.view()
+        routes = DirectRoutes(self.endpoints, delay_ns) if self._accounted else None
         return OneHop(delay_ns, self._ns_per_byte, routes, jitter_ns)
 
-    def _cut(self, outages: Sequence[Outage]) -> BoolArray:
-        """Return a boolean matrix that is True at [source, target] if `outages` disconnect that pair."""
+    def _cut(self, rows_ns: IntArray, row_of: IntArray, outages: Sequence[Outage]) -> tuple[IntArray, IntArray]:
+        """Return the rows of delays during `outages`, and each member's row. Members that fare alike still share one."""
         receivers = self._shape[1]
         gone = frozenset().union(*(outage.endpoints for outage in outages))
         out = np.array([endpoint in gone for endpoint in self.endpoints], dtype=np.bool_)
-        cut: BoolArray = out[:, None] | out[None, :receivers]
-        for one, other in {link for outage in outages for link in outage.links}:
-            at_one = np.array([endpoint == one for endpoint in self.endpoints], dtype=np.bool_)
-            at_other = np.array([endpoint == other for endpoint in self.endpoints], dtype=np.bool_)
-            cut |= at_one[:, None] & at_other[None, :receivers] | at_other[:, None] & at_one[None, :receivers]
-        return cut
+        links = {link for outage in outages for link in outage.links}
+        # A member's fate is 1 if it is down. Otherwise it is its endpoint's own number if that has lost a link, or 0.
+        own = {end: 2 + number for number, end in enumerate(sorted({end for link in links for end in link}))}
+        ends = np.array([own.get(endpoint, 0) for endpoint in self.endpoints], dtype=np.int64)
+        kinds = row_of * (2 + len(own)) + np.where(out, 1, ends)
+        _, first, row_now = np.unique(kinds, return_index=True, return_inverse=True)
+        rows_ns = rows_ns[row_of[first]]
+        rows_ns[out[first]] = rows_ns[:, out[:receivers]] = UNREACHABLE
+        for one, other in links:
+            for tail, head in ((own[one], own[other]), (own[other], own[one])):
+                rows_ns[np.ix_(ends[first] == tail, ends[:receivers] == head)] = UNREACHABLE
+        return rows_ns, row_now
 
 
 class Among(DelayMap):
@@ -400,7 +462,7 @@ class Selected(DelayMap):
     def at(self, now_ns: int) -> Snapshot:
         """Return the minimum delays at `now_ns` between the selected endpoints."""
         delay_ns = self._delays.at(now_ns).delay_ns[self._members][:, self._members]
-        return OneHop(delay_ns, np.zeros(delay_ns.shape), None, None)
+        return OneHop(delay_ns, 0.0, None, None)
 
     def changes_ns(self, until_ns: int) -> list[int]:
         """Return the times in (0, `until_ns`] at which the underlying delay map may change, ascending."""

@@ -10,6 +10,8 @@ import numpy as np
 import numpy.typing as npt
 from numpy.lib.mixins import NDArrayOperatorsMixin
 
+from quorbit.network.arrays import IntArray
+
 _USUAL_SENDERS: Final = 32
 """Number of senders that is assumed when the memory of a snapshot is estimated."""
 
@@ -60,3 +62,71 @@ class LazyMatrix(NDArrayOperatorsMixin):
         if name.startswith("_"):
             raise AttributeError(name)
         return getattr(self._dense, name)
+
+
+class SharedRows(LazyMatrix):
+    """A read-only matrix whose row i is `rows[row_of[i]]`, but with 0 on the diagonal.
+
+    Hosts at one site have the same delays to all others, so 10,000 hosts in six cities need six rows. Indexing costs
+    only what it selects. Any other use builds the whole matrix.
+    """
+
+    def __init__(self, rows: npt.NDArray[Any], row_of: IntArray) -> None:
+        rows.setflags(write=False)
+        self.shape = len(row_of), rows.shape[1]
+        self.nbytes = rows.nbytes
+        self.rows, self.row_of = rows, row_of
+        distinct = list(rows)
+        self.by_source = [distinct[row] for row in row_of.tolist()]
+        """The shared row of each source, whose entry on the diagonal is not 0."""
+
+    def __getitem__(self, key: Any) -> Any:
+        if type(key) is int:
+            row = self.by_source[key].copy()
+            if key < len(row):
+                row[key] = 0
+            return row
+        if type(key) is tuple and not any(isinstance(part, slice) for part in key):
+            sources, targets = key
+        else:
+            sources, targets = (np.broadcast_to(each, self.shape)[key] for each in np.indices(self.shape, sparse=True))
+        return self.rows[self.row_of[sources], targets] * np.not_equal(sources, targets)
+
+    def item(self, *index: Any) -> Any:
+        row, column = index if len(index) == 2 else index[0]
+        return self.by_source[row].item(column) * (1 if row != column else 0)
+
+    def whole(self, rows: npt.NDArray[Any], diagonal: float) -> npt.NDArray[Any]:
+        """Build the whole matrix that has these `rows` in place of this one's, and the value `diagonal`."""
+        whole = rows.take(self.row_of, axis=0)
+        np.fill_diagonal(whole, diagonal)
+        return whole
+
+    def counts(self) -> IntArray:
+        """Return for each entry of `rows` how often the matrix has it outside the diagonal."""
+        senders = np.bincount(self.row_of, minlength=len(self.rows))
+        counts = np.repeat(senders[:, None], self.shape[1], axis=1)
+        on_diagonal = np.arange(min(self.shape))
+        counts[self.row_of[on_diagonal], on_diagonal] -= 1
+        return counts
+
+    @cached_property
+    def _dense(self) -> npt.NDArray[Any]:
+        whole = self.whole(self.rows, 0)
+        whole.setflags(write=False)
+        return whole
+
+
+def rows_of(matrix: npt.NDArray[Any]) -> Any:
+    """Return what gives a source's row of `matrix` without a copy. Such a row's entry on the diagonal is undefined."""
+    return matrix.by_source if isinstance(matrix, SharedRows) else matrix
+
+
+def map_entries(function: Callable[[Any], Any], matrix: npt.NDArray[Any]) -> Any:
+    """Apply an element-wise `function` to `matrix`. Shared rows stay shared, and keep 0 on the diagonal."""
+    return SharedRows(function(matrix.rows), matrix.row_of) if isinstance(matrix, SharedRows) else function(matrix)
+
+
+def entries_of(matrix: npt.NDArray[Any]) -> npt.NDArray[Any]:
+    """Return an array with the same set of values as `matrix`, for its minimum or maximum."""
+    return np.append(matrix.rows[matrix.counts() > 0], 0) if isinstance(matrix, SharedRows) else matrix

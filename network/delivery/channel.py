@@ -71,7 +71,7 @@ class Propagation(Channel):
         self._delays = delays
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        delay_ns = self._delays.at(now_ns).delay_ns[source].take(targets)
+        delay_ns = self._delays.at(now_ns).delays_from[source].take(targets)
         due_ns: IntArray = delay_ns + now_ns
         unreachable = delay_ns < 0
         if np.count_nonzero(unreachable):  # several times faster than any() on short arrays
@@ -81,12 +81,12 @@ class Propagation(Channel):
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
         if len(targets) > _FEW:
             return super().carry_few(source, targets, size_bytes, now_ns)
-        delays_ns = map(self._delays.at(now_ns).delay_ns[source].item, targets)
+        delays_ns = map(self._delays.at(now_ns).delays_from[source].item, targets)
         return [now_ns + delay_ns if delay_ns >= 0 else int(Drop.NO_ROUTE) for delay_ns in delays_ns]
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
         """Return `now_ns` plus the route's delay, or `Drop.NO_ROUTE`."""
-        delay_ns: int = self._delays.at(now_ns).delay_ns.item(source, target)
+        delay_ns: int = self._delays.at(now_ns).delays_from[source].item(target)
         return now_ns + delay_ns if delay_ns >= 0 else int(Drop.NO_ROUTE)
 
 
@@ -103,7 +103,7 @@ class RandomDelay(Channel):
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         delay_ms = np.maximum(self._draw(len(targets)), 0.0)
         due_ns: IntArray = np.rint(delay_ms * 1e6).astype(np.int64) + now_ns
-        due_ns[self._delays.at(now_ns).delay_ns[source].take(targets) < 0] = Drop.NO_ROUTE
+        due_ns[self._delays.at(now_ns).delays_from[source].take(targets) < 0] = Drop.NO_ROUTE
         return due_ns
 
 
@@ -141,7 +141,7 @@ class Transmission(Channel):
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         due_ns = self._inner.carry(source, targets, size_bytes, now_ns)
-        ns_per_byte = self._delays.at(now_ns).ns_per_byte[source].take(targets)
+        ns_per_byte = self._delays.at(now_ns).rates_from[source].take(targets)
         added_ns = np.rint(np.minimum(ns_per_byte * size_bytes, AFTER_ANY_RUN_NS)).astype(np.int64)
         due_ns += added_ns * (due_ns >= 0)
         return due_ns
@@ -150,7 +150,7 @@ class Transmission(Channel):
         latest = self._latest.get(source)
         if latest is not None and latest[0] == size_bytes and latest[1] == targets:
             return [now_ns + delay_ns for delay_ns in latest[2]]
-        rates = set(map(self._delays.at(now_ns).ns_per_byte[source].item, targets)) if len(targets) <= _FEW else ()
+        rates = set(map(self._delays.at(now_ns).rates_from[source].item, targets)) if len(targets) <= _FEW else ()
         if len(rates) == 1:
             added_ns = round(min(max(rates) * size_bytes, AFTER_ANY_RUN_NS))
             due_ns = self._inner.carry_few(source, targets, size_bytes, now_ns)
@@ -164,7 +164,7 @@ class Transmission(Channel):
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
         """Return the inner channel's arrival time plus the transmission time, or the inner channel's `Drop` code."""
         due_ns = self._inner.carry_one(source, target, size_bytes, now_ns)
-        ns_per_byte: float = self._delays.at(now_ns).ns_per_byte.item(source, target)
+        ns_per_byte: float = self._delays.at(now_ns).rates_from[source].item(target)
         return due_ns + round(min(ns_per_byte * size_bytes, AFTER_ANY_RUN_NS)) if due_ns >= 0 else due_ns
 
 

@@ -46,7 +46,9 @@ class Reachability:
     @property
     def always_whole(self) -> bool:
         """True if it is certain that no pair is ever separated."""
-        return not (self.routes_change or self._faults or self.crashes_ns or self._lacks_routes(0))
+        if self.routes_change or self._faults or self.crashes_ns:
+            return False
+        return self._delays is None or not self._delays.at(0).lacks_routes
 
     def _lacks_routes(self, at_ns: int) -> bool:
         return bool(self._unrouted(at_ns).any())

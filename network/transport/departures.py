@@ -80,7 +80,7 @@ class Departures:
         sending_ns = len(targets) * size_bytes * self._rates.of(source, now_ns)[0]
         if not sending_ns:
             return False
-        delays_ns: list[int] = sorted(map(self._delays.at(now_ns).delay_ns[source].item, targets))
+        delays_ns: list[int] = sorted(map(self._delays.at(now_ns).delays_from[source].item, targets))
         return self.uplinks.wait_ns(source, now_ns) + sending_ns > BRIEF_SHARE * delays_ns[len(delays_ns) // 2]
 
     def waited_ns(self, stream: Stream) -> int:

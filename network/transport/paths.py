@@ -19,6 +19,7 @@ from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Snapshot
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.faults import Impairment, NetworkFault
+from quorbit.network.lazy_matrix import map_entries, rows_of
 from quorbit.network.transport.connection import Path
 from quorbit.network.transport.silences import CUTTING_LOSS
 
@@ -48,7 +49,7 @@ class Paths:
         self._edges_ns = [0, *sorted(edge_ns for edge_ns in edges_ns if 0 < edge_ns <= end_ns), math.inf]
         self._phases: Cache[int, Phase] = Cache(limit=64)
         self._phase = Phase(0, 0, ())
-        self._routed: Cache[float, BoolArray] = Cache(limit=64)
+        self._routed: Cache[float, Sequence[BoolArray]] = Cache(limit=64)
         """By the beginning of a phase, the pairs that have a route in it."""
         self._snapshot: Snapshot | None = None
         self._pairs_ns: dict[tuple[int, int], tuple[float, float]] = {}
@@ -149,8 +150,9 @@ class Paths:
         The round-trip time is meaningless where the loss rate is 1.
         """
         snapshot = self.delays.at(now_ns)
-        there_ns = _row_ns(snapshot, source, targets)
-        back_ns = _row_ns(snapshot, targets, source) if source < snapshot.delay_ns.shape[1] else there_ns
+        there_ns = back_ns = _means_ns(snapshot, snapshot.delays_from[source].take(targets), source, targets)
+        if source < snapshot.delay_ns.shape[1]:
+            back_ns = _means_ns(snapshot, snapshot.delay_ns[targets, source], targets, source)
         loss = np.where(np.minimum(there_ns, back_ns) < 0, 1.0, self._loss)
         added_ns, round_trip_ns = np.zeros(len(targets)), there_ns + back_ns
         for each in self.phase(now_ns).impairments:
@@ -191,8 +193,10 @@ class Paths:
             return True
         routed = self._routed.get(phase.begin_ns)
         if routed is None:
-            routed = self._routed.put(phase.begin_ns, self.delays.at(int(phase.begin_ns)).delay_ns >= 0)
-        return not routed[source, target] or (source < routed.shape[1] and not routed[target, source])
+            pairs = map_entries(lambda delay_ns: delay_ns >= 0, self.delays.at(int(phase.begin_ns)).delay_ns)
+            routed = self._routed.put(phase.begin_ns, rows_of(pairs))
+        there = routed[source]
+        return not there[target] or (source < len(there) and not routed[target][source])
 
     def why_down(self, source: int, target: int, at_ns: int) -> Drop:
         """Return why a message sent at `at_ns` was not delivered: a partition, packet loss or a missing route."""
@@ -206,19 +210,20 @@ class Paths:
 def _delays_ns(snapshot: Snapshot, source: int, target: int) -> tuple[float, float]:
     """Return the mean delay from `source` to `target`, and the mean delay back. A negative delay means no route."""
     # Routes to clients are not computed. If `source` is a client, the return delay is taken to equal the forward delay.
-    delay_ns, jitter = snapshot.delay_ns, snapshot.jitter
-    back = (target, source) if source < delay_ns.shape[1] else (source, target)
-    there_ns: float = delay_ns.item(source, target)
-    back_ns: float = delay_ns.item(*back)
+    delays_from, jitter = snapshot.delays_from, snapshot.jitter
+    row_ns = delays_from[source]
+    back = (target, source) if source < len(row_ns) else (source, target)
+    there_ns: float = row_ns.item(target)
+    back_ns: float = delays_from[back[0]].item(back[1])
     if jitter is not None and there_ns >= 0 and back_ns >= 0:
         there_ns += jitter.draws.item(source, target) * jitter.mean_ns.item(source, target)
         back_ns += jitter.draws.item(*back) * jitter.mean_ns.item(*back)
     return there_ns, back_ns
 
 
-def _row_ns(snapshot: Snapshot, source: IntArray | int, target: IntArray | int) -> FloatArray:
-    """Return the mean delay from `source` to `target`, either of which may be an array; negative for no route."""
-    delay_ns: FloatArray = snapshot.delay_ns[source, target].astype(np.float64)
+def _means_ns(snapshot: Snapshot, least_ns: IntArray, source: IntArray | int, target: IntArray | int) -> FloatArray:
+    """Add the mean jitter to the delays from `source` to `target`, one of which is an array; negative for no route."""
+    delay_ns: FloatArray = least_ns.astype(np.float64)
     if (jitter := snapshot.jitter) is not None:
         delay_ns += (delay_ns >= 0) * jitter.draws[source, target] * jitter.mean_ns[source, target]
     return delay_ns

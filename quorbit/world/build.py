@@ -15,7 +15,7 @@ import numpy as np
 from quorbit.consensus.byzantine import declaration_of
 from quorbit.consensus.membership import Membership
 from quorbit.network.arrays import NEVER_NS, SECOND_NS, UNREACHABLE, IntArray
-from quorbit.network.delay_map import Among, DelayMap, Outage
+from quorbit.network.delay_map import Among, DelayMap, Outage, Snapshot
 from quorbit.network.model import NetworkModel
 from quorbit.network.routes.contacts import contacts_cut
 from quorbit.network.routes.handover import Handover
@@ -293,9 +293,8 @@ class World:
         delays = self._delays_without(number)
         for at_ns in times_ns:
             before, now = delays.measured(at_ns), self.all_delays.measured(at_ns)
-            changed = (before.delay_ns != now.delay_ns[:, :replicas]) | (before.hops != now.hops[:, :replicas])
-            if changed.any():
-                return int(changed.sum())
+            if changed := _count_changed_routes(before, now):
+                return changed
         return 0 if self._outage_target_exists(self.faults[number], times_ns) else None
 
     def _delays_without(self, number: int) -> DelayMap:
@@ -335,6 +334,17 @@ class World:
         return any(pairs_in(lasers, self.links_at(at_ns / SECOND_NS).isl).any() for at_ns in times_ns)
 
 
+def _count_changed_routes(before: Snapshot, now: Snapshot) -> int:
+    """Count the routes of `before` that have another delay or number of hops in `now`, which may have more receivers."""
+    senders, receivers = before.delay_ns.shape
+    count = 0
+    for source in range(senders):  # a whole matrix of 10,000 hosts takes 800 MB
+        changed = before.delay_ns[source] != now.delay_ns[source][:receivers]
+        changed |= before.hops[source] != now.hops[source][:receivers]
+        count += int(np.count_nonzero(changed))
+    return count
+
+
 def _check_before_building(scenario: Scenario, *, to_run: bool) -> None:
     _check_network_file(scenario)
     check_needs(scenario, to_run=to_run)
@@ -360,7 +370,8 @@ def build_world(
     Raises ScenarioError if the geometry reveals a mistake in the scenario, or if this machine lacks the resources.
     """
     _check_before_building(scenario, to_run=to_run)
-    begin("placing satellites")
+    has_satellites = bool(scenario.shell) and not scenario.network.laboratory
+    begin("placing satellites" if has_satellites else "placing hosts")
     constellation, topology = (None, None) if before is None else _reusable_parts(scenario, before)
     if constellation is None:
         constellation = constellation_of(scenario, scenario.flown_s)
@@ -384,7 +395,7 @@ def build_world(
     named = with_named_leaders(scenario, {})
     episodes = episodes_of(named, directory, constellation, to_run=to_run)
     outages = outages_of(scenario, episodes_for_routes(named, directory, topology, episodes))
-    begin("linking satellites")
+    begin("linking satellites" if has_satellites else "linking hosts")
     delays, all_delays = _delay_maps(scenario, members, len(tables), topology, outages)
     begin("finding routes")
     warnings += file_warnings(scenario)
@@ -673,8 +684,7 @@ def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistak
 
 def broadcast_ms(scenario: Scenario, delays: DelayMap) -> tuple[float, float]:
     """Return the slowest route's delay at time 0, and a broadcast's time over such routes without transmission."""
-    start = delays.at(0)
-    slowest_ms = start.delay_ns.max(initial=0, where=start.reachable) / 1e6
+    slowest_ms = delays.at(0).slowest_ns / 1e6
     return slowest_ms, scenario.network.delays_per_broadcast * slowest_ms + scenario.network.broadcast_wait_ms
 
 

@@ -87,7 +87,7 @@ def messaging_rules_of(world: World, features: Features) -> MessagingRules:
         compact=_compact_blocks(network, [block.receiver for block in world.committee_tables])
         if network.compact.enabled
         else None,
-        counts_traffic=bool(features.outside(NO_TRAFFIC_TO_COUNT)) or _lacks_routes(world),
+        counts_traffic=bool(features.outside(NO_TRAFFIC_TO_COUNT)) or world.all_delays.at(0).lacks_routes,
         arrivals_known=not features.outside(ARRIVALS_KNOWN),
         # For direct broadcasts without queues, fixed shares give nearly the same times, and know them in advance.
         shares_uplinks=(method.relayed or world.network.hop_by_hop) and has_own_uplinks(world),
@@ -102,7 +102,3 @@ def _compact_blocks(network: Network, receivers: list[str | None]) -> CompactBlo
     }
     rules |= {None: CompactRules(table.misses, table.missing, table.request_bytes), FULL_BLOCKS_ONLY: None}
     return CompactBlocks(table.reference_bytes, tuple(rules[receiver] for receiver in receivers))
-
-
-def _lacks_routes(world: World) -> bool:
-    return bool(world.all_delays.at(0).delay_ns.min(initial=0) < 0)

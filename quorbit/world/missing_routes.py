@@ -37,6 +37,8 @@ class MissingRoutes(NamedTuple):
 
 def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | None) -> MissingRoutes | None:
     """Return a warning if some replicas have no route to each other at time 0 in `delays`."""
+    if not delays.at(0).lacks_routes:
+        return None
     reachable = delays.at(0).reachable
     relayed = with_relays(scenario, reachable)
     # Miners spread their blocks by broadcast, whereas many protocols send a vote to one replica.
