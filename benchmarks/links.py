@@ -13,6 +13,7 @@ from quorbit.network.arrays import SECOND_NS
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Entrance
 from quorbit.network.delivery.forwarding import HopByHop
+from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.delivery.queued_links import Fabric
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.spreading.dissemination import Flood, Medium
@@ -123,6 +124,7 @@ def _crossings_per_s(plan: OrbitDelays) -> float:
         clock.at(rng.randrange(_SECONDS * SECOND_NS), send)
     gc.disable()
     # Compute the routes first: they are cached per interval, and are not part of this measurement.
+    assert isinstance(fabric.wiring, LinkTable)
     assert fabric.wiring.present  # nor is making the links
     for target in plan.receivers.tolist():
         fabric.wiring.towards(target)

@@ -404,7 +404,7 @@ class MatrixDelays(DelayMap):
         return OneHop(delay_ns, self._ns_per_byte, routes, jitter_ns)
 
     def _cut(self, rows_ns: IntArray, row_of: IntArray, outages: Sequence[Outage]) -> tuple[IntArray, IntArray]:
-        """Return the rows of delays during `outages`, and each member's row. Members that fare alike still share one."""
+        """Return the rows of delays during `outages`, and each member's row. Those that fare alike still share one."""
         receivers = self._shape[1]
         gone = frozenset().union(*(outage.endpoints for outage in outages))
         out = np.array([endpoint in gone for endpoint in self.endpoints], dtype=np.bool_)

@@ -86,7 +86,12 @@ class SharedRows(LazyMatrix):
             if key < len(row):
                 row[key] = 0
             return row
-        if type(key) is tuple and not any(isinstance(part, slice) for part in key):
+        if type(key) is slice:
+            sources, found = np.arange(self.shape[0])[key], self.rows[self.row_of[key]]
+            receiving = np.flatnonzero(sources < self.shape[1])
+            found[receiving, sources[receiving]] = 0
+            return found
+        if type(key) is tuple and type(key[0]) is not slice and type(key[1]) is not slice:
             sources, targets = key
         else:
             sources, targets = (np.broadcast_to(each, self.shape)[key] for each in np.indices(self.shape, sparse=True))

@@ -4,17 +4,57 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, Protocol
 
 import numpy as np
 
+from quorbit.network.arrays import UNREACHABLE, BoolArray, IntArray
 from quorbit.network.cache import Cache
-from quorbit.network.routes.mesh import MeshSource
+from quorbit.network.delay_map import Snapshot
+from quorbit.network.routes.mesh import MeshSource, PrivateLinks
 
-Ends = frozenset[tuple[int, int]]
-"""Directed links, each as the graph nodes (tail, head)."""
 _CACHED: Final = 256
+
+
+@dataclass(frozen=True)
+class _FibreEnds:
+    """A set of links on fibre that is not listed, because the outage of one city can end millions."""
+
+    changes: tuple[tuple[Snapshot, Snapshot], ...]
+    """It has the links that the first snapshot of any of these pairs has, and the second lacks."""
+    others: frozenset[tuple[int, int]] = frozenset()
+
+    def __contains__(self, ends: tuple[int, int]) -> bool:
+        source, head = ends
+        for before, after in self.changes:
+            target = head - len(before.delay_ns)
+            if before.delays_from[source].item(target) != UNREACHABLE == after.delays_from[source].item(target):
+                return True
+        return ends in self.others
+
+    def __or__(self, other: Ends) -> _FibreEnds:
+        if isinstance(other, _FibreEnds):
+            return _FibreEnds(self.changes + other.changes, self.others | other.others)
+        return _FibreEnds(self.changes, self.others | other)
+
+    __ror__ = __or__
+
+
+Ends = frozenset[tuple[int, int]] | _FibreEnds
+"""Directed links, each as the graph nodes (tail, head)."""
+
+
+def mark_among(links: Ends, tails: IntArray, heads: IntArray, nodes: int) -> BoolArray:
+    """Mark which of the edges from `tails` to `heads`, in a graph of so many `nodes`, are among `links`."""
+    if not isinstance(links, _FibreEnds):
+        return np.isin(tails * nodes + heads, [tail * nodes + head for tail, head in links])
+    marks = mark_among(links.others, tails, heads, nodes)
+    for before, after in links.changes:
+        pairs = tails, heads - len(before.delay_ns)
+        marks |= (before.delay_ns[pairs] != UNREACHABLE) & (after.delay_ns[pairs] == UNREACHABLE)
+    return marks
 
 
 class DropsInTransit(Protocol):
@@ -64,6 +104,8 @@ class Hazards:
     def _vanishing(self, at_ns: int) -> Ends:
         if at_ns not in self._link_changes_ns:
             return frozenset()
+        if isinstance(self._delays, PrivateLinks):
+            return _FibreEnds(((self._delays.snapshot(at_ns - 1), self._delays.snapshot(at_ns)),))
         before, after = self._delays.mesh(at_ns - 1).graph, self._delays.mesh(at_ns).graph
         gone = ~np.isin(before.codes, after.codes)
         return frozenset(zip(before.tail[gone].tolist(), before.head[gone].tolist(), strict=True))

@@ -8,14 +8,14 @@ import numpy as np
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.delivery.traffic import Loads
+from quorbit.network.delivery.wiring import Wiring
 
 
 class LinkLoads:
     """Counts the messages and bytes on each link per time window, until `until_ns`."""
 
-    def __init__(self, clock: VirtualClock, wiring: LinkTable, until_ns: int, window_ns: int) -> None:
+    def __init__(self, clock: VirtualClock, wiring: Wiring, until_ns: int, window_ns: int) -> None:
         self._clock = clock
         self._wiring = wiring
         self._until_ns = until_ns
@@ -46,7 +46,7 @@ class LinkLoads:
     def add(self, link: IntArray, size_bytes: IntArray, now_ns: IntArray) -> None:
         """Add a batch of messages to the record of link traffic over time.
 
-        Message i has `size_bytes[i]` bytes, and was sent over `LinkTable.made[link[i]]` at `now_ns[i]`. The links' own
+        Message i has `size_bytes[i]` bytes, and was sent over `Wiring.made[link[i]]` at `now_ns[i]`. The links' own
         counters must already include these messages.
         """
         count = len(self._wiring.made)

@@ -15,7 +15,7 @@ from typing import Final
 
 from quorbit.network.delivery.hazards import Ends, Hazards
 from quorbit.network.delivery.in_flight import Link, MessageInFlight
-from quorbit.network.delivery.link_table import LinkTable
+from quorbit.network.delivery.wiring import Wiring
 
 LONGEST_WAIT_NS: Final = 1_000_000
 """A burst that waits longer for a link has an event at the next, because other routes may be claimed meanwhile."""
@@ -24,7 +24,7 @@ LONGEST_WAIT_NS: Final = 1_000_000
 class LinkSkipping:
     """The claims on all links, and the next horizon."""
 
-    def __init__(self, wiring: LinkTable, mtu_bytes: int, hazards: Hazards, horizon: Callable[[int], int]) -> None:
+    def __init__(self, wiring: Wiring, mtu_bytes: int, hazards: Hazards, horizon: Callable[[int], int]) -> None:
         """`horizon` returns the first horizon after a time."""
         self.hazards = hazards
         self._wiring = wiring

@@ -36,6 +36,7 @@ import numpy as np
 from quorbit.network.arrays import NEVER_NS, NOWHERE, UNREACHABLE, IntArray
 from quorbit.network.clock import Action, Actions, Cargo, VirtualClock
 from quorbit.network.delivery.channel import Drop
+from quorbit.network.delivery.direct_links import DirectLinks
 from quorbit.network.delivery.hazards import Hazards
 from quorbit.network.delivery.in_flight import (
     FabricCounters,
@@ -50,8 +51,9 @@ from quorbit.network.delivery.link_skipping import LinkSkipping
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.traffic import Loads, window_ns
+from quorbit.network.delivery.wiring import Wiring
 from quorbit.network.routes.handover import Handover
-from quorbit.network.routes.mesh import LinkClass, MeshSource
+from quorbit.network.routes.mesh import LinkClass, MeshSource, PrivateLinks
 
 
 class Fabric:
@@ -86,7 +88,9 @@ class Fabric:
         self._lost = lost
         self.blackholes = blackholes
         self.counters = FabricCounters()
-        self.wiring = LinkTable(delays, buffer_bytes)
+        self.wiring: Wiring = (
+            DirectLinks(delays, buffer_bytes) if isinstance(delays, PrivateLinks) else LinkTable(delays, buffer_bytes)
+        )
         self.skipping = None if hazards is None else LinkSkipping(self.wiring, mtu_bytes, hazards, self._horizon_ns)
         self._free_ns = self.wiring.free_ns
         self._meter = meter
@@ -408,9 +412,9 @@ class Fabric:
 
     def _change(self, now_ns: int) -> None:
         """Switch to the links and delays of `now_ns`, and reroute or drop the copies on vanished links."""
-        ways = self.wiring.mesh.ways
+        revision = self.wiring.revision
         vanished = self.wiring.change(now_ns)
-        if self.skipping is not None and self.wiring.mesh.ways is not ways:
+        if self.skipping is not None and self.wiring.revision != revision:
             self.skipping.reroute()
         if vanished:
             for flight in self._copies_awaiting(self._arrive):

@@ -97,7 +97,12 @@ class PrivateLinks:
         self.node_names: Sequence[str] = delays.endpoints * 2
         self.senders: IntArray = members
         self.receivers: IntArray = members + count
+        self._within_ns = np.zeros(count, dtype=np.int64)
         self._meshes: dict[int, Mesh] = {}
+
+    def snapshot(self, now_ns: int) -> Snapshot:
+        """Return the links at `now_ns` as matrices, which unlike a graph need not have an entry for every pair."""
+        return self._delays.at(now_ns)
 
     def mesh(self, now_ns: int) -> Mesh:
         """Return the graph of direct links at `now_ns`. The graph is cached for as long as the delays stay the same."""
@@ -105,24 +110,26 @@ class PrivateLinks:
         mesh = self._meshes.get(id(snapshot))
         if mesh is None:
             # The delay map never frees its snapshots, so their ids are not reused.
-            mesh = self._meshes[id(snapshot)] = self._mesh(snapshot)
+            mesh = self._meshes[id(snapshot)] = self.mesh_from(slice(None), snapshot)
         return mesh
 
     def changes_ns(self, until_ns: int) -> list[int]:
         """Return the times in (0, `until_ns`] at which links or their delays may change, ascending."""
         return self._delays.changes_ns(until_ns)
 
-    def _mesh(self, snapshot: Snapshot) -> Mesh:
-        delay_ns, jitter = snapshot.delay_ns, snapshot.jitter
-        count = len(delay_ns)
-        source, target = np.nonzero((delay_ns != UNREACHABLE) & ~np.eye(*delay_ns.shape, dtype=np.bool_))
-        graph = Graph(2 * count, source, target + count)
-        link_ns = delay_ns[source, target][graph.order]
+    def mesh_from(self, senders: slice, snapshot: Snapshot) -> Mesh:
+        """Build the graph of the links of `snapshot` that leave the `senders`."""
+        count, members = len(self.senders), self.senders[senders]
+        delay_ns, jitter = snapshot.delay_ns[senders], snapshot.jitter
+        linked = (delay_ns != UNREACHABLE) & (members[:, None] != self.senders[: delay_ns.shape[1]])
+        row, target = np.nonzero(linked)
+        graph = Graph(2 * count, members[row], target + count)  # its edges keep this order
+        link_ns = delay_ns[linked]
         return Mesh(
             ways=DirectPaths(graph, link_ns),
             delay_ns=link_ns,
-            ns_per_byte=snapshot.ns_per_byte[source, target][graph.order],
+            ns_per_byte=snapshot.ns_per_byte[senders][linked],
             link_class=np.full(len(link_ns), LinkClass.TERRESTRIAL, dtype=np.int64),
-            within_ns=np.zeros(count, dtype=np.int64),
-            jitter_ns=None if jitter is None else jitter.mean_ns[source, target][graph.order].astype(np.int64),
+            within_ns=self._within_ns,
+            jitter_ns=None if jitter is None else jitter.mean_ns[senders][linked].astype(np.int64),
         )

@@ -13,7 +13,6 @@ A message is not light either if a link of its route vanishes or has a blackhole
 from __future__ import annotations
 
 import random
-from array import array
 from collections.abc import Sequence
 from functools import cached_property
 from typing import Final
@@ -22,9 +21,10 @@ import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.network.clock import VirtualClock
+from quorbit.network.delay_map import Snapshot
 from quorbit.network.delivery.channel import Channel, Propagation
-from quorbit.network.delivery.hazards import Ends, Hazards
-from quorbit.network.delivery.link_table import LinkTable
+from quorbit.network.delivery.hazards import Ends, Hazards, mark_among
+from quorbit.network.delivery.wiring import Wiring
 from quorbit.network.routes.source_routes import SourceTree
 from quorbit.network.transport.connections import Connections
 
@@ -38,11 +38,12 @@ and one step adds it once."""
 class _Sender:
     """The delays and routes of one sender while no link changes."""
 
-    def __init__(self, source: int, wiring: LinkTable, delay_ns: IntArray) -> None:
+    def __init__(self, source: int, wiring: Wiring, snapshot: Snapshot) -> None:
+        delay_ns = snapshot.delay_ns[source]
         routed_ns = np.sort(delay_ns[delay_ns > 0])
         self._median_ns: int = routed_ns.item(len(routed_ns) // 2) if len(routed_ns) else 0
         self.longest_ns: int = routed_ns.item(-1) if len(routed_ns) else 0
-        self._source, self._wiring, self._delay_ns = source, wiring, delay_ns
+        self._source, self._wiring, self._delay_ns = source, wiring, snapshot.delays_from[source]
 
     def typical_ns(self, targets: Sequence[int] | IntArray, sending_ns: float) -> float:
         """Return the median delay to `targets` plus `sending_ns`, but at most the median to all receivers."""
@@ -60,16 +61,17 @@ class _Sender:
 class _Fan:
     """The routes from one sender to all receivers. Arrays of links are in the order of `tree.edges`."""
 
-    def __init__(self, source: int, wiring: LinkTable, receivers: int) -> None:
-        mesh, node = wiring.mesh, wiring.senders[source]
+    def __init__(self, source: int, wiring: Wiring, receivers: int) -> None:
+        node = wiring.senders[source]
+        mesh, numbers, buffers_ns = wiring.leaving(node)
         together = wiring.delays.senders[:receivers] == node
         nodes = np.where(together, node, wiring.delays.receivers[:receivers])
         tree = self.tree = SourceTree(mesh.ways.routes_from(node), mesh.graph.tail, nodes)
         self.graph = mesh.graph
         self.unrouted: BoolArray = ~(tree.reached | together)
-        self.numbers = wiring.numbers.take(tree.edges)
+        self.numbers = numbers.take(tree.edges)
         self.ns_per_byte = mesh.ns_per_byte.take(tree.edges)
-        self.buffer_ns = wiring.buffers_ns.take(tree.edges)
+        self.buffer_ns = buffers_ns.take(tree.edges)
         self.jitter_ns = None if mesh.jitter_ns is None else mesh.jitter_ns.take(tree.edges)
         self.slowest_ns_per_byte = tree.along(self.ns_per_byte, np.maximum)
         self.relay_ns_per_byte = tree.along(self.ns_per_byte) - self.slowest_ns_per_byte
@@ -92,8 +94,7 @@ class _Fan:
     def among(self, links: Ends) -> BoolArray:
         """Return a mask of this fan's links that are in `links`."""
         graph, edges = self.graph, self.tree.edges
-        codes = graph.tail.take(edges) * graph.nodes + graph.head.take(edges)
-        return np.isin(codes, [tail * graph.nodes + head for tail, head in links])
+        return mark_among(links, graph.tail.take(edges), graph.head.take(edges), graph.nodes)
 
 
 class LightMessages(Channel):
@@ -102,7 +103,7 @@ class LightMessages(Channel):
     def __init__(
         self,
         clock: VirtualClock,
-        wiring: LinkTable,
+        wiring: Wiring,
         hazards: Hazards,
         connections: Connections,
         mtu_bytes: int,
@@ -117,24 +118,21 @@ class LightMessages(Channel):
         self._propagation = Propagation(self._delays)
         self._mtu = mtu_bytes
         self._rng = np.random.default_rng(rng.getrandbits(64))
-        self._numbers: IntArray | None = None
-        """`LinkTable.numbers` when the routes were found. It is replaced whenever links change."""
+        self._revision = wiring.revision
+        """`Wiring.revision` when `_senders` were found."""
         self._senders: dict[int, _Sender] = {}
-        self._repaid_ns = array("d")
+        self._repaid_ns = wiring.new_column()
         """By link number, the time at which the link's token bucket is full again."""
-        self._open_ns = array("d")
+        self._open_ns = wiring.new_column()
         """By link number, what `Link.open_ns` is for bursts, but by the time of sending."""
 
     def _sender(self, source: int) -> _Sender:
         wiring = self._wiring
-        if wiring.numbers is not self._numbers:
-            self._numbers, self._senders = wiring.numbers, {}
-            for times_ns in (self._repaid_ns, self._open_ns):
-                times_ns.extend([0.0] * (len(wiring.free_ns) - len(times_ns)))
+        if wiring.revision != self._revision:
+            self._revision, self._senders = wiring.revision, {}
         sender = self._senders.get(source)
         if sender is None:
-            delay_ns = self._delays.at(self._clock.now_ns).delay_ns[source]
-            sender = self._senders[source] = _Sender(source, wiring, delay_ns)
+            sender = self._senders[source] = _Sender(source, wiring, self._delays.at(self._clock.now_ns))
         return sender
 
     # Deciding

@@ -335,7 +335,7 @@ class World:
 
 
 def _count_changed_routes(before: Snapshot, now: Snapshot) -> int:
-    """Count the routes of `before` that have another delay or number of hops in `now`, which may have more receivers."""
+    """Count the routes of `before` that have another delay or number of hops in `now`, which may have more columns."""
     senders, receivers = before.delay_ns.shape
     count = 0
     for source in range(senders):  # a whole matrix of 10,000 hosts takes 800 MB

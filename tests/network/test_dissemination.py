@@ -14,7 +14,7 @@ from quorbit.network.arrays import UNREACHABLE, BoolArray
 from quorbit.network.delivery.channel import Drop, Entrance
 from quorbit.network.delivery.faults import FaultyChannel, Losing, Slow, Window
 from quorbit.network.delivery.forwarding import UNDER_WAY
-from quorbit.network.delivery.link_table import TREES_KEPT
+from quorbit.network.delivery.wiring import TREES_KEPT
 from quorbit.network.spreading.dissemination import Flood, Multicast, Unicast
 from tests.network.meshes import Edges, HandMade, Net, both_ways, line, medium_of
 

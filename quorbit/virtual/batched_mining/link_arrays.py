@@ -13,7 +13,7 @@ import numpy.typing as npt
 
 from quorbit.network.arrays import FAR_NS, FloatArray, IntArray
 from quorbit.network.delivery.in_flight import Link
-from quorbit.network.delivery.link_table import LinkTable
+from quorbit.network.delivery.wiring import Wiring
 from quorbit.network.routes.routing import Graph, ShortestPaths
 from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 
@@ -30,7 +30,7 @@ class LinkArrays:
     links that exist in one step.
     """
 
-    def __init__(self, wiring: LinkTable, until_ns: int) -> None:
+    def __init__(self, wiring: Wiring, until_ns: int) -> None:
         """Build the arrays of links for the time from 0 to `until_ns`.
 
         As a side effect, all link changes up to `until_ns` are applied to the link table `wiring`.
