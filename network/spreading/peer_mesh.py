@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
+from quorbit.network.arrays import NEVER_NS, NOWHERE, BoolArray, IntArray
 from quorbit.network.spreading.dissemination import Peers
 from quorbit.network.spreading.reachability import Reachability
 
@@ -110,10 +110,24 @@ def adjacency(peers: Peers) -> BoolArray:
 
 
 def components(linked: BoolArray) -> IntArray:
-    """Label each host with the number of its connected component."""
-    from scipy.sparse.csgraph import connected_components  # slow to import, and most runs do not need it
+    """Number the connected components of a symmetric matrix in the order of their first hosts, and label each host."""
+    labels, count = np.full(len(linked), NOWHERE, dtype=np.int64), 0
+    for host in range(len(linked)):
+        if labels[host] == NOWHERE:
+            labels[reached_from(linked, host)] = count
+            count += 1
+    return labels
 
-    return np.asarray(connected_components(linked, directed=False)[1], dtype=np.int64)
+
+def reached_from(linked: BoolArray, host: int) -> BoolArray:
+    """Mark `host` and those to which a path leads from it. SciPy's search needs over 16 bytes for each pair."""
+    reached = np.zeros(len(linked), np.bool_)
+    new = reached.copy()
+    new[host] = True
+    while new.any():
+        reached |= new
+        new = linked[new].any(axis=0) & ~reached
+    return reached
 
 
 def _listed(mask: BoolArray) -> list[int]:

@@ -14,7 +14,7 @@ from quorbit.network.delay_map import Outage
 from quorbit.network.model import DAY_NS
 from quorbit.network.routes.contacts import links_in_contact
 from quorbit.network.routes.crossings import count_crossings
-from quorbit.network.spreading.peer_mesh import adjacency
+from quorbit.network.spreading.peer_mesh import adjacency, components, reached_from
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Feature
 from quorbit.world.fault_windows import outages_of
@@ -51,15 +51,18 @@ class Sides:
         self.passes = passes
         self.of: IntArray = np.zeros(len(passes), np.int64)
         """The number of each host's side."""
-        if not passes.all():
+        if passes.all():
+            return
+        if np.array_equal(passes, passes.T):
+            self.of[:] = components(passes)
+        else:
             from scipy.sparse import csgraph  # slow to import, and most runs do not need it
 
             self.of[:] = csgraph.connected_components(_graph(np.argwhere(passes), len(passes)), connection="strong")[1]
 
     def reached_from(self, host: int) -> BoolArray:
         """Mark the hosts that a block of `host` can reach, even if none can come back."""
-        links = np.argwhere(self.passes)
-        return _reached(links, len(self.passes), [host]).ravel()
+        return reached_from(self.passes, host)
 
 
 def lasting_episodes(setup: Setup, by_ns: int) -> list[Episodes]:
