@@ -7,6 +7,7 @@ import numpy as np
 from quorbit.network.arrays import NO_PLANE, IntArray
 from quorbit.network.delivery.internet import Regions
 from quorbit.network.space.constellation import Constellation
+from quorbit.network.space.endpoint_names import Endpoints
 from quorbit.scenario.host_values import own_values, select_indices
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import CommitteeTable, Scenario
@@ -111,7 +112,8 @@ def _select_endpoints(
         names = constellation.endpoints
         there = _satellites_of(constellation, block)
     if not isinstance(block.select, str):
-        place = {name: names.index(name) for name in block.select if name in names}
+        known = names if isinstance(names, Endpoints) else Endpoints((), names)  # it finds a name without a search
+        place = {name: known.index(name) for name in block.select if name in known}
         missing = [
             Mistake((*path, "select", row), "was left out: its element set is unusable at the start time", name)
             for row, name in enumerate(block.select)

@@ -21,6 +21,8 @@ from quorbit.world.network_objects import stations_of
 
 MOST_LINKED: Final = 20_000
 """Maximum number of satellites for which links are drawn; more lines would hide the Earth."""
+MOST_ON_FIBRE: Final = 1_000
+"""The same for hosts on fibre, each pair of which has a link."""
 MOST_CHOICES: Final = 1_000
 """Maximum number of times at which the links are sampled. More frequent changes are sampled at even intervals."""
 LASER, RADIO, FIBRE = range(3)
@@ -85,9 +87,8 @@ class DrawnNetwork:
         self._ground_km = positions_itrs_km(places)
         self.every_s = 0.0
         self.relays: BoolArray = np.arange(len(self.names)) < self.satellites
-        self.links = (
-            self._link_lifetimes(source, world.all_delays, until_ns) if self.satellites <= MOST_LINKED else None
-        )
+        too_many = len(self.names) > MOST_ON_FIBRE if self._constellation is None else self.satellites > MOST_LINKED
+        self.links = None if too_many else self._link_lifetimes(source, world.all_delays, until_ns)
 
     def position_function(self, places: IntArray) -> Callable[[float], FloatArray]:
         """Return a function that computes where some endpoints are at a given time in seconds.

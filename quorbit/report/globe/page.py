@@ -111,7 +111,7 @@ def _header_notes(scene: Scene) -> Iterator[str]:
     if about["satellites_shown"] < about["satellites"]:
         yield f"{about['satellites_shown']:,} of the satellites are drawn: a sample of whole planes."
     if "link" not in columns:
-        yield "Links are left out: there are too many satellites to see any."
+        yield f"Links are left out: there are too many {'satellites' if about['satellites'] else 'hosts'} to see any."
     if about["links_s"]:
         yield f"Links are sampled every {format_duration(round(about['links_s']))}."
     if about["shown_s"] < about["duration_s"]:
