@@ -115,6 +115,11 @@ class Snapshot:
         """A boolean matrix that is True at [source, target] if a route exists. The diagonal is True."""
         return _reachable(self.delay_ns)
 
+    def fastest_ns_per_byte(self, source: int) -> float:
+        """Return the time to transmit one byte on the fastest route from `source`; 0 if it has none."""
+        row = self.ns_per_byte[source]
+        return float(row.min(initial=row.max(), where=self.hops[source] > 0))
+
     def among(self, count: int) -> Snapshot:
         """Return this snapshot restricted to the first `count` senders and receivers."""
         of = slice(count)
@@ -146,6 +151,10 @@ class OneHop(Snapshot):
         """The time in ns to transmit one byte, as a matrix indexed by [source, target]. Pairs without a link have 0."""
         rates: FloatArray = _where_linked(self.delay_ns, vars(self)["_rates"])
         return rates
+
+    def fastest_ns_per_byte(self, source: int) -> float:
+        has_one_rate = not np.ndim(vars(self)["_rates"])
+        return float(self.ns_per_byte[source].max()) if has_one_rate else super().fastest_ns_per_byte(source)
 
     def among(self, count: int) -> Snapshot:
         of, rates = slice(count), vars(self)["_rates"]

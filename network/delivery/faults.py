@@ -126,7 +126,8 @@ class AffectedPairs:
 
     def to(self, target: int) -> BoolArray:
         """Return a mask of the sources whose messages to `target` are affected."""
-        column: BoolArray = np.where(self._named, self._rows[1][target], self._rows[0][target])
+        of_named, of_others = self._rows[1][target], self._rows[0][target]
+        column: BoolArray = (self._named == of_named) if of_named != of_others else np.full(len(self._named), of_named)
         for source, row in self._own.items():
             column[source] = row[target]
         return column

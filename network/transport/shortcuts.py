@@ -166,7 +166,10 @@ class ShortcutTransport(LinkTransport):
         cuts = [each.touched for each in self._paths.phase(now_ns).impairments if each.loss >= 1]
         if not (bursting or crashing or cuts):
             return []
-        cut_off = {member for each in cuts for member in np.flatnonzero(each[source] | each.to(source)).tolist()}
+        cut_off = set[int]()
+        for each in cuts:
+            is_cut = each[source].take(targets) | each.to(source).take(targets)
+            cut_off.update(np.asarray(targets)[is_cut].tolist())
         return [
             index
             for index, target in enumerate(targets.tolist() if isinstance(targets, np.ndarray) else targets)
