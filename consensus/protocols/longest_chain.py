@@ -28,6 +28,7 @@ import math
 import random
 import reprlib
 from collections import deque
+from functools import lru_cache
 from typing import Annotated, ClassVar, Literal
 
 import msgspec
@@ -98,6 +99,12 @@ class LongestChainParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=
 declare_added(PeerTip, beside=Mined)
 
 
+@lru_cache(maxsize=1)
+def _sum_of_power(weights: tuple[float, ...]) -> float:
+    """Add up the miners' power once, and not for each of them: that took seconds for 10,000."""
+    return sum_in_order(weights)
+
+
 class LongestChain(ChainReplica):
     """One miner of a longest-chain (Nakamoto) protocol."""
 
@@ -122,7 +129,7 @@ class LongestChain(ChainReplica):
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
-        self._total_power = sum_in_order(seat.committee.weights)
+        self._total_power = _sum_of_power(tuple(seat.committee.weights))
         share = seat.committee.weights[seat.me] / self._total_power
         self._mean_gap_ns = self.parameters.block_interval_s * 1e9 / share if share else None
         # A variant may have its own `Parameters`, without these two.
