@@ -10,7 +10,7 @@ import numpy as np
 import numpy.typing as npt
 from numpy.lib.mixins import NDArrayOperatorsMixin
 
-from quorbit.network.arrays import IntArray
+from quorbit.network.arrays import FloatArray, IntArray
 
 _USUAL_SENDERS: Final = 32
 """Number of senders that is assumed when the memory of a snapshot is estimated."""
@@ -107,13 +107,12 @@ class SharedRows(LazyMatrix):
         np.fill_diagonal(whole, diagonal)
         return whole
 
-    def counts(self) -> IntArray:
-        """Return for each entry of `rows` how often the matrix has it outside the diagonal."""
-        senders = np.bincount(self.row_of, minlength=len(self.rows))
-        counts = np.repeat(senders[:, None], self.shape[1], axis=1)
+    def totals(self, per_source: npt.NDArray[Any]) -> npt.NDArray[Any]:
+        """Add up `per_source`, for each entry of `rows`, over the sources that have it outside the diagonal."""
+        totals = np.repeat(np.bincount(self.row_of, per_source, len(self.rows))[:, None], self.shape[1], axis=1)
         on_diagonal = np.arange(min(self.shape))
-        counts[self.row_of[on_diagonal], on_diagonal] -= 1
-        return counts
+        totals[self.row_of[on_diagonal], on_diagonal] -= per_source[on_diagonal]
+        return totals
 
     @cached_property
     def _dense(self) -> npt.NDArray[Any]:
@@ -134,4 +133,16 @@ def map_entries(function: Callable[[Any], Any], matrix: npt.NDArray[Any]) -> Any
 
 def entries_of(matrix: npt.NDArray[Any]) -> npt.NDArray[Any]:
     """Return an array with the same set of values as `matrix`, for its minimum or maximum."""
-    return np.append(matrix.rows[matrix.counts() > 0], 0) if isinstance(matrix, SharedRows) else matrix
+    if not isinstance(matrix, SharedRows):
+        return matrix
+    return np.append(matrix.rows[matrix.totals(np.ones(len(matrix))) > 0], 0)
+
+
+def weighted_entries(matrix: npt.NDArray[Any], weights: FloatArray) -> tuple[npt.NDArray[Any], FloatArray]:
+    """Return the entries of a square `matrix`, and for each the product of its source's and its target's `weights`.
+
+    The entries of shared rows come once, with the sum of those products.
+    """
+    if not isinstance(matrix, SharedRows):
+        return matrix, np.outer(weights, weights)
+    return np.append(matrix.rows, 0), np.append(matrix.totals(weights) * weights, weights @ weights)

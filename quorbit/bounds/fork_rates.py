@@ -17,6 +17,7 @@ from quorbit.consensus.replica import Replica
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.result_structs import ReportPart
 from quorbit.network.arrays import SECOND_NS, FloatArray
+from quorbit.network.lazy_matrix import weighted_entries
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS
@@ -154,8 +155,8 @@ def why_routes_defy_theory(setup: Setup, interval_s: float) -> str:
         longest_s = longest_wait_s(world)
         fits = longest_s is not None and longest_s <= 2 * MAX_ERROR_OF_MEAN * interval_s
     else:
-        weights = np.array(setup.committee.weights)
-        fits = _mean_fits(world.delays.at(0).mean_delay_ns / SECOND_NS / interval_s, np.outer(weights, weights))
+        delays_ns, weights = weighted_entries(world.delays.at(0).mean_delay_ns, np.array(setup.committee.weights))
+        fits = _mean_fits(delays_ns / SECOND_NS / interval_s, weights)
     return "" if fits else "the delays differ too much, and some are not short against the block interval"
 
 

@@ -25,13 +25,16 @@ from quorbit.consensus.replica import AllToAll, Checkpoints, Lockstep, ProtocolF
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.space.constants import DAY_S
+from quorbit.network.spreading.dissemination import Unicast
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.spreading.shreds import ShredRules, Shreds
+from quorbit.network.transport.channel import ARRAYS_FROM
 from quorbit.node.capacity import LIFT_LIMIT_HINT, LIMITS_VARIABLE, free_bytes
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.epochs import EPOCHS
-from quorbit.scenario.checks.protocol import PARAMETERS, load_scenario_protocol
+from quorbit.scenario.checks.protocol import PARAMETERS, is_lottery, load_scenario_protocol
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.mistakes import ABSENT, Mistake, ScenarioError
 from quorbit.scenario.name_lookup import Places, as_committee_table
 from quorbit.scenario.network_keys import Walker
@@ -46,6 +49,13 @@ _LINKS_BYTES = 1_700
 """Additional memory per satellite in the models with queues, which simulate each link."""
 _PAIR_BYTES, _PAIR_IN_ORBIT_BYTES = 60, 120
 """Memory for the delay and route of one pair of replicas."""
+_SITE_PAIR_BYTES, _SITE_HOST_BYTES = 40, 24
+"""On fibre, memory to compute the delay between two sites, and for the delay and rate from one site to one host."""
+_GOSSIP_PAIR_BYTES, _MINER_PAIR_BYTES = 4, 24
+"""On fibre, memory for a pair that does not talk: the diagnosis marks those that are connected. For miners that send
+directly, the theory of forks also weighs each pair's delay."""
+_GOSSIP_HOST_BYTES, _GOSSIP_LINK_BYTES = 20_000, 3_000
+"""Memory for a host that gossips on fibre, and for its link to one peer, without the connection."""
 _CLIENT_BYTES, _CLIENT_PAIR_BYTES, _CLIENT_PAIR_IN_ORBIT_BYTES = 2_500, 10, 50
 """Memory per client, and for the delay and route of one pair of client and replica."""
 _FOLLOWER_BYTES = 20_000
@@ -243,7 +253,7 @@ def _world_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
         what = f"the {_format_count(earlier)} earlier reconfigurations that decide which links are kept"
         cpu_s = earlier * sum(map(places.satellites, scenario.shell)) * _KEPT_LINKS_S
         yield Need(("at_s",), scenario.at_s, what, cpu_s=cpu_s)
-    if network.hybrid:
+    if network.hybrid and scenario.shell:
         stations = len(scenario.ground_station)
         what = f"the fibre between {stations:,} stations"
         yield Need(("network", "hybrid"), True, what, float(stations**2 * _FIBRE_BYTES))
@@ -305,15 +315,35 @@ def _committee_needs(scenario: Scenario, places: Places, hosts: int) -> Iterator
         return
     number, replicas, clients = sizes.index(max(sizes)), places.replicas, len(scenario.client)
     laboratory = scenario.network.laboratory
-    each_bytes = _PAIR_BYTES if laboratory else _PAIR_IN_ORBIT_BYTES
     what = f"the routes between {replicas:,} replicas"
-    yield Need(("committee", number, "count"), sizes[number], what, float(replicas**2 * each_bytes))
+    yield Need(("committee", number, "count"), sizes[number], what, float(_route_bytes(scenario, replicas)))
     route_bytes = _CLIENT_PAIR_BYTES if laboratory else _CLIENT_PAIR_IN_ORBIT_BYTES
     what = f"{clients:,} clients of {hosts:,} replicas"
     yield Need(("client",), ABSENT, what, float(clients * (_CLIENT_BYTES + hosts * route_bytes)))
     faults = sum(fault.kind in NETWORK_FAULTS for fault in scenario.fault)
     what = f"{faults:,} faults of the network between {hosts:,} replicas"
     yield Need(("fault",), ABSENT, what, float(faults * (hosts + clients) * _FAULT_BYTES))
+
+
+def _route_bytes(scenario: Scenario, replicas: int) -> int:
+    """Estimate the memory for the routes between replicas. Without satellites, only the pairs that talk have one."""
+    network = scenario.network
+    if network.laboratory:
+        return replicas**2 * _PAIR_BYTES
+    of_all = replicas**2 * _PAIR_IN_ORBIT_BYTES
+    if scenario.shell or any(FAULTS[fault.kind].harms == "relays" for fault in scenario.fault):
+        return of_all
+    sites = min(replicas, len({(each.latitude_deg, each.longitude_deg) for each in scenario.ground_station}))
+    of_sites = sites * (sites * _SITE_PAIR_BYTES + replicas * _SITE_HOST_BYTES)
+    if network.dissemination == Gossip.name:
+        gossip = network.rules(GossipRules)
+        copies = min(gossip.peers, gossip.push + gossip.lazy)
+        if copies < ARRAYS_FROM:  # from there on, a sender keeps arrays with an entry for each host
+            each_bytes = _GOSSIP_HOST_BYTES + copies * _GOSSIP_LINK_BYTES + replicas * _GOSSIP_PAIR_BYTES
+            return min(of_all, of_sites + replicas * each_bytes)
+    elif network.dissemination == Unicast.name and is_lottery(scenario.consensus.protocol):
+        return of_sites + replicas**2 * _MINER_PAIR_BYTES
+    return of_all
 
 
 def _count_hosts(places: Places, membership: Membership | None) -> _HostCounts:

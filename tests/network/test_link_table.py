@@ -6,7 +6,8 @@ import pytest
 from quorbit import make_scenario, simulate
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.delay_map import MatrixDelays, Outage
-from quorbit.network.delivery.link_register import LinkRegister
+from quorbit.network.delivery.direct_links import DirectLinks
+from quorbit.network.delivery.in_flight import Link
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.routes.mesh import PrivateLinks
 from quorbit.network.routes.routing import Graph, ShortestPaths
@@ -21,19 +22,35 @@ MINERS = {
 }
 
 
-def table_with_outage(begin_ns, end_ns):
+both_tables = pytest.mark.parametrize("table_class", [LinkTable, DirectLinks])
+
+
+def table_with_outage(table_class, begin_ns, end_ns):
     outage = Outage(begin_ns, end_ns, endpoints=frozenset("a"))
     delays = MatrixDelays("abc", np.full((3, 3), 7), ns_per_byte=1.0, jitter_ns=np.full((3, 3), 2.0), outages=[outage])
-    return LinkTable(PrivateLinks(delays), lambda _: 1000)
+    return table_class(PrivateLinks(delays), lambda _: 1000)
 
 
 @pytest.mark.parametrize("model", ["full", "links"])
 def test_fibre_needs_no_search_and_only_the_links_between_peers(model, monkeypatch):
-    made, make = [], LinkRegister.make_link
-    monkeypatch.setattr(LinkRegister, "make_link", lambda self, number: made.append(number) or make(self, number))
+    made, make = [], Link.__init__
+    monkeypatch.setattr(Link, "__init__", lambda self, number, *rest: made.append(number) or make(self, number, *rest))
     monkeypatch.delattr(Graph, "costs_to")
     simulate(make_scenario(MINERS, set={"network.model": model}))
     assert 0 < len(made) <= 2 * 20 * 4
+    assert sorted(made) == list(range(len(made)))  # no other link has a number
+
+
+def test_multicast_trees_over_fibre_need_no_search(monkeypatch):
+    monkeypatch.delattr(Graph, "costs_from")
+    tree, left_out = table_with_outage(DirectLinks, 0, 10).tree(1, np.array([0, 2]))
+    assert ([link.head for link in tree.links[1]], left_out) == ([5], [0])
+
+
+def test_a_broadcast_keeps_the_number_of_a_link_that_was_used_before():
+    table = table_with_outage(DirectLinks, 10, 20)
+    (link,) = table.route(0, 2).links
+    assert table.neighbours(0)[1] is link
 
 
 def test_direct_paths_are_those_of_a_search():
@@ -45,8 +62,9 @@ def test_direct_paths_are_those_of_a_search():
             assert getattr(mesh.ways, method)(node).tolist() == getattr(searched, method)(node).tolist()
 
 
-def test_links_keep_the_order_in_which_they_appeared_whenever_they_are_first_used():
-    table = table_with_outage(0, 10)
+@both_tables
+def test_links_keep_the_order_in_which_they_appeared_whenever_they_are_first_used(table_class):
+    table = table_with_outage(table_class, 0, 10)
     table.change(10)
     table.catch_up()
     (late,), (early,) = table.route(0, 1).links, table.route(2, 1).links
@@ -54,10 +72,12 @@ def test_links_keep_the_order_in_which_they_appeared_whenever_they_are_first_use
     assert (late.present, late.delay_ns, late.jitter_ns, late.buffer_ns) == (True, 7, 2, 1000)
 
 
-def test_a_link_without_an_object_loses_its_queue_and_keeps_its_counts():
-    table = table_with_outage(10, 20)
-    table.count(np.array([0]), np.array([1.0]), 100)
-    table.free_ns[0] = 100.0
+@both_tables
+def test_a_link_without_an_object_loses_its_queue_and_keeps_its_counts(table_class):
+    table = table_with_outage(table_class, 10, 20)
+    first = table.leaving(0).numbers[:1]
+    table.count(first, np.array([1.0]), 100)
+    table.free_ns[first.item()] = 100.0
     (link,) = table.change(10)
     table.settle()
     assert (link.present, link.bytes, link.free_ns, link.busy_ns(15)) == (False, 100, 0, 10)
