@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
-from quorbit.network.lazy_matrix import SharedRows, entries_of, map_entries, rows_of
+from quorbit.network.lazy_matrix import SharedRows, entries_of, map_entries, rows_of, share_rows
 
 
 class Routes(Protocol):
@@ -160,7 +160,7 @@ class OneHop(Snapshot):
         of, rates = slice(count), vars(self)["_rates"]
         jitter_ns = None if self.jitter is None else self.jitter.mean_ns[of, of]
         whole: Any = self.delay_ns
-        delay_ns: Any = SharedRows(whole.rows[:, of], whole.row_of[of]) if type(whole) is SharedRows else whole[of, of]
+        delay_ns: Any = share_rows(whole.rows[:, of], whole.row_of[of]) if type(whole) is SharedRows else whole[of, of]
         return OneHop(delay_ns, rates[of, of] if np.ndim(rates) else rates, self.routes, jitter_ns)
 
 
@@ -401,9 +401,8 @@ class MatrixDelays(DelayMap):
             self._delay_ns = self._build()
         _, rows_ns, jitter_ns = self._later[step - 1] if step else (0, self._delay_ns, self._jitter_ns)
         outages = [self._outages[index] for index in active]
-        delay_ns: Any
         if self._row_of is not None:
-            delay_ns = SharedRows(*self._cut(rows_ns, self._row_of, outages) if outages else (rows_ns, self._row_of))
+            delay_ns = share_rows(*self._cut(rows_ns, self._row_of, outages) if outages else (rows_ns, self._row_of))
         elif outages:
             delay_ns, _ = self._cut(rows_ns, np.arange(len(rows_ns)), outages)
             np.fill_diagonal(delay_ns, 0)

@@ -121,6 +121,11 @@ class SharedRows(LazyMatrix):
         return whole
 
 
+def share_rows(rows: npt.NDArray[Any], row_of: IntArray) -> Any:
+    """Return `SharedRows`, in a form that type checkers accept in place of an array."""
+    return SharedRows(rows, row_of)  # type: ignore[abstract]
+
+
 def rows_of(matrix: npt.NDArray[Any]) -> Any:
     """Return what gives a source's row of `matrix` without a copy. Such a row's entry on the diagonal is undefined."""
     return matrix.by_source if isinstance(matrix, SharedRows) else matrix
@@ -128,7 +133,7 @@ def rows_of(matrix: npt.NDArray[Any]) -> Any:
 
 def map_entries(function: Callable[[Any], Any], matrix: npt.NDArray[Any]) -> Any:
     """Apply an element-wise `function` to `matrix`. Shared rows stay shared, and keep 0 on the diagonal."""
-    return SharedRows(function(matrix.rows), matrix.row_of) if isinstance(matrix, SharedRows) else function(matrix)
+    return share_rows(function(matrix.rows), matrix.row_of) if isinstance(matrix, SharedRows) else function(matrix)
 
 
 def entries_of(matrix: npt.NDArray[Any]) -> npt.NDArray[Any]:
@@ -146,3 +151,19 @@ def weighted_entries(matrix: npt.NDArray[Any], weights: FloatArray) -> tuple[npt
     if not isinstance(matrix, SharedRows):
         return matrix, np.outer(weights, weights)
     return np.append(matrix.rows, 0), np.append(matrix.totals(weights) * weights, weights @ weights)
+
+
+def positive_quantile(matrix: npt.NDArray[Any], share: float) -> float:
+    """Return `np.quantile` of the positive entries of `matrix`, or 0 if it has none."""
+    if not isinstance(matrix, SharedRows):
+        positive = matrix[matrix > 0]
+        return float(np.quantile(positive, share)) if len(positive) else 0.0
+    is_positive = matrix.rows > 0
+    values, places = np.unique(matrix.rows[is_positive], return_inverse=True)
+    up_to = np.bincount(places, matrix.totals(np.ones(len(matrix)))[is_positive]).cumsum()
+    if not up_to.any():
+        return 0.0
+    last = up_to[-1] - 1
+    below, fraction = divmod(last * share, 1)
+    neighbours = values[up_to.searchsorted([below, min(below + 1, last)], side="right")]
+    return float(np.quantile(neighbours, fraction))

@@ -23,7 +23,8 @@ def buffers_as_ns(buffer_bytes: FloatArray | float, ns_per_byte: FloatArray) -> 
     """Return the time that links take to transmit a full buffer."""
     buffer_ns = np.full(len(ns_per_byte), np.inf)  # an infinite rate fills no buffer
     np.multiply(buffer_bytes, ns_per_byte, out=buffer_ns, where=ns_per_byte > 0)
-    return np.rint(np.minimum(buffer_ns, ENDLESS_NS)).astype(np.int64)
+    whole_ns: IntArray = np.rint(np.minimum(buffer_ns, ENDLESS_NS)).astype(np.int64)
+    return whole_ns
 
 
 class LinkRegister:

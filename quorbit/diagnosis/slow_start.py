@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import numpy as np
 
 from quorbit.measure.pauses import STALL_FACTOR
+from quorbit.network.lazy_matrix import positive_quantile
 from quorbit.network.transport.connection import Connection, Path
 
 if TYPE_CHECKING:
@@ -55,8 +56,7 @@ class _LargeBlocks:
 
     def delay_ns(self, quantile: float) -> float:
         """Return a quantile of the delays between the hosts, or 0 if they have none."""
-        routed_ns = self._delays_ns[self._delays_ns > 0]
-        return float(np.quantile(routed_ns, quantile)) if len(routed_ns) else 0.0
+        return positive_quantile(self._delays_ns, quantile)
 
     def cold_and_warm_ns(self, size_bytes: int, one_way_ns: float) -> list[float]:
         path = Path(one_way_ns, 2 * one_way_ns)

@@ -11,7 +11,7 @@ from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery import hazards, queued_links
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.delivery.traffic import Traffic
-from quorbit.network.lazy_matrix import SharedRows, weighted_entries
+from quorbit.network.lazy_matrix import SharedRows, positive_quantile, weighted_entries
 from quorbit.network.routes.mesh import PrivateLinks
 from quorbit.network.spreading.peer_mesh import components, reached_from
 from quorbit.report.globe import drawn_network
@@ -73,6 +73,13 @@ def test_weighted_entries_of_shared_rows_have_the_mean_of_the_whole_matrix():
     assert products.sum() == weights.sum() ** 2
 
 
+@pytest.mark.parametrize("outages", OUTAGES.values(), ids=OUTAGES)
+def test_quantiles_of_shared_rows_are_those_of_the_whole_matrix(outages):
+    shared, whole = (delays.at(0).mean_delay_ns for delays in shared_and_whole(outages))
+    for share in np.linspace(0, 1, 23):
+        assert positive_quantile(shared, share) == np.quantile(whole[whole > 0], share)
+
+
 def test_the_links_that_an_outage_ends_are_those_that_the_graph_loses():
     links = PrivateLinks(shared_and_whole([Outage(10, 20, frozenset("b"), frozenset({("a", "c")}))])[0])
     before, after = (links.mesh(at_ns).graph for at_ns in (0, 10))
@@ -123,7 +130,7 @@ def test_a_run_is_the_same_with_a_link_for_every_pair(settings, monkeypatch):
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("settings", [[], LATENCY], ids=["full", "latency"])
+@pytest.mark.parametrize("settings", [[], [*LATENCY, "network.transport.warm=false"]], ids=["full", "latency"])
 def test_a_run_and_its_result_build_no_matrix_of_numbers_and_no_graph_of_all_pairs(settings, monkeypatch):
     monkeypatch.setattr(SharedRows, "_dense", property(lambda _: pytest.fail("the whole matrix was built")))
     monkeypatch.delattr(PrivateLinks, "mesh")
