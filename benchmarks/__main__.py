@@ -53,6 +53,7 @@ JOBS: Final[dict[str, Job]] = {
     "full-model": full_model.full_model,
     **PAPER,
     "thousand-miners": paper_jobs.thousand_miners,
+    "fibre-miners": paper_jobs.fibre_miners,
     "chains-in-orbit": chains.chains_in_orbit,
     "second-variant": chains.second_variant,
     "stepped": stepped.presets,

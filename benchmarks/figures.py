@@ -102,6 +102,8 @@ FIGURES: Final = {
     "thousand-miners": Figure(
         "1,000 miners with uplinks, full: the stale rate at three block sizes, 9 runs on two workers: wall time", "s"
     ),
+    "fibre-miners": Figure("10,000 miners on fibre, full, ten block intervals, the complete command: CPU", "s"),
+    "fibre-miners-memory": Figure("10,000 miners on fibre: peak memory", "MiB"),
     "meetings": Figure("12 miners that meet now and then, 2 hours, the complete command: CPU", "s"),
     "meetings-digest": Digest("12 miners that meet now and then: digest", ""),
     "fleet-month": Figure("40 miners that meet now and then, 30 days, the complete command: CPU", "s"),

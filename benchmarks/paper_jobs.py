@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import tomli_w
 
-from benchmarks.engine import command_cost
+from benchmarks.engine import command_cost, peak_mib, run_command
 from benchmarks.long_runs import timed_run
 from benchmarks.trees import ROOT, Tree
 
@@ -62,8 +62,8 @@ def _counts_blocks(tree: Tree) -> bool:
 
 
 def _cost(name: str, tree: Tree, scenario: dict[str, Any]) -> dict[str, float]:
-    cpu_s, peak_mib, digest = timed_run(tree, scenario)
-    return {name: cpu_s, f"{name}-memory": peak_mib, f"{name}-digest": digest}
+    cpu_s, memory_mib, digest = timed_run(tree, scenario)
+    return {name: cpu_s, f"{name}-memory": memory_mib, f"{name}-digest": digest}
 
 
 def _cost_of_orbit(tree: Tree, scenario: dict[str, Any]) -> dict[str, float]:
@@ -71,8 +71,8 @@ def _cost_of_orbit(tree: Tree, scenario: dict[str, Any]) -> dict[str, float]:
     with TemporaryDirectory() as folder:
         Path(folder, "scenario.toml").write_text(tomli_w.dumps(scenario), encoding="utf-8")
         words = "sweep", "scenario.toml", "--vary", varied, "--repeat", "1", "--workers", "1"
-        cpu_s, peak_mib = command_cost(tree, Path(folder), *words)
-    return {"paper-orbit": cpu_s, "paper-orbit-memory": peak_mib}
+        cpu_s, memory_mib = command_cost(tree, Path(folder), *words)
+    return {"paper-orbit": cpu_s, "paper-orbit-memory": memory_mib}
 
 
 def windows(tree: Tree) -> dict[str, float]:
@@ -103,6 +103,13 @@ def forks(tree: Tree) -> dict[str, float]:
 def thousand_miners(tree: Tree) -> dict[str, float]:
     file = Path(__file__).with_name("orbit_miners.toml")
     return {"thousand-miners": _study_s(tree, _THOUSAND_MINERS, file.name, file.read_text(encoding="utf-8"))}
+
+
+def fibre_miners(tree: Tree) -> dict[str, float]:
+    if not (tree.root / "network/delivery/direct_links.py").exists():
+        return {}  # up to 1.7.0, it needs over 14 GB
+    engine, cpu_s = run_command(Path(__file__).with_name("fibre_miners.toml").read_text(encoding="utf-8"), tree=tree)
+    return {"fibre-miners": cpu_s, "fibre-miners-memory": peak_mib(engine)}
 
 
 def _study_s(tree: Tree, command: str, file_name: str, scenario: str) -> float:
