@@ -22,6 +22,11 @@ _READING_SHARE, _LONGEST_SAMPLE_S = 0.01, 1.0
 to this interval."""
 _SETTLED: Final = ((5.0, 12), (20.0, 3), (60.0, 1))
 """A pace is known after any of these pairs of wall time in seconds and number of samples with a new block."""
+_FEW_BLOCKS: Final = _SETTLED[0][1]
+_SPREAD: Final = ((20.0, 0.9), (60.0, 0.5))
+"""With fewer mined blocks, their cost is known after any of these pairs of wall time and blocks that have spread."""
+_ARRIVAL_BYTES: Final = 400
+"""The memory that a miner and the result keep for each block. Connections are opened once, by the first blocks."""
 _MOST_ABOVE_MEAN: Final = 2
 _OBJECT_BYTES: Final = 64
 """The size of a typical small Python object."""
@@ -59,6 +64,14 @@ class Deferred(NamedTuple):
 NOTHING_DEFERRED: Final = Deferred()
 
 
+class Arrivals(NamedTuple):
+    """The progress of a run whose work is that of spreading mined blocks."""
+
+    miners: int
+    count: Callable[[], int]
+    """Counts how many blocks have reached each miner, summed over all miners."""
+
+
 class _Sample(NamedTuple):
     wall_s: float
     virtual_s: float
@@ -79,9 +92,11 @@ class CostMeter:
         block_s: float = 0.0,
         later_blocks: int = 0,
         is_mined: bool = False,
+        arrivals: Arrivals | None = None,
     ) -> None:
         """`block_s` is the protocol's block interval. `later_blocks` are simulated after the clock has stopped."""
         self._block_s, self._is_mined = block_s, is_mined
+        self._arrivals = arrivals if block_s else None
         self._later_s = later_blocks * block_s
         self.duration_s = duration_s
         """The virtual time at which the run is expected to end."""
@@ -124,12 +139,25 @@ class CostMeter:
         self.full |= self._now.resident > self._limit_bytes
         # Work comes in bursts, one for each block, so only samples at the same point of a burst can be compared.
         if blocks > self._blocks or wall_s > _SETTLED[-1][0] + (self._samples[-1].wall_s if self._samples else 0):
+            done_s = virtual_s
             if blocks == self._blocks:  # amid a long burst the clock hardly moves, so assume that half of it is done
-                virtual_s = min(virtual_s + self._block_s / 2, self.duration_s)
+                done_s = min(virtual_s + self._block_s / 2, self.duration_s)
             self._blocks = blocks
-            self._samples.append(_Sample(wall_s, virtual_s, self._now, deferred.wall_s))
-        if any(wall_s >= least_s and len(self._samples) >= count for least_s, count in _SETTLED):
-            self.forecast = self._extrapolate() or self.forecast
+            self._samples.append(_Sample(wall_s, done_s, self._now, deferred.wall_s))
+        self.forecast = self._forecast(wall_s, virtual_s) or self.forecast
+
+    def _forecast(self, wall_s: float, virtual_s: float) -> Cost | None:
+        arrivals = self._arrivals if self._blocks < _FEW_BLOCKS else None
+        if arrivals is not None and (spread := arrivals.count() / arrivals.miners):
+            # Few large bursts, which may overlap, show no pace in virtual time. Their arrivals show how much is done.
+            if any(wall_s >= least_s and spread >= least for least_s, least in _SPREAD):
+                left = self._blocks - spread + (self.duration_s - virtual_s + self._later_s) / self._block_s
+                memory_bytes = self._now.resident + left * arrivals.miners * _ARRIVAL_BYTES
+                return Cost(wall_s * (1 + left / spread), memory_bytes, self._limit_bytes)
+            if wall_s < _SPREAD[-1][0]:
+                return None
+        is_settled = any(wall_s >= least_s and len(self._samples) >= count for least_s, count in _SETTLED)
+        return self._extrapolate() if is_settled else None
 
     def _extrapolate(self) -> Cost | None:
         # The first third is left out, because it includes imports and the first routes.

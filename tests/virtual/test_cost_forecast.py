@@ -21,7 +21,7 @@ from quorbit.study.runs.row import OUT_OF_MEMORY, append_rows, error_row, run_jo
 from quorbit.study.runs.run_costs import RunCost, costs_file, read_costs
 from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter
-from quorbit.virtual.cost_meter import Cost, CostMeter, Deferred, Memory
+from quorbit.virtual.cost_meter import Arrivals, Cost, CostMeter, Deferred, Memory
 from quorbit.virtual.cost_text import rough_duration
 from quorbit.virtual.event_loop import Progress
 
@@ -71,6 +71,24 @@ def test_mined_blocks_that_come_early_do_not_multiply_the_forecast():
     steps = ((7 * block, 3 * block, block) for block in count(1))
     _, cost = first_forecast(steps, steady, duration_s=150, block_s=15, is_mined=True)
     assert cost.wall_s == pytest.approx(7 * (3 + 141 / 15))
+
+
+def test_few_large_blocks_are_forecast_from_their_arrivals():
+    """Each of ten blocks takes 40 s of work, and spreads for two intervals. The first opens 0.5 GB of connections."""
+    spread = [0.0]
+
+    def steps():
+        for wall_s in count(1):
+            spread[0] = wall_s / 40
+            yield wall_s, min(400, wall_s + 40), min(10, 1 + (wall_s + 40) // 40)
+
+    def memory(wall_s, virtual_s):
+        return Memory(0.2 * GB + min(wall_s, 40) / 80 * GB + wall_s * 1e5, 10 * GB)
+
+    arrivals = Arrivals(10_000, lambda: round(10_000 * spread[0]))
+    at_s, cost = first_forecast(steps(), memory, duration_s=400, block_s=40, is_mined=True, arrivals=arrivals)
+    assert at_s == 36
+    assert (cost.wall_s, cost.memory_bytes) == pytest.approx((400, 0.74 * GB), rel=0.1)
 
 
 def test_work_that_an_engine_leaves_to_the_end_is_forecast_too():
