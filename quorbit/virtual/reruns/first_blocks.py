@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable, Collection
 from dataclasses import replace
 from math import ceil, inf
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
 EVENTS_PER_CHECK: Final = 250
 """A rerun goes on for up to this many events after it has enough. The usual number would double a small one."""
+COLLECT_FROM: Final = 1_000
+"""From this many hosts, the garbage of the previous rerun is freed first. It has cycles, and would pile up."""
 
 
 class FirstBlocks(NamedTuple):
@@ -53,6 +56,8 @@ def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: 
 
     Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.
     """
+    if len(world.hosts) >= COLLECT_FROM:
+        gc.collect()
     machine = assemble(find_leaders(world))
 
     def is_over() -> bool:
