@@ -68,7 +68,7 @@ class Arrivals(NamedTuple):
     """The progress of a run whose work is that of spreading mined blocks."""
 
     miners: int
-    count: Callable[[], int]
+    so_far: Callable[[], int]
     """Counts how many blocks have reached each miner, summed over all miners."""
 
 
@@ -148,7 +148,7 @@ class CostMeter:
 
     def _forecast(self, wall_s: float, virtual_s: float) -> Cost | None:
         arrivals = self._arrivals if self._blocks < _FEW_BLOCKS else None
-        if arrivals is not None and (spread := arrivals.count() / arrivals.miners):
+        if arrivals is not None and (spread := arrivals.so_far() / arrivals.miners):
             # Few large bursts, which may overlap, show no pace in virtual time. Their arrivals show how much is done.
             if any(wall_s >= least_s and spread >= least for least_s, least in _SPREAD):
                 left = self._blocks - spread + (self.duration_s - virtual_s + self._later_s) / self._block_s
