@@ -25,8 +25,8 @@ _SETTLED: Final = ((5.0, 12), (20.0, 3), (60.0, 1))
 _FEW_BLOCKS: Final = _SETTLED[0][1]
 _SPREAD: Final = ((20.0, 0.9), (60.0, 0.5))
 """With fewer mined blocks, their cost is known after any of these pairs of wall time and blocks that have spread."""
-_ARRIVAL_BYTES: Final = 400
-"""The memory that a miner and the result keep for each block. Connections are opened once, by the first blocks."""
+_ARRIVAL_BYTES: Final = 2_000
+"""The memory that a miner with 12 peers keeps for each block. Connections are opened once, by the first block."""
 _MOST_ABOVE_MEAN: Final = 2
 _OBJECT_BYTES: Final = 64
 """The size of a typical small Python object."""

@@ -83,12 +83,12 @@ def test_few_large_blocks_are_forecast_from_their_arrivals():
             yield wall_s, min(400, wall_s + 40), min(10, 1 + (wall_s + 40) // 40)
 
     def memory(wall_s, virtual_s):
-        return Memory(0.2 * GB + min(wall_s, 40) / 80 * GB + wall_s * 1e5, 10 * GB)
+        return Memory(0.2 * GB + min(wall_s, 40) / 80 * GB + wall_s * 5e5, 10 * GB)
 
     arrivals = Arrivals(10_000, lambda: round(10_000 * spread[0]))
     at_s, cost = first_forecast(steps(), memory, duration_s=400, block_s=40, is_mined=True, arrivals=arrivals)
     assert at_s == 36
-    assert (cost.wall_s, cost.memory_bytes) == pytest.approx((400, 0.74 * GB), rel=0.1)
+    assert (cost.wall_s, cost.memory_bytes) == pytest.approx((400, 0.9 * GB), rel=0.1)
 
 
 def test_work_that_an_engine_leaves_to_the_end_is_forecast_too():
