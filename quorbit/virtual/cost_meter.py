@@ -17,9 +17,9 @@ MEMORY_SHARE: Final = 0.8
 """Share of the free memory that a run may take. The rest is needed to compute and store its result."""
 SAMPLE_S: Final = 0.1
 """Wall time between two readings of the memory."""
-_READING_SHARE, _LONGEST_SAMPLE_S = 0.01, 1.0
+_READING_SHARE, _MOST_SPACING = 0.01, 10
 """Counting the objects of a large run takes milliseconds. Readings are then spaced to take this share of the time, up
-to this interval."""
+to this multiple of `SAMPLE_S`."""
 _SETTLED: Final = ((5.0, 12), (20.0, 3), (60.0, 1))
 """A pace is known after any of these pairs of wall time in seconds and number of samples with a new block."""
 _FEW_BLOCKS: Final = _SETTLED[0][1]
@@ -134,7 +134,7 @@ class CostMeter:
             return
         resident, free, objects, cached = self._read()
         reading_s = self._clock() - self._began_s - wall_s
-        self._due_s = wall_s + max(SAMPLE_S, min(reading_s / _READING_SHARE, _LONGEST_SAMPLE_S))
+        self._due_s = wall_s + max(SAMPLE_S, min(reading_s / _READING_SHARE, _MOST_SPACING * SAMPLE_S))
         self._now = Memory(resident + deferred.memory_bytes, free - deferred.memory_bytes, objects, cached)
         self.full |= self._now.resident > self._limit_bytes
         # Work comes in bursts, one for each block, so only samples at the same point of a burst can be compared.
