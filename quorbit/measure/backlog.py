@@ -11,7 +11,7 @@ import math
 from bisect import bisect_left, bisect_right
 from dataclasses import dataclass, replace
 from itertools import compress
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 import numpy as np
 
@@ -66,6 +66,14 @@ class Growth:
     """True if the growth is not statistically significant; None if the run is inconclusive."""
 
 
+class MinedBlocks(NamedTuple):
+    """The settings that limit a mined chain's throughput."""
+
+    interval_s: float
+    max_bytes: int
+    transaction_bytes: int
+
+
 def estimate_backlog_growth(metrics: BlockMetrics, pool: _Arrivals, reached_ns: int) -> Growth | None:
     """Estimate how fast the backlog of transactions grew in the run's second half, and whether that is significant.
 
@@ -79,17 +87,20 @@ def estimate_backlog_growth(metrics: BlockMetrics, pool: _Arrivals, reached_ns: 
     return _growth_with_full_blocks(metrics, pool) or growth
 
 
-def growth_beyond_capacity(metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_per_s: float) -> Growth | None:
-    """Return the mean growth if the load of the run's second half exceeds `bytes_per_s`, all that blocks can hold.
+def growth_beyond_capacity(metrics: BlockMetrics, pool: Pool, reached_ns: int, blocks: MinedBlocks) -> Growth | None:
+    """Return the mean growth if the load of the run's second half exceeds all that `blocks` can hold.
 
     Random block times hide such an overload from the segments, and lucky miners may even keep up for a while.
     """
-    if not metrics.payload_bytes:
-        return None
-    transaction_bytes = metrics.payload_bytes / metrics.transactions_of(metrics.chain.rows)
     begin_ns = (metrics.since_ns + reached_ns) // 2
-    capacity = bytes_per_s / transaction_bytes * (reached_ns - begin_ns) / 1e9
-    return _excess_over(capacity, pool, begin_ns, reached_ns)
+    if isinstance(pool, Lanes):  # the sizes of clients' transactions may differ, and change
+        spans = [(lane, lane.entered_by(begin_ns), lane.entered_by(reached_ns)) for lane in pool.lanes.values()]
+        size_bytes = sum(lane.bytes_of(first, end) for lane, first, end in spans)
+        count = sum(end - first for _, first, end in spans)
+        per_block = blocks.max_bytes * count / size_bytes if size_bytes else math.inf
+    else:
+        per_block = blocks.max_bytes // blocks.transaction_bytes if blocks.transaction_bytes else math.inf
+    return _excess_over(per_block * (reached_ns - begin_ns) / 1e9 / blocks.interval_s, pool, begin_ns, reached_ns)
 
 
 def grows_only_at_cut_off_clients(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> bool:

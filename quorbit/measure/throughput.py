@@ -17,6 +17,7 @@ from quorbit.measure.backlog import (
     SEGMENTS,
     STUDENT,
     Growth,
+    MinedBlocks,
     estimate_backlog_growth,
     grows_only_at_cut_off_clients,
     growth_beyond_capacity,
@@ -123,12 +124,11 @@ def workload_metrics(
     reached_ns: int,
     bytes_sent: int,
     dropped_before: Mapping[str, int] | None = None,
-    capacity_bytes_per_s: float | None = None,
+    mined: MinedBlocks | None = None,
 ) -> WorkloadMetrics:
     """Compute the `workload` part of a result: the counts, latencies, goodput and backlog of transactions.
 
-    `dropped_before` has the drops of a lead-in, which do not count. `capacity_bytes_per_s` is the most that mined
-    blocks can hold at their mean interval.
+    `dropped_before` has the drops of a lead-in, which do not count.
     """
     span = metrics.rate_span
     final = int(metrics.final_counts.sum())
@@ -138,7 +138,7 @@ def workload_metrics(
     offered = pool.arrived(span.end_ns) - (span.begin_ns and pool.arrived(span.begin_ns))
     if isinstance(pool, FullBlocks):
         offered = int(metrics.whole.final_counts[np.isin(metrics.whole.final_ns[0], span.rows)].sum())
-    growth, at_clients = _judge_backlog(metrics, pool, reached_ns, capacity_bytes_per_s)
+    growth, at_clients = _judge_backlog(metrics, pool, reached_ns, mined)
     to_replica, in_mempool, in_consensus = _split_latencies_ms(metrics, pool)
     steady_per_s, steady_ms = _steady_state(metrics, reached_ns, (to_replica, in_mempool, in_consensus))
     return WorkloadMetrics(
@@ -164,7 +164,7 @@ def workload_metrics(
 
 
 def _judge_backlog(
-    metrics: BlockMetrics, pool: Pool, reached_ns: int, capacity_bytes_per_s: float | None
+    metrics: BlockMetrics, pool: Pool, reached_ns: int, mined: MinedBlocks | None
 ) -> tuple[Growth | None, bool | None]:
     """Return the backlog's growth and, if that is significant, whether it is only at clients that are cut off."""
     growth = estimate_backlog_growth(metrics, pool, reached_ns)
@@ -172,7 +172,7 @@ def _judge_backlog(
         return None, None
     if growth.stable is False:
         return growth, grows_only_at_cut_off_clients(metrics, pool, reached_ns)
-    if capacity_bytes_per_s and (excess := growth_beyond_capacity(metrics, pool, reached_ns, capacity_bytes_per_s)):
+    if mined and (excess := growth_beyond_capacity(metrics, pool, reached_ns, mined)):
         return excess, False
     return growth, None
 

@@ -97,7 +97,7 @@ def test_a_backlog_that_grows_by_less_than_a_block_is_still_unstable():
     assert told([95] * 19, gap_ms=1).stable is False
 
 
-def mine(share, seed):
+def mine(share, seed, **changed):
     """Sixty blocks of 200 transactions each, at `share` of that capacity."""
     tables = {
         "seed": seed,
@@ -108,7 +108,7 @@ def mine(share, seed):
         "compute": {"signatures": "modelled"},
         "workload": {"block_max_bytes": 50_000, "transactions_per_s": 20 * share},
     }
-    return simulate(make_scenario(tables))
+    return simulate(make_scenario(tables | changed))
 
 
 @pytest.mark.validate
@@ -116,6 +116,22 @@ def test_miners_are_overloaded_beyond_what_blocks_hold():
     below, above = ([mine(share, seed).workload.stable is False for seed in range(10)] for share in (0.9, 1.2))
     assert all(above)
     assert sum(below) <= 1  # the t-test errs in one run of forty
+
+
+def test_a_mined_block_holds_only_whole_transactions():
+    workload = {"block_max_bytes": 50_000, "transaction_bytes": 26_000, "transactions_per_s": 0.18}
+    assert mine(0, seed=5, workload=workload).workload.stable is False
+
+
+@pytest.mark.parametrize(("later_per_s", "is_overload"), [(7, False), (13, True)])
+def test_the_load_of_miners_counts_in_bytes_if_sizes_change(later_per_s, is_overload, tmp_path):
+    """Blocks hold 5,000 B/s. The first half offers 4,000 B/s in large transactions, and the second has small ones."""
+    large = [f"{5 * each},20000" for each in range(60)]
+    small = [f"{300 + each / later_per_s},500" for each in range(300 * later_per_s)]
+    trace = tmp_path / "trace.csv"
+    trace.write_text("\n".join(["time_s,bytes", *large, *small]))
+    result = mine(0, seed=5, workload={"block_max_bytes": 50_000}, client=[{"at": "lab/0", "trace": str(trace)}])
+    assert (result.workload.stable is False) == is_overload
 
 
 def test_lucky_miners_who_kept_up_are_overloaded_by_the_excess_of_their_load():
