@@ -50,9 +50,9 @@ def test_the_interval_includes_the_time_without_blocks(window_s, outcome):
     assert interval_ms(result) == pytest.approx(per_block_ms, rel=0.1)
 
 
-def judge(varied, **series):
+def judge(*varied, **series):
     """Return the study of one value of each metric for each variant, which three repetitions move a little."""
-    design = design_of(variants_of([varied]))
+    design = design_of(variants_of(varied))
     keys = {"finality": FINALITY, "throughput": THROUGHPUT, "latency": WAITS[1]}
     rows = []
     for place, name in enumerate(design.variants):
@@ -98,3 +98,11 @@ def test_a_further_metric_has_one_line(varied, latency, start):
     assert line.startswith(start)
     assert "300" in line
     assert "2,70" in line
+
+
+def test_in_a_grid_a_further_metric_has_one_line_for_each_key():
+    grid = "consensus.delta_ms=100,200", "consensus.protocol=pbft,raft"
+    study = judge(*grid, finality=[200, 201, 200, 201], latency=[300, 450, 3000, 9000])
+    lines = {each.key: each.sentence for each in study.contrasts if each.metric == WAITS[1]}
+    assert len(lines) == sum(each.metric == WAITS[1] for each in study.contrasts) == 2
+    assert "9,009.0 against 300.3 to" in lines["consensus.delta_ms"]

@@ -153,7 +153,8 @@ class _Line:
         sizes = [_turn_up(pair) for pair in self.pairs]
         spread = self._format_range([each.mean for each in sizes])
         size = templates.SIZES[self.by].format(size=spread.text)
-        template = templates.FROM_TO if self._choose_templates() is templates.TRENDS else templates.AGAINST
+        is_one_trend = self._choose_templates() is templates.TRENDS and len(sizes) == 1  # ranges have a "to" too
+        template = templates.FROM_TO if is_one_trend else templates.AGAINST
         values = template.format(a=self.writer.format_means(self.a), b=self.writer.format_means(self.b))
         values += self.writer.unit.suffix
         if len(sizes) > 1:

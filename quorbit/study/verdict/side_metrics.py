@@ -49,6 +49,8 @@ def write_side_findings(main: Comparison, pairs: Sequence[Pair], *, is_exact: bo
                 leading.append(judged)
             elif _gain(side, judged) != _gain(main, pair):
                 trade_offs.append(judged)
+        told = {pair.factor for pair in leading}
+        trade_offs = [pair for pair in trade_offs if pair.factor not in told]
         found.leading.extend(write_contrasts(Writer(side), leading, Role.LEADING))
         found.trade_offs.extend(write_contrasts(Writer(side), trade_offs, Role.TRADE_OFF))
     return found
