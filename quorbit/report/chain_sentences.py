@@ -57,7 +57,7 @@ def describe_stale_blocks(result: Result) -> Iterator[Line]:
     consensus, rate = result.consensus, result.consensus.stale_rate
     if leads_with_estimate(consensus):
         yield from describe_estimated_losses(consensus)
-        yield Line("Where the run is too short to count a stale rate, it is estimated from the delays of blocks.")
+        yield Line("Losses are estimated from the delays of blocks, because the run is too short for a precise count.")
         if not _has_sampled_losses(consensus):
             yield from describe_counted_losses(result)
         return

@@ -23,7 +23,7 @@ from quorbit.report.stall_causes import (
 )
 from quorbit.report.time_sentences import describe_length
 from quorbit.result.outcome import SPLIT
-from quorbit.result.run_stalls import find_faults, find_stalling_faults, has_stall_in_lead_in, stalls_of
+from quorbit.result.run_stalls import find_harmful_faults, find_stalling_faults, has_stall_in_lead_in, stalls_of
 from quorbit.result.stable_leader import replicas_with
 from quorbit.scenario.assumptions import limits
 from quorbit.scenario.fault_kinds import FAULTS
@@ -161,7 +161,7 @@ def describe_faults_of_miners(result: Result) -> Iterator[Line]:
     """Name the faults that ended, with the stale blocks of their time. Miners go on, so no stall shows a fault."""
     if result.consensus.reversals is None or result.running.finality_ms is None:
         return
-    faults = find_faults(result, 0, round(result.engine.virtual_s * SECOND_NS))
+    faults = find_harmful_faults(result, 0, round(result.engine.virtual_s * SECOND_NS))
     ended = [each for each in faults if each.recovery or len(each.times_s(0)) > 1]
     # A miner that is down makes no rival blocks, so other faults come first.
     ended.sort(key=lambda each: (FAULTS[each.kind].stops_nodes, -_count_stale(each)))

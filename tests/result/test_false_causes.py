@@ -45,6 +45,14 @@ def test_a_byzantine_delay_is_judged_like_the_networks(delay_ms, is_named):
     assert ('"slow" hit replica 5' in answer(result).headline) == is_named
 
 
+@pytest.mark.parametrize(("delay_ms", "is_named"), [(0.01, False), (500, True)])
+def test_a_delay_of_miners_is_judged_like_that_of_voters(delay_ms, is_named):
+    miners = {"protocol": "longest_chain", "parameters": {"block_interval_s": 1}}
+    result = run(crash([3], 5, 15, kind="slow", delay_ms=delay_ms), consensus=miners, duration_s=30)
+    assert result.faults[0].effect.count
+    assert ('"slow" hit replica 3' in answer(result).text) == is_named
+
+
 def over(kind="tcp", **network):
     return FIXED | {"transport": {"kind": kind}} | network
 
