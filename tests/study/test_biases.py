@@ -146,4 +146,4 @@ def test_crashes_in_mid_run_are_told_by_what_transactions_wait(tmp_path):
     settings = {"consensus.protocol": "hotstuff", "committee.0.count": 7, "compute.signatures": "modelled"}
     settings |= {"duration_s": 20, "workload.transactions_per_s": 20, "fault": [crash]}
     study = run_study("smoke", vary={"fault.0.count": [0, 1]}, set=settings, repeat=4, out=tmp_path)
-    assert study.answer.index("Mean transaction latency is higher with 1") < study.answer.rindex("edian finality")
+    assert study.answer.index("Mean transaction latency rises") < study.answer.rindex("edian finality")
