@@ -41,8 +41,8 @@ class PeerMesh:
         self._original = self._linked = adjacency(peers)
         self._lost = self._closed = np.zeros_like(self._original)
 
-    def advance(self, now_ns: int) -> list[PeerChange]:
-        """Return the changes since the last call."""
+    def advance(self, now_ns: int) -> Iterator[PeerChange]:
+        """Return the changes since the last call, one by one: together, they may list millions of pairs."""
         lost = self.reachability.separated_throughout(now_ns - self._replace_ns, now_ns)
         linked = self._linked if np.array_equal(lost, self._lost) else self._graph_without(lost)
         closed = lost | self.reachability.crashed(now_ns)
@@ -50,10 +50,10 @@ class PeerMesh:
         connected = linked & ~closed & (reopened | ~self._linked)
         changed = ((linked != self._linked) | reopened).any(axis=1)
         self._lost, self._closed, self._linked = lost, closed, linked
-        return [
+        return (
             PeerChange(now_ns, host, _listed(linked[host]), _listed(connected[host]), _listed(reopened[host]))
             for host in _listed(changed)
-        ]
+        )
 
     def next_change_ns(self, now_ns: int) -> int:
         """Return when a pair that is separated now may next be lost or back; `NEVER_NS` if there is none."""

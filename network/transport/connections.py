@@ -106,8 +106,10 @@ class Connections:
         self._reset_ns: dict[Connection, float] = {}
         self.behind_until_ns: dict[int, FloatArray] = {}
         """By sender and receiver, until when a cut path, or the backlog that it has caused, holds up messages."""
-        self._stalls: dict[tuple[int, int], list[Stall]] | None = None
+        self._stalls: dict[int, dict[int, list[Stall]]] | None = None
         """By sender and receiver, in the order of their ends. Those that overlap are merged."""
+        self._reopened: dict[int, list[tuple[int, bytes]]] = {}
+        """By sender, when it reopened connections, and to whom as one bit for each host: most pairs never talk."""
 
     def of(self, source: int) -> dict[int, Connection]:
         """Return the open connections from `source` by target, for the class of messages `self.lane`."""
@@ -131,12 +133,17 @@ class Connections:
 
     def reopen(self, source: int, targets: Sequence[int], now_ns: int) -> None:
         """Replace the connections from `source` to `targets` by cold ones, which wait for no retransmission timer."""
-        if targets:
-            self.counters.silences.give_up(source, targets, now_ns)
+        if not targets:
+            return
+        self.counters.silences.give_up(source, targets, now_ns)
         if source in self.behind_until_ns:
             self.behind_until_ns[source][list(targets)] = 0
         if self._stalls is not None:
-            self._stalls.update({(source, target): [Stall(now_ns, now_ns, gave_up=True)] for target in targets})
+            for target in self._stalls[source].keys() & targets:
+                del self._stalls[source][target]
+            is_target = np.zeros(len(self.paths.delays.endpoints), np.bool_)
+            is_target[targets] = True
+            self._reopened.setdefault(source, []).append((now_ns, np.packbits(is_target, bitorder="little").tobytes()))
         lanes = [by_target for (sender, _), by_target in self._open.items() if sender == source]
         for by_target in lanes:
             for target in by_target.keys() & targets:
@@ -170,12 +177,12 @@ class Connections:
 
     def watch_stalls(self) -> None:
         """Keep the stalls for `is_flowing`. Other runs need not, and a lossy one may have millions."""
-        self._stalls = defaultdict(list)
+        self._stalls = defaultdict(dict)
 
     def remember_stall(self, source: int, target: int, stall: Stall) -> None:
         if self._stalls is None:
             return
-        stalls = self._stalls[source, target]
+        stalls = self._stalls[source].setdefault(target, [])
         last = stalls[-1] if stalls else None
         if last and last.begin_ns <= stall.begin_ns <= last.end_ns and not (last.gave_up or stall.gave_up):
             stalls[-1] = Stall(last.begin_ns, max(last.end_ns, stall.end_ns))
@@ -193,7 +200,11 @@ class Connections:
             return False
         if self.paths.between(source, target, now_ns, 0.0).loss >= CUTTING_LOSS:
             return False
-        recent = takewhile(lambda stall: stall.end_ns > since_ns, reversed(self._stalls.get((source, target), ())))
+        byte, bit = divmod(target, 8)
+        reopened = takewhile(lambda each: each[0] > since_ns, reversed(self._reopened.get(source, ())))
+        if any(at_ns <= now_ns and bits[byte] >> bit & 1 for at_ns, bits in reopened):
+            return False
+        recent = takewhile(lambda stall: stall.end_ns > since_ns, reversed(self._stalls[source].get(target, ())))
         return not any(stall.begin_ns <= now_ns and (stall.gave_up or now_ns < stall.end_ns) for stall in recent)
 
     def is_answering(self, asker: int, peer: int, asked_ns: int, now_ns: int) -> bool:

@@ -95,6 +95,15 @@ def test_a_crash_or_a_new_connection_ends_a_silence():
     assert not silences(reopened.connections)
 
 
+def test_a_reopened_connection_has_lost_only_what_was_sent_before():
+    connections = stack().connections
+    connections.watch_stalls()
+    connections.reopen(0, [1], 31 * S)
+    assert not connections.is_flowing(0, 1, 30 * S, 32 * S)
+    assert connections.is_flowing(0, 1, 31 * S, 32 * S)
+    assert connections.is_flowing(1, 0, 30 * S, 32 * S)
+
+
 @pytest.mark.parametrize("give_up_s", [5, np.inf])
 def test_a_burst_that_the_links_drop_waits_or_gives_up_in_the_same_way(give_up_s):
     clock, delivered_ns, lost_ns = VirtualClock(), [], []

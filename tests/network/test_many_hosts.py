@@ -162,6 +162,20 @@ def test_memory_follows_the_hosts_and_not_their_pairs(settings):
     assert many < 4.4 * few
 
 
+@pytest.mark.validate
+def test_hosts_that_return_from_an_outage_keep_nothing_for_each_pair():
+    scenario = make_scenario(MINERS, [*LATENCY, "committee.0.count=500", "network.gossip.replace_ms=100"])
+    connections = assemble(build_world(scenario)).messaging.delivery.stack.connections
+    connections.watch_stalls()
+    tracemalloc.start()
+    try:
+        for host in range(500):
+            connections.reopen(host, list(range(500)), 1)
+        assert tracemalloc.get_traced_memory()[1] < 2 * 500**2
+    finally:
+        tracemalloc.stop()
+
+
 def test_a_world_without_satellites_names_none_in_its_progress():
     stages = []
     build_world(make_scenario(MINERS), stages.append)
