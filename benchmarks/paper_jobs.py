@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import re
 import time
+import tomllib
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import tomli_w
 
-from benchmarks.engine import command_cost, peak_mib, run_command
+from benchmarks.engine import command_cost
 from benchmarks.long_runs import timed_run
 from benchmarks.trees import ROOT, Tree
 
@@ -108,8 +109,9 @@ def thousand_miners(tree: Tree) -> dict[str, float]:
 def fibre_miners(tree: Tree) -> dict[str, float]:
     if not (tree.root / "network/delivery/direct_links.py").exists():
         return {}  # up to 1.7.0, it needs over 14 GB
-    engine, cpu_s = run_command(Path(__file__).with_name("fibre_miners.toml").read_text(encoding="utf-8"), tree=tree)
-    return {"fibre-miners": cpu_s, "fibre-miners-memory": peak_mib(engine)}
+    scenario = tomllib.loads(Path(__file__).with_name("fibre_miners.toml").read_text(encoding="utf-8"))
+    cpu_s, memory_mib, _ = timed_run(tree, scenario)
+    return {"fibre-miners": cpu_s, "fibre-miners-memory": memory_mib}
 
 
 def _study_s(tree: Tree, command: str, file_name: str, scenario: str) -> float:

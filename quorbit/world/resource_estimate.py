@@ -338,7 +338,8 @@ def _route_bytes(scenario: Scenario, replicas: int) -> int:
     if network.dissemination == Gossip.name:
         gossip = network.rules(GossipRules)
         copies = min(gossip.peers, gossip.push + gossip.lazy)
-        if copies < ARRAYS_FROM:  # from there on, a sender keeps arrays with an entry for each host
+        keeps_arrays = copies >= ARRAYS_FROM and network.transport.kind != "none"  # with an entry for each host
+        if not keeps_arrays:
             each_bytes = _GOSSIP_HOST_BYTES + copies * _GOSSIP_LINK_BYTES + replicas * _GOSSIP_PAIR_BYTES
             return min(of_all, of_sites + replicas * each_bytes)
     elif network.dissemination == Unicast.name and is_lottery(scenario.consensus.protocol):
