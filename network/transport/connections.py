@@ -142,7 +142,7 @@ class Connections:
             for target in self._stalls[source].keys() & targets:
                 del self._stalls[source][target]
             is_target = np.zeros(len(self.paths.delays.endpoints), np.bool_)
-            is_target[targets] = True
+            is_target[list(targets)] = True
             self._reopened.setdefault(source, []).append((now_ns, np.packbits(is_target, bitorder="little").tobytes()))
         lanes = [by_target for (sender, _), by_target in self._open.items() if sender == source]
         for by_target in lanes:

@@ -165,7 +165,7 @@ def test_memory_follows_the_hosts_and_not_their_pairs(settings):
 @pytest.mark.validate
 def test_hosts_that_return_from_an_outage_keep_nothing_for_each_pair():
     scenario = make_scenario(MINERS, [*LATENCY, "committee.0.count=500", "network.gossip.replace_ms=100"])
-    connections = assemble(build_world(scenario)).messaging.delivery.stack.connections
+    connections = assemble(build_world(scenario)).messaging.connections
     connections.watch_stalls()
     tracemalloc.start()
     try:
