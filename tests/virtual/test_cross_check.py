@@ -655,6 +655,18 @@ def no_budget(monkeypatch):
         monkeypatch.setattr(cross_check_plan, name, 1e-3)
 
 
+def test_slow_start_is_no_suspect_once_the_search_has_cleared_it(monkeypatch, rerun_counts):
+    """Narrow uplinks decide. The run is too short to share the search's reruns, and only a suspect affords more."""
+    for name in ("SHORT_EVENTS", "SHARE_OF_RUN"):
+        monkeypatch.setattr(cross_check_plan, name, 1e-3)
+    narrow = "committee.0.uplink_mbps=3", "consensus.parameters.confirmations=1", "duration_s=150"
+    run = simulate(make_scenario(TURNS, [*MINED_IN_TURNS, *narrow]))
+    assert restarts_often(run.scenario, dict(flat_numbers(run.to_dict())))
+    result = with_cross_check(run, forced=False)
+    assert (result.limit.names, "slow_start" in result.limit.tried_ms) == (("uplinks",), True)
+    assert (rerun_counts()[1], kinds(result)) == (0, [])
+
+
 def test_without_budget_a_run_gets_the_option_alone(command, no_budget, monkeypatch):
     monkeypatch.setattr(search_budget.SearchBudget, "require", Mock(side_effect=search_budget.OverBudgetError))
     _, out, (warning,) = command("run", TURNS)

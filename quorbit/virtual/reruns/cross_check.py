@@ -21,6 +21,7 @@ import numpy as np
 
 from quorbit.diagnosis.caveats import as_notes
 from quorbit.diagnosis.cross_check import MEAN_DELAY, NOTABLE_RATIO, CrossCheck, Rerun, ScaledLoss, ScaledTime
+from quorbit.diagnosis.limit_search import LimitSearch
 from quorbit.diagnosis.run_length import ENOUGH_BLOCKS, may_count_blocks
 from quorbit.diagnosis.timeout_advice import BlockTimes, has_short_timeouts
 from quorbit.measure.block_log import BlockLog
@@ -28,6 +29,7 @@ from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.result.build_result import block_metrics
 from quorbit.scenario import Scenario, ScenarioError
+from quorbit.scenario.assumptions.limits import SLOW_START
 from quorbit.scenario.assumptions.network import NO_RESTART, ONE_ANTENNA, TCP_AND_QUEUES, TUNED_TCP, full_model_settings
 from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.quantities import MAX_TIME_S
@@ -98,11 +100,13 @@ class _Sample(NamedTuple):
 
 def with_cross_check(result: Result, *, forced: bool) -> Result:
     """Return `result` with the effects of its simplifications, and with its limit. `forced` ignores the cost."""
-    plan, often = _plan_for(result, forced=forced)
+    plan, often = _plan_for(result, forced=forced, may_be_slow_start=True)
     shared = SharedReruns(plan)
     limit = search_limit(result, forced=forced, on_rerun=shared.offer)
     if limit is not None:
         result = msgspec.structs.replace(result, limit=limit)
+    if often and not shared.has_pair and _clears_slow_start(limit):  # it no longer deserves a suspect's budget
+        plan, often = _plan_for(result, forced=forced, may_be_slow_start=False)
     if plan is None:
         return result
     if result.partial:
@@ -112,14 +116,22 @@ def with_cross_check(result: Result, *, forced: bool) -> Result:
     return _with_caveats_of(msgspec.structs.replace(check, restarts_often=often), result)
 
 
-def _plan_for(result: Result, *, forced: bool) -> tuple[CrossCheckPlan | None, bool]:
+def _clears_slow_start(limit: LimitSearch | None) -> bool:
+    """Return True if the search for the limit has lifted slow start, and the blocks were not notably faster."""
+    tried_ms = {} if limit is None else limit.tried_ms
+    if not tried_ms.keys() >= {"none", SLOW_START.name}:
+        return False
+    return tried_ms["none"] <= NOTABLE_RATIO * tried_ms[SLOW_START.name]
+
+
+def _plan_for(result: Result, *, forced: bool, may_be_slow_start: bool) -> tuple[CrossCheckPlan | None, bool]:
     """Return the plan of a run's cross-check, and whether the run has often restarted in slow start."""
     numbers, engine = dict(flat_numbers(result.to_dict())), result.engine
     spent = spent_events(engine.deliveries, batched=engine.is_batched)
     is_sound = result.ok and not (result.partial or result.invalid or result.outcome.is_interrupted)
     guesses = result.caveats or ()
     tuned = result.scenario.network.transport.kind == "none" or not has_short_timeouts(numbers, guesses)
-    often = is_sound and tuned and restarts_often(result.scenario, numbers)
+    often = may_be_slow_start and is_sound and tuned and restarts_often(result.scenario, numbers)
     suspect = often or is_suspect(guesses)
     allowed = math.inf if forced else allowed_events(spent, suspect=suspect)
     plan = plan_cross_check(result.scenario, numbers if is_sound else {}, allowed, suspect=suspect, tuned=tuned)
