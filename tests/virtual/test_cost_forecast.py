@@ -15,7 +15,7 @@ import pytest
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.commands import study_runner
-from quorbit.commands.forecasts import RunForecast, StudyForecast
+from quorbit.commands.forecasts import RunForecast, StudyForecast, expect_rerun_share
 from quorbit.commands.progress import ProgressLine
 from quorbit.study.runs.row import OUT_OF_MEMORY, append_rows, error_row, run_jobs
 from quorbit.study.runs.run_costs import RunCost, costs_file, read_costs
@@ -259,10 +259,10 @@ def test_a_study_ignores_the_forecasts_that_a_killed_one_has_left(tmp_path, caps
     assert "about 2 h" not in capsys.readouterr().err
 
 
-def forecast_lines(*walls_s):
+def forecast_lines(*walls_s, rerun_share=0.0):
     """Return what a run says at forecasts of `walls_s`."""
     stream = StringIO()
-    forecast = RunForecast(ProgressLine("", stream))
+    forecast = RunForecast(ProgressLine("", stream), rerun_share)
     for wall_s in walls_s:
         forecast.update(Progress(150, 7500, 10, 0, 3, None, False, Cost(wall_s, 0.22 * GB, 16 * GB)))
     return stream.getvalue().splitlines()
@@ -273,6 +273,16 @@ def test_a_forecast_is_repeated_if_it_has_grown():
         "this run will take about 2 min and 0.22 GB",
         "this run will take about 10 min and 0.22 GB",
     ]
+
+
+@pytest.mark.parametrize(
+    ("name", "settings", "minutes"),
+    [("bitcoin", [], 20), ("bitcoin", ["duration_blocks=5000"], 11), ("fibre_pbft", [], 10)],
+    ids=["miners", "a long run", "voters"],
+)
+def test_a_forecast_includes_the_reruns_that_are_certain(name, settings, minutes):
+    (line,) = forecast_lines(600, rerun_share=expect_rerun_share(load_scenario(name, settings)))
+    assert f"about {minutes} min" in line
 
 
 def test_a_narrow_terminal_wraps_a_forecast_between_words(monkeypatch):

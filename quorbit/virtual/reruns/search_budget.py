@@ -53,7 +53,7 @@ class SearchBudget:
         """Choose the length with which `count` reruns fit into the budget. `forced` lets them exceed it."""
         costs = estimate_costs(result.scenario, numbers, suspect=True)
         width = _blocks_per_round(result, protocol)
-        share = float(np.clip(SHORT_ROUNDS * width / len(result.blocks), SMALL_SHARE, 1.0))
+        share = share_of_run(len(result.blocks) / width)
         budget = share * max(FEW_SECONDS, _cost_of_run(result, protocol, costs))
         later_rounds = blocks_in_series(result.scenario, protocol) - 1
         windows = float(_cost_of_windows(result).mean())
@@ -87,6 +87,11 @@ class SearchBudget:
         self.events_left -= events
         if self.events_left < 0:
             raise OverBudgetError
+
+
+def share_of_run(rounds: float) -> float:
+    """Return the share of a run's cost that its search may spend."""
+    return float(np.clip(SHORT_ROUNDS / rounds, SMALL_SHARE, 1.0))
 
 
 def _cost_of_run(result: Result, protocol: type[Replica], costs: RerunCosts) -> float:
