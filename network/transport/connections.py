@@ -102,7 +102,8 @@ class Connections:
         """The crash times of each replica. Replicas that never crash have no entry."""
         self._down = config.down
         self.rng = rng
-        self._open: dict[tuple[int, int], dict[int, Connection]] = {}
+        self._open: dict[int, dict[int, dict[int, Connection]]] = defaultdict(dict)
+        """By sender, lane and receiver."""
         self._reset_ns: dict[Connection, float] = {}
         self.behind_until_ns: dict[int, FloatArray] = {}
         """By sender and receiver, until when a cut path, or the backlog that it has caused, holds up messages."""
@@ -113,8 +114,8 @@ class Connections:
 
     def of(self, source: int) -> dict[int, Connection]:
         """Return the open connections from `source` by target, for the class of messages `self.lane`."""
-        found = self._open.get((source, self.lane))
-        return self._open.setdefault((source, self.lane), {}) if found is None else found
+        found = self._open[source].get(self.lane)
+        return self._open[source].setdefault(self.lane, {}) if found is None else found
 
     def between(self, source: int, target: int, now_ns: int) -> Connection:
         """Return the connection from `source` to `target`, creating it if none exists or a crash has reset it."""
@@ -144,8 +145,7 @@ class Connections:
             is_target = np.zeros(len(self.paths.delays.endpoints), np.bool_)
             is_target[list(targets)] = True
             self._reopened.setdefault(source, []).append((now_ns, np.packbits(is_target, bitorder="little").tobytes()))
-        lanes = [by_target for (sender, _), by_target in self._open.items() if sender == source]
-        for by_target in lanes:
+        for by_target in self._open[source].values():
             for target in by_target.keys() & targets:
                 old = by_target[target]
                 by_target[target] = Connection(self.rules.cold, self.rng)
