@@ -417,8 +417,9 @@ class MatrixDelays(DelayMap):
         gone = frozenset().union(*(outage.endpoints for outage in outages))
         out = np.array([endpoint in gone for endpoint in self.endpoints], dtype=np.bool_)
         links = {link for outage in outages for link in outage.links}
+        cut_ends = sorted({end for link in links for end in link})
         # A member's fate is 1 if it is down. Otherwise it is its endpoint's own number if that has lost a link, or 0.
-        own = {end: 2 + number for number, end in enumerate(sorted({end for link in links for end in link}))}
+        own = {end: number for number, end in enumerate(cut_ends, start=2)}
         ends = np.array([own.get(endpoint, 0) for endpoint in self.endpoints], dtype=np.int64)
         kinds = row_of * (2 + len(own)) + np.where(out, 1, ends)
         _, first, row_now = np.unique(kinds, return_index=True, return_inverse=True)

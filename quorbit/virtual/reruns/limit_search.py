@@ -181,13 +181,19 @@ class _Search:
 
     def _report(self, skipped: str | None) -> LimitSearch:
         names = self._find_best()
-        tried_ms = {"+".join(lifted) or "none": each.median_ms for lifted, each in self._tried.items() if each.finished}
+        finished = {lifted: each for lifted, each in self._tried.items() if each.finished}
+        tried_ms = {"+".join(lifted) or "none": round(each.median_ms, 3) for lifted, each in finished.items()}
+        estimate_ms: float | None = None
+        settings: Sequence[str] = ()
+        if names:
+            estimate_ms = round(self._estimate_ms(names), 3)
+            settings = _settings_for(self._result.scenario, names, self._changes(names))
         return LimitSearch(
             metric=self._time.metric,
             names=names,
-            estimate_ms=round(self._estimate_ms(names), 3) if names else None,
-            settings=_settings_for(self._result.scenario, names, self._changes(names)) if names else (),
-            tried_ms={name: round(time_ms, 3) for name, time_ms in tried_ms.items()},
+            estimate_ms=estimate_ms,
+            settings=settings,
+            tried_ms=tried_ms,
             harmless_faults=self._harmless_faults,
             skipped=skipped,
         )
