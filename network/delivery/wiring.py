@@ -177,7 +177,7 @@ class Wiring(ABC):
         self.behind = False
 
     def _add_numbers(self, count: int) -> int:
-        """Make room for `count` further link numbers, and return the first."""
+        """Allocate `count` further link numbers, and return the first."""
         first, zeros = len(self.free_ns), bytes(8 * count)
         for column in self._columns:
             column.frombytes(zeros)
