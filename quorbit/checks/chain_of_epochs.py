@@ -50,6 +50,13 @@ class OneChain(Check):
         self._position_of: dict[BlockId, int] = {}
         self._snapshots: set[tuple[ReplicaId | None, BlockId]] = set()
 
+    @property
+    def tip(self) -> BlockId:
+        return self._chain[-1]
+
+    def has(self, block: BlockId) -> bool:
+        return block == GENESIS.id or block in self._position_of
+
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         if type(envelope.message) is StateSnapshot and envelope.to not in self._membership.follower_set:
             self._snapshots.update((envelope.to, block.id) for block in envelope.message.blocks)
@@ -58,7 +65,7 @@ class OneChain(Check):
         self.seen += 1
         position = self._positions[replica] = self._positions[replica] + 1
         if position == len(self._chain):
-            self._extend(now_ns, replica, block)
+            self.extend(now_ns, replica, block)
         elif position > len(self._chain) or self._chain[position] != block.id:
             known = self._position_of.get(block.id)
             self._positions[replica] = known or position
@@ -68,7 +75,7 @@ class OneChain(Check):
                 sentence = f"replica {replica} committed {what} at position {position}"
                 self.violate(sentence, now_ns, [replica], [*other, block.id])
 
-    def _extend(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+    def extend(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         """Add a block that no host has committed before to the chain, and check that it may come next."""
         epoch, position, (base, anchor) = len(self.anchors) - 1, len(self._chain), self.anchors[-1]
         fault = ""

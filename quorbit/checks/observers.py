@@ -67,6 +67,7 @@ class Watch:
     handovers: HandoverRecord | None = None
     followers: FollowerRecord | None = None
     stranded: StrandedTransactions | None = None
+    attackers_proofs: Observer | None = None
     head_votes: HeadVotes | None = None
     signatures: Signatures | None = None
 
@@ -78,7 +79,7 @@ class Watch:
             from quorbit.checks.chain_of_epochs import InEachEpoch
 
             across = [check for check in self.checks if not isinstance(check, InEachEpoch)]
-            optional = filter(None, (self.handovers, self.followers, self.stranded, *signatures))
+            optional = filter(None, (self.handovers, self.followers, self.stranded, self.attackers_proofs, *signatures))
             return [*first, *across, *self.router.observers(), *optional]
         if self.in_one_order:
             return [*first, DagAsChain(self.block_log, [self.recorder, *self.checks])]
@@ -112,6 +113,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     make_checks = partial(_protocol_checks, setup, block_log, watch.group_forks)
     if membership is None or rules is None:
         return replace(watch, checks=[*make_checks(0, honest, mempool, notary), *watch.checks])
+    from quorbit.checks.attackers_proofs import AttackersProofs, can_attackers_prove
     from quorbit.checks.chain_of_epochs import EpochVoters, OneChain
     from quorbit.checks.epoch_router import EpochRouter
 
@@ -120,6 +122,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         stranded = StrandedTransactions(membership, mempool, honest, setup.submissions.patience_ns)
     chain = OneChain(membership, mempool, stranded)
     router = EpochRouter(setup, chain, watch.recorder, mempool, notary, make_checks)
+    has_such_proofs = can_attackers_prove(membership, setup.committee, honest)
     return replace(
         watch,
         checks=[*router.checks, chain, EpochVoters(membership, setup.committee, honest, chain), *watch.checks],
@@ -127,6 +130,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         handovers=None if membership.length_ns is None else HandoverRecord(membership, rules.lead_ns),
         followers=FollowerRecord(membership) if membership.followers else None,
         stranded=stranded,
+        attackers_proofs=AttackersProofs(membership, setup.committee, honest, chain) if has_such_proofs else None,
     )
 
 

@@ -8,14 +8,18 @@ from __future__ import annotations
 import pytest
 
 from quorbit import ScenarioError, make_scenario, simulate
+from quorbit.adversary import Byzantine
 from quorbit.bounds.prediction import scenario_bound
+from quorbit.consensus.epochs import assembly
 from quorbit.consensus.epochs.chain_server import ChainServer
+from quorbit.consensus.epochs.instance import stamped
 from quorbit.consensus.epochs.messages import StatePart, StateSnapshot
 from quorbit.consensus.epochs.participant import Participant
 from quorbit.consensus.messages import MIN_ANSWER_BYTES
 from quorbit.fuzz.trial import attempt
 from quorbit.node.transactions.mempool_handover import CommitteeIntake
 from quorbit.world.build import build_world
+from tests.simulation.runs import failed
 
 LABORATORY = {
     "consensus": {"protocol": "pbft", "delta_ms": 40},
@@ -292,3 +296,40 @@ def test_a_follower_that_fetches_past_the_end_of_an_epoch_asks_only_the_new_vote
     result = simulate(make_scenario(tables))
     assert result.consensus.committed_blocks > 50
     assert not result.safety.failures()
+
+
+class Idle(Byzantine):
+    name = "idle"
+    does = "changes nothing"
+
+
+def raft_with(tmp_path, committees, changes, attack=None):
+    """Run Raft, whose first leader has seat 1, with that host as an attacker or not. Its peers lag a little."""
+    faults = [{"kind": "byzantine", "behaviour": attack, "target": "replica/1"}] if attack else []
+    faults.append({"kind": "slow", "delay_ms": 5, "target": ["replica/0", "replica/2", "replica/3"]})
+    keys = {"consensus.protocol": "raft", "workload.transactions_per_s": 50, "duration_s": 2, "fault": faults}
+    return run_unchecked(tmp_path, committees, keys | PACED | changes)
+
+
+@pytest.mark.parametrize(
+    ("committees", "changes"),
+    [
+        pytest.param([OLD], {}, id="it starts the next epoch first"),
+        pytest.param([OLD, (4, 1, 6, 7)], {}, id="it stays among new voters"),
+        pytest.param([OLD, NEW], {"follower": [{"on": "laboratory", "count": 1}]}, id="a follower commits first"),
+    ],
+)
+def test_a_raft_leader_whose_attack_does_nothing_changes_neither_checks_nor_metrics(tmp_path, committees, changes):
+    honest = raft_with(tmp_path, committees, changes)
+    attacked = raft_with(tmp_path, committees, changes, f"{__name__}:Idle")
+    assert attacked.ok, attacked.safety.violations
+    assert attacked.epochs.handovers == 2
+    assert attacked.workload.final == honest.workload.final > 80
+    assert attacked.consensus.committed_blocks == honest.consensus.committed_blocks
+
+
+def test_an_attacker_that_proves_its_own_blocks_must_still_continue_the_transactions(tmp_path, monkeypatch):
+    monkeypatch.setattr(assembly, "stamped", lambda payloads, epoch, anchor=None: stamped(payloads, epoch))
+    monkeypatch.setattr(assembly, "anchored", lambda valid, epoch, anchor: valid)
+    result = raft_with(tmp_path, [OLD], {}, f"{__name__}:Idle")
+    assert {"validity", "one chain"} <= failed(result)
