@@ -11,7 +11,7 @@ A proposer executes its own block while it builds it, for which the protocols ha
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import cache
+from functools import lru_cache
 
 import msgspec
 
@@ -38,7 +38,7 @@ def can_execute_on_arrival(protocol: type[Replica]) -> bool:
     return issubclass(protocol, LongestChain | Gasper)
 
 
-@cache
+@lru_cache(maxsize=8)  # bounded, because each run of a study has new classes of the user's
 def executing_on_arrival(protocol: type[Replica]) -> type[ExecutesOnArrival]:
     """Return a subclass of `protocol` that executes blocks first. Other runs thus pay nothing for the option."""
     return type(protocol.__name__, (ExecutesOnArrival, protocol), {"__module__": protocol.__module__})

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from functools import cache
+from functools import lru_cache
 from typing import Annotated, Any, Final, NamedTuple, TypeAlias, get_args, get_origin
 
 import msgspec
@@ -92,7 +92,7 @@ def without_role(hint: Any) -> Any:
     return Annotated[(kind, *others)] if others else kind
 
 
-@cache
+@lru_cache(maxsize=32)  # bounded, because each run of a study has new classes of the user's
 def list_parameters(parameters: type[msgspec.Struct]) -> tuple[Parameter, ...]:
     return tuple(
         Parameter(

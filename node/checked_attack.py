@@ -7,7 +7,7 @@ the enclosing code acts on them, so an attack that could forge them would break 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence, Set
-from functools import cache
+from functools import lru_cache
 from typing import Any, Final
 
 from quorbit.consensus.byzantine import Byzantine, Part
@@ -22,7 +22,9 @@ from quorbit.node.effect_validation import EffectValidator, short_repr
 _MESSAGES_AND_TIMERS: Final = (Send, Broadcast, SetTimer, CancelTimer)
 _LARGEST_NUMBER: Final = 2**50
 """A run records and adds up a block's numbers in 64 bits, even if every replica rejects the block."""
-_validator: Final = cache(EffectValidator)
+_validator: Final = lru_cache(maxsize=8)(
+    EffectValidator
+)  # bounded, because each run of a study has new classes of the user's
 
 
 def checked(attack: type[Byzantine]) -> type[Byzantine]:

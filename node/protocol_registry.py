@@ -3,14 +3,15 @@ group `quorbit.protocols`. For the name of a replica program, it starts that pro
 
 from __future__ import annotations
 
+import operator
 import os
 import sys
 from collections.abc import Callable
-from functools import cache
+from functools import reduce
 from importlib.metadata import EntryPoint, distributions, entry_points
 from pathlib import Path
 from sysconfig import get_paths
-from typing import Union
+from weakref import WeakSet
 
 import msgspec
 
@@ -53,6 +54,8 @@ BUILT_IN = PROTOCOLS | {"mahi_mahi": "quorbit.consensus.protocols.mysticeti:Mahi
 ENTRY_POINT_GROUP = "quorbit.protocols"
 _KEPT_PATHS: dict[str, str] = {}
 """`"package.module:Class"` for each name of an entry point whose protocol was loaded from a run's folder."""
+_USABLE_MESSAGES: WeakSet[type[Message]] = WeakSet()
+"""The types whose fields were checked. That is slow, and each run of a study loads its protocol many times."""
 
 
 def protocol_names(folder: Path | None = None) -> list[str]:
@@ -297,16 +300,16 @@ def _fault_in_messages(messages: object) -> str | None:
     if not kinds or not all(isinstance(kind, type) and issubclass(kind, Message) for kind in kinds):
         return "not a tuple of subclasses of quorbit.protocol.Message"
     try:
-        msgspec.msgpack.Decoder(Union[kinds])  # noqa: UP007 - of types that are only known now
+        msgspec.msgpack.Decoder(reduce(operator.or_, kinds))
     except TypeError as error:
         return f"indistinguishable on the wire: {_describe_error(error)}"
     for kind in kinds:
-        if (field := _reserved_field(kind)) is not None:
+        if kind not in _USABLE_MESSAGES and (field := _reserved_field(kind)) is not None:
             return f"not usable: Message itself defines {field!r}, so rename that field of {kind.__name__}"
+        _USABLE_MESSAGES.add(kind)
     return None
 
 
-@cache  # reading annotations is slow, and each run of a study loads its protocol many times
 def _reserved_field(kind: type[Message]) -> str | None:
     """Return the name of a field that hides something which the host needs of every message."""
     types = {field.name: field.type for field in msgspec.structs.fields(kind)}

@@ -12,7 +12,7 @@ from __future__ import annotations
 import operator
 from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
-from functools import cache, cached_property, reduce
+from functools import cached_property, lru_cache, reduce
 from hashlib import blake2b
 from itertools import accumulate
 from typing import Any, ClassVar, Final, cast
@@ -286,7 +286,7 @@ def chain_digests(before: bytes, blocks: tuple[Block, ...]) -> tuple[bytes, ...]
     return tuple(accumulate(blocks, extend_digest, initial=before))[1:]
 
 
-@cache
+@lru_cache(maxsize=8)  # bounded, because each run of a study has new classes of the user's
 def wrapper_type(inner: tuple[type[Message], ...], committees: tuple[tuple[ReplicaId, ...], ...]) -> type[InEpoch]:
     """Create the message class that labels a protocol's messages with their epoch."""
     wrapper: Any = msgspec.defstruct(
