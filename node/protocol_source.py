@@ -11,7 +11,7 @@ import os
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from importlib import import_module, invalidate_caches
 from importlib.machinery import ModuleSpec, PathFinder, all_suffixes
@@ -24,6 +24,7 @@ from typing import Final
 KEPT: Final = "quorbit_kept-0.dist-info"
 """The name of a marker folder. A folder that contains it is a copy of a protocol that was stored with a run."""
 _IMPORT_SYSTEM: Final = ("importlib", "_frozen_importlib")
+_LIBRARY_FOLDERS: Final = ("site-packages", "dist-packages")
 
 
 @dataclass
@@ -36,6 +37,8 @@ class Source:
     """The file and its content, by the name of the module."""
     specs: dict[str, object] = field(default_factory=dict)
     """The `__spec__` of the modules that are loaded. Reloading a module replaces it."""
+    is_pinned: bool = False
+    """True while its modules are imported from this copy, and not from their files."""
 
     def add(self, names: Iterable[str], belongs: Callable[[str], bool]) -> None:
         """Record the source files of the modules `names` and of everything that they import, recursively.
@@ -63,6 +66,9 @@ class Source:
 
 _SOURCES: Final[dict[str, Source]] = {}
 """The source of each loaded protocol, by the name of its module."""
+_SCRIPT: Final = ("__main__", "__mp_main__")
+_SCRIPT_IN_USE: Final[set[str]] = set()
+"""The names under which the running script was asked for a class or a function."""
 
 
 def is_kept(folder: Path) -> bool:
@@ -102,6 +108,8 @@ def import_protocol(module: str, folder: Path | None) -> ModuleType:
     """
     if is_ours(module):
         return import_module(module)
+    if module in _SOURCES and _SOURCES[module].is_pinned:
+        return import_module(module)
     imported: set[str] = set()
     if module not in sys.modules:
         before = set(sys.modules)
@@ -110,7 +118,42 @@ def import_protocol(module: str, folder: Path | None) -> ModuleType:
         imported = sys.modules.keys() - before
     if imported or module not in _SOURCES or not _SOURCES[module].is_current():
         _note_source(module, imported)
+        _note_other_folders(imported, folder)
     return sys.modules[module]
+
+
+def repeatable_files() -> dict[str, tuple[Path, bytes]]:
+    """Return the file and the recorded content of each module of the user's that can be imported a second time.
+
+    There are none if the running script has some of the code, because its classes would not match the new ones.
+    """
+    files = {}
+    for source in () if _SCRIPT_IN_USE else filter(Source.is_current, _SOURCES.values()):
+        for name, (file, content) in source.files.items():
+            if file.suffix == ".py" and _resolves_to(name, file, source.root):
+                files[name] = file, content
+    return files
+
+
+def _resolves_to(module: str, file: Path, root: Path) -> bool:
+    """Return True if importing `module` gives the one in `file`, and not a library of the same name."""
+    if module in sys.modules:
+        return Path(getattr(sys.modules[module], "__file__", None) or "").absolute() == file
+    return is_kept(root) or not _is_elsewhere(module.partition(".")[0], root)
+
+
+@contextmanager
+def pinned_sources() -> Iterator[None]:
+    """Keep the recorded sources valid during the `with` block, in which their modules are imported from them."""
+    before = _SOURCES.copy()
+    _SOURCES.update(
+        {module: replace(source, specs={}, is_pinned=True) for module, source in before.items() if source.is_current()}
+    )
+    try:
+        yield
+    finally:
+        _SOURCES.clear()
+        _SOURCES.update(before)
 
 
 def unload_modules(folder: Path) -> None:
@@ -138,6 +181,19 @@ def loaded_source(module: str) -> Source | None:
     Returns None for Quorbit's own modules, for notebooks and for the running script.
     """
     return _SOURCES.get(module)
+
+
+def is_recorded(module: str) -> bool:
+    """Return True if the source of a loaded module is known, if only as a part of another module's source."""
+    source = _SOURCES.get(module)
+    return _loaded_file(module) is not None if source is None else source.is_current()
+
+
+def _loaded_file(module: str) -> tuple[Path, bytes] | None:
+    """Return the file of a loaded module with the content that was imported, or None if that was not recorded."""
+    spec = getattr(sys.modules.get(module), "__spec__", None)
+    found = (each.files[module] for each in _SOURCES.values() if spec is not None and each.specs.get(module) is spec)
+    return next(found, None)
 
 
 def find_other_version(module: str, folder: Path) -> tuple[Path, Path] | None:
@@ -191,14 +247,32 @@ def _note_source(module: str, imported: Iterable[str]) -> None:
     """Save the source of the just imported `module`. `imported` names the other modules that this loaded."""
     _SOURCES.pop(module, None)
     file = getattr(sys.modules[module], "__file__", None)
-    if file is None or module in ("__main__", "__mp_main__"):
+    if module in _SCRIPT:
+        _SCRIPT_IN_USE.add(module)
+    if file is None or module in _SCRIPT:
         return
     file = Path(file).absolute()
     source = Source(file.parents[module.count(".") + (file.name == "__init__.py")])
     source.add([module, *imported], _belonging(module, source.root))
+    # A module that was loaded earlier may have been edited since.
+    source.files |= {name: loaded for name in source.files if (loaded := _loaded_file(name)) is not None}
     _SOURCES[module] = source
     if _LaterImports not in sys.meta_path:
         sys.meta_path.insert(0, _LaterImports)
+
+
+def _note_other_folders(imported: Iterable[str], folder: Path | None) -> None:
+    """Save the source of the `imported` modules that lie in `folder` or the working directory, and have no copy yet."""
+    folders = {os.path.abspath(folder)} if folder is not None else set()
+    with suppress(OSError):  # the working directory may have been deleted
+        folders.add(os.getcwd())
+    roots = [root for root in map(Path, folders) if root.name not in _LIBRARY_FOLDERS]
+    for name in sorted(imported):
+        file = getattr(sys.modules.get(name), "__file__", None)
+        if file is None or is_ours(name) or is_recorded(name):
+            continue
+        if any(module_file(root, name) == Path(os.path.abspath(file)) for root in roots):
+            _note_source(name, ())
 
 
 def _belonging(module: str, root: Path) -> Callable[[str], bool]:
@@ -214,7 +288,7 @@ def _belonging(module: str, root: Path) -> Callable[[str], bool]:
             return True
         if is_ours(package) or package in sys.stdlib_module_names:
             return False
-        if root.name in ("site-packages", "dist-packages"):  # the libraries that it uses are there, too
+        if root.name in _LIBRARY_FOLDERS:  # the libraries that it uses are there, too
             owners = owners_of()
             return not set(owners.get(package, ())).isdisjoint(owners.get(own, ()))
         file = getattr(sys.modules.get(package), "__file__", None)

@@ -23,6 +23,7 @@ from typer.core import TyperCommand, TyperGroup
 
 from quorbit.commands.terminal import INTERRUPTED, MISTAKE, enable_ascii_fallback
 from quorbit.ctrl_c import stopped
+from quorbit.node.run_isolation import isolating_runs
 
 
 class _Listing(NamedTuple):
@@ -196,7 +197,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     # that makes a single run has almost none.
     gc.set_threshold(500_000 if arguments is None and words[:1] == ["run"] else 50_000)
     try:
-        code = app(args=words, prog_name="quorbit", standalone_mode=False)
+        with isolating_runs():
+            code = app(args=words, prog_name="quorbit", standalone_mode=False)
         sys.stdout.flush()
     except typer.TyperException as error:
         return _usage_mistake(error)

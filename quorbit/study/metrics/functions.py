@@ -14,7 +14,7 @@ from types import MappingProxyType
 
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS
 from quorbit.node.protocol_registry import check_one_version, import_class
-from quorbit.node.protocol_source import is_ours, loaded_source
+from quorbit.node.protocol_source import is_ours, is_recorded, loaded_source
 from quorbit.result.model import Result
 from quorbit.study.metrics.direction import split_direction
 from quorbit.study.metrics.metric import is_function
@@ -39,9 +39,8 @@ class MetricFunction:
     def load(cls, name: str, folder: Path | None) -> MetricFunction:
         """Import a function, also searching `folder`. Raises ValueError if that fails."""
         module, _, attribute = name.partition(":")
-        source = loaded_source(module)
         # The file of a module that the user imported or reloaded may have changed since.
-        unknown = module in sys.modules and (source is None or not source.is_current())
+        unknown = module in sys.modules and not is_recorded(module)
         found = getattr(sys.modules[module], attribute, None) if unknown else _import(name, folder)
         if not callable(found):
             raise ValueError(f"metric {name!r} is not a function")

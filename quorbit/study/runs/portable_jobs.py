@@ -22,7 +22,7 @@ from quorbit.node.external.process import stop_programs
 from quorbit.node.protocol_source import unload_modules
 from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, Portable
-from quorbit.study.runs.row import Job, Row, run_jobs
+from quorbit.study.runs.row import Job, Row, run_jobs_in_worker
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 
 _ONE_AT_A_TIME: Final = threading.Lock()
@@ -72,7 +72,7 @@ def _run_in(folder: Path, parcels: Sequence[PortableJob]) -> list[Row]:
                 jobs.append(_unpack(parcel, folder / parcel.key))
             except ScenarioError as error:  # this machine lacks something, such as the program's interpreter
                 refused.append(_refused(parcel, " ".join(str(error).split())))
-        return [*run_jobs(jobs), *refused]
+        return [*run_jobs_in_worker(jobs), *refused]
     finally:
         stop_programs()
         unload_modules(folder)  # the worker is reused, and the next protocol may have the same name

@@ -6,6 +6,7 @@ import errno
 import os
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final
@@ -16,14 +17,17 @@ from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.diagnosis.cross_check import CrossCheck
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.clock import TimeStandsStillError
+from quorbit.node.applications.registry import load_application
 from quorbit.node.contract import ProtocolError
 from quorbit.node.handler_timeout import patience_s
+from quorbit.node.run_isolation import isolated_run, isolating_runs
 from quorbit.report.run_tables import is_overloaded
 from quorbit.result.model import Result
 from quorbit.result.outcome import UNDECIDED
 from quorbit.result.run_stalls import stalls_of
 from quorbit.result.stable_leader import leader_hits
 from quorbit.scenario import Scenario, ScenarioError
+from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.stored_format import StoredFormat, installed_version, unchanged
 from quorbit.study.metrics.functions import MetricFunction
@@ -196,6 +200,7 @@ def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
     rows = []
     for job in jobs:
         try:
+            _load_code(job)
             if job.cross_check is None:
                 world = _world(job.scenario, world)
                 row = _run(job, world, None if file is None else CostReporter(file, job.variant))
@@ -208,6 +213,25 @@ def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
         if file is not None:
             append_rows(file, [row])
     return rows
+
+
+@isolating_runs()
+def run_jobs_in_worker(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
+    """Run jobs as `run_jobs` does, each with its own import of the user's modules."""
+    return run_jobs(jobs, file)
+
+
+def _load_code(job: Job) -> None:
+    """Load the user's code, so that its source is recorded for this run and all later ones. Raises ScenarioError."""
+    load_scenario_protocol(job.scenario)
+    load_scenario_attacks(job.scenario)
+    if (table := job.scenario.application) is not None:
+        with suppress(LookupError):  # the run reports it
+            load_application(table.name, table.folder)
+    for function in job.functions:
+        if function.held is None:
+            with suppress(ValueError):  # calling it reports it
+                MetricFunction.load(function.name, function.folder)
 
 
 def error_row(job: Job, why: str, *, outside: bool) -> Row:
@@ -235,6 +259,11 @@ def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
     loaded = user_code(job.scenario) if job.code else {}
     if edited := [module for module, digest in job.code.items() if loaded.get(module, digest) != digest]:
         return error_row(job, f"{edited[0]} was edited after it was loaded; reload it, or start again", outside=True)
+    with isolated_run():
+        return _measure(job, world, progress)
+
+
+def _measure(job: Job, world: World, progress: CostReporter | None) -> Row:
     if job.probe is None:
         result, probed = simulate(job.scenario, sky=world, progress=progress, patience_s=patience_s(os.environ)), {}
     else:

@@ -14,7 +14,7 @@ from typing import Final
 
 from quorbit.launch.worker_process import begin_worker, pool_size, shield_children_from_ctrl_c, start_context
 from quorbit.scenario import Walker
-from quorbit.study.runs.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
+from quorbit.study.runs.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs_in_worker
 
 _LARGE: Final = 500
 """Number of satellites above which a few short runs search enough routes to repay the import of scipy."""
@@ -48,7 +48,7 @@ def _run_in_pool(
         with shield_children_from_ctrl_c(), suppress(BrokenProcessPool):
             started.append(pool.submit(os.getpid))  # any trivial call shows that a worker is ready
             for group in groups:
-                futures.append(pool.submit(run_jobs, group, file))
+                futures.append(pool.submit(run_jobs_in_worker, group, file))
         wait(started)
         yield
         waiting = set(futures)

@@ -12,6 +12,7 @@ import numpy as np
 
 from quorbit.measure.block_log import NOT_YET
 from quorbit.network.arrays import FloatArray
+from quorbit.node.run_isolation import isolated_run
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.event_loop import result_of, run_events
@@ -51,6 +52,7 @@ class FirstBlocks(NamedTuple):
         return result_of(self.machine, replace(self.report, warm_up_s=warm_up_s))
 
 
+@isolated_run()
 def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: float = inf) -> FirstBlocks:
     """Run a world's scenario until `enough(block_log)`, for `most_events`, or to its end.
 

@@ -1,0 +1,88 @@
+"""Imports the user's modules anew for one run, from the source that was recorded when they were first loaded."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import lru_cache
+from importlib.abc import Loader
+from importlib.machinery import ModuleSpec
+from importlib.util import spec_from_file_location
+from pathlib import Path
+from types import CodeType, ModuleType
+
+from quorbit.node.protocol_source import pinned_sources, repeatable_files
+
+
+@contextmanager
+def fresh_modules() -> Iterator[None]:
+    """Set the user's loaded modules aside, so that the `with` block imports those that it needs a second time.
+
+    Afterwards the earlier modules are back, unchanged. Objects from the block keep their classes and global variables.
+    """
+    files = repeatable_files()
+    if not files:
+        yield
+        return
+    importer = _RecordedImporter(files)
+    with pinned_sources():
+        earlier = _remove_modules(files)
+        sys.meta_path.insert(0, importer)
+        try:
+            yield
+        finally:
+            sys.meta_path.remove(importer)
+            _remove_modules(files.keys() | repeatable_files().keys())  # the block may have loaded further ones
+            _restore_modules(earlier)
+
+
+def _remove_modules(names: Iterable[str]) -> dict[str, ModuleType]:
+    """Unload those of the modules `names` that are loaded, and return them."""
+    removed = {name: sys.modules.pop(name) for name in names if name in sys.modules}
+    for name, module in removed.items():
+        package, _, attribute = name.rpartition(".")
+        # A package without `__init__.py` stays, and `from package import module` would find its attribute.
+        if getattr(sys.modules.get(package), attribute, None) is module:
+            delattr(sys.modules[package], attribute)
+    return removed
+
+
+def _restore_modules(modules: Mapping[str, ModuleType]) -> None:
+    sys.modules.update(modules)
+    for name, module in modules.items():
+        package, _, attribute = name.rpartition(".")
+        if package in sys.modules and package not in modules:
+            vars(sys.modules[package]).setdefault(attribute, module)
+
+
+class _RecordedImporter(Loader):
+    """Finds and executes modules without reading their files, which may have been edited or deleted."""
+
+    def __init__(self, files: Mapping[str, tuple[Path, bytes]]) -> None:
+        self._files = files
+
+    def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
+        if name not in self._files:
+            return None
+        file, _ = self._files[name]
+        folders = [str(file.parent)] if file.name == "__init__.py" else None
+        return spec_from_file_location(name, file, loader=self, submodule_search_locations=folders)
+
+    def exec_module(self, module: ModuleType) -> None:
+        if hasattr(module, "__path__"):
+            _attach_submodules(module)
+        exec(_compile(*self._files[module.__name__]), vars(module))
+
+
+def _attach_submodules(package: ModuleType) -> None:
+    """Give a new package those of its modules that stay loaded, such as compiled extensions."""
+    for name, module in sys.modules.copy().items():
+        parent, _, attribute = name.rpartition(".")
+        if parent == package.__name__:
+            setattr(package, attribute, module)
+
+
+@lru_cache(maxsize=256)
+def _compile(file: Path, content: bytes) -> CodeType:
+    return compile(content, file, "exec", dont_inherit=True)

@@ -1,0 +1,148 @@
+"""A run does not depend on the runs that its study's worker made before.
+
+Each kind of user's code here keeps state in its module. Every run must equal the one in a process that has just
+imported that code.
+"""
+
+import sys
+
+import pytest
+
+from quorbit import load_scenario, load_study, simulate
+from quorbit.cli import main
+from quorbit.node.protocol_source import unload_modules
+from tests.dask_clusters import local_cluster
+
+pytestmark = pytest.mark.validate
+
+SCENARIO = """
+duration_s = 0.6
+network = { model = "fixed", delay_ms = 5 }
+consensus = { protocol = "pbft", timeout_ms = 400 }
+compute.signatures = "modelled"
+workload.block_bytes = 10_000
+committee = [{ on = "laboratory", count = 4 }]
+fault = [{ kind = "byzantine", behaviour = "slow", target = "replica/0", delay_ms = 10 }]
+"""
+MODULES = {
+    "law_memory": """
+SEEN = set()
+
+class Mark:
+    pass
+
+def is_new(*key):
+    new = key not in SEEN
+    SEEN.add(key)
+    return new
+
+def marks(result):
+    return len(SEEN)
+""",
+    "law_attacks": """
+from pathlib import Path
+
+import law_memory
+from quorbit.adversary import Byzantine
+
+class Late(Byzantine):
+    seen = set()
+
+    def edit_message(self, outgoing):
+        block = outgoing.message.proposes()
+        if block is None or block.height in self.seen:
+            return [outgoing]
+        self.seen.add(block.height)
+        return [self.later(self.delay_ns, [outgoing])]
+
+class Knowing(Late):
+    def edit_message(self, outgoing):
+        assert isinstance(self.inner.mark, law_memory.Mark)
+        return super().edit_message(outgoing)
+
+class Edited(Late):
+    def edit_message(self, outgoing):
+        Path(__file__).write_text("half edited")
+        return super().edit_message(outgoing)
+""",
+    "law_protocol": """
+import law_memory
+from quorbit.consensus.protocols.pbft import Pbft
+
+class Forgetful(Pbft):
+    mark = law_memory.Mark()
+
+    def on_message(self, sender, message):
+        if law_memory.is_new(self.me, sender, repr(message)):
+            super().on_message(sender, message)
+""",
+}
+PROTOCOL = "consensus.protocol=law_protocol:Forgetful"
+CASES = {
+    "attack": ["fault.0.behaviour=law_attacks:Late"],
+    "protocol": [PROTOCOL],
+    "together": [PROTOCOL, "fault.0.behaviour=law_attacks:Knowing"],
+    "edited": ["fault.0.behaviour=law_attacks:Edited"],
+}
+DELAYS_MS = (30, 10, 20)
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    (tmp_path / "lab.toml").write_text(SCENARIO)
+    start_anew(tmp_path)
+    yield tmp_path
+    unload_modules(tmp_path)
+
+
+def start_anew(folder):
+    unload_modules(folder)
+    for name, text in MODULES.items():
+        (folder / f"{name}.py").write_text(text)
+
+
+def run_alone(folder, settings, delay_ms):
+    start_anew(folder)
+    result = simulate(load_scenario("lab.toml", [*settings, f"fault.0.delay_ms={delay_ms}"]))
+    assert result.ok
+    assert result.faults[0].effect.count > 5
+    return result
+
+
+def sweep(settings, *options):
+    vary = f"fault.0.delay_ms={','.join(map(str, DELAYS_MS))}"
+    command = ["sweep", "lab.toml", "--set", *settings, "--vary", vary, "--over=start", "--repeat=2", "--out=study"]
+    assert main([*command, *options]) == 0
+    runs = load_study("study").runs.to_pylist()
+    assert len(runs) == 2 * len(DELAYS_MS)
+    return runs
+
+
+def assert_each_as_alone(folder, settings, runs):
+    alone = {delay_ms: run_alone(folder, settings, delay_ms).digest for delay_ms in DELAYS_MS}
+    assert [run["digest"] for run in runs] == [alone[int(run["fault.0.delay_ms"])] for run in runs]
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_each_run_of_a_local_worker_is_as_it_would_be_alone(folder, case):
+    assert_each_as_alone(folder, CASES[case], sweep(CASES[case], "--workers=1"))
+
+
+def test_each_run_of_a_dask_worker_is_as_it_would_be_alone(folder):
+    with local_cluster(n_workers=1, threads_per_worker=1) as cluster:
+        runs = sweep(CASES["together"], f"--scheduler={cluster.scheduler_address}")
+    assert_each_as_alone(folder, CASES["together"], runs)
+
+
+def test_a_metric_sees_the_modules_of_its_own_run(folder):
+    runs = sweep([PROTOCOL], "--workers=1", "--metric=law_memory:marks")
+    for run in runs:
+        result = run_alone(folder, [PROTOCOL], run["fault.0.delay_ms"])
+        assert run["law_memory:marks"] == sys.modules["law_memory"].marks(result) > 0
+
+
+def test_the_trial_that_finds_a_leader_leaves_nothing_to_its_run(folder):
+    runs = sweep([PROTOCOL, "fault.0.target=leader", "fault.0.window_s=[0.1]"], "--workers=1")
+    assert_each_as_alone(folder, [PROTOCOL, "fault.0.window_s=[0.1]"], runs)

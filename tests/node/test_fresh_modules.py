@@ -1,0 +1,200 @@
+"""A run can have its own import of the user's modules, which leaves the loaded ones as they are."""
+
+import gc
+import sys
+import weakref
+from importlib import import_module
+
+import pytest
+
+from quorbit import load_scenario, make_scenario, simulate
+from quorbit.cli import main
+from quorbit.node import protocol_source
+from quorbit.node.fresh_modules import fresh_modules
+from quorbit.node.protocol_source import import_protocol, loaded_source, unload_modules
+from quorbit.study.runs.row import run_jobs, run_jobs_in_worker
+from quorbit.study.runs.sweep import Sweep
+
+
+@pytest.fixture
+def write(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    monkeypatch.setattr(protocol_source, "_SCRIPT_IN_USE", set())
+
+    def write(files):
+        for name, text in files.items():
+            (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / name).write_text(text)
+
+    yield write
+    unload_modules(tmp_path)
+
+
+LAYOUTS = {
+    "beside": ("top", {"mine/top.py": "import state", "mine/state.py": "SEEN = []"}),
+    "working directory": ("top", {"mine/top.py": "import state", "state.py": "SEEN = []"}),
+    "circular": ("top", {"mine/top.py": "import state", "mine/state.py": "import top\nSEEN = []"}),
+    "package": (
+        "pack.top",
+        {"mine/pack/__init__.py": "", "mine/pack/top.py": "from . import state", "mine/pack/state.py": "SEEN = []"},
+    ),
+    "namespace": ("pack.top", {"mine/pack/top.py": "from pack import state", "mine/pack/state.py": "SEEN = []"}),
+    "in a function": (
+        "top",
+        {"mine/top.py": "def __getattr__(name):\n    import state\n    return getattr(state, name)"}
+        | {"mine/state.py": "import sys\nSEEN = []\nstate = sys.modules[__name__]"},
+    ),
+}
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_each_block_gets_new_modules_from_the_recorded_source(write, tmp_path, layout):
+    name, files = LAYOUTS[layout]
+    write(files)
+    top = import_protocol(name, tmp_path / "mine")
+    top.state.SEEN.append("first")
+    for file in files:
+        (tmp_path / file).unlink()
+    for _ in range(2):
+        with fresh_modules():
+            seen = import_protocol(name, None).state.SEEN
+            assert seen == []
+            seen.append("outer")
+            with fresh_modules():
+                assert import_protocol(name, None).state.SEEN == []
+            assert import_protocol(name, None).state.SEEN is seen
+    assert import_protocol(name, None) is top
+    assert import_module(top.state.__name__).SEEN == ["first"]
+    assert loaded_source(name).is_current()
+
+
+def test_libraries_stay_and_only_the_needed_modules_are_imported(write, tmp_path, monkeypatch):
+    write({"top.py": "import library", "other.py": "", "site-packages/library.py": ""})
+    monkeypatch.syspath_prepend(tmp_path / "site-packages")
+    top, _ = import_protocol("top", tmp_path / "site-packages"), import_protocol("other", None)
+    with fresh_modules():
+        again = import_protocol("top", None)
+        assert "other" not in sys.modules
+    assert again is not top
+    assert again.library is top.library
+
+
+def test_a_module_that_a_block_imports_by_a_computed_name_leaves_with_it(write):
+    write({"top.py": "import importlib\ndef load(name):\n    return importlib.import_module(name)", "state.py": ""})
+    import_protocol("top", None)
+    with fresh_modules():
+        import_protocol("top", None).load("state")
+    assert "state" not in sys.modules
+
+
+def test_a_shared_module_keeps_the_source_that_was_loaded(write):
+    write({"top.py": "import state", "other.py": "import state", "state.py": "VERSION = 1"})
+    import_protocol("top", None)
+    write({"state.py": "VERSION = 2"})
+    import_protocol("other", None)
+    with fresh_modules():
+        assert import_protocol("other", None).state.VERSION == 1
+
+
+def test_modules_stay_if_the_script_has_a_class_that_may_depend_on_them(write):
+    write({"top.py": ""})
+    top = import_protocol("top", None)
+    import_protocol("__main__", None)
+    with fresh_modules():
+        assert import_protocol("top", None) is top
+
+
+COUNTING = """
+from quorbit.consensus.protocols.pbft import Pbft
+
+class Counting(Pbft):
+    started = []
+
+    def on_start(self, recovered):
+        self.started.append(self.me)
+        with open("starts.txt", "a") as file:
+            print(len(self.started), file=file)
+        super().on_start(recovered)
+"""
+SETTINGS = ["consensus.protocol=counting:Counting", "committee.0.count=4"]
+
+
+def take_starts(folder):
+    starts = list(map(int, (folder / "starts.txt").read_text().split()))
+    (folder / "starts.txt").unlink()
+    return starts
+
+
+@pytest.mark.validate
+@pytest.mark.cross_check
+def test_the_reruns_of_the_command_share_nothing_and_those_of_simulate_do(write, tmp_path):
+    write({"counting.py": COUNTING})
+    settings = [*SETTINGS]
+    assert main(["run", "smoke", "--set", *settings, "--cross-check"]) == 0
+    starts = take_starts(tmp_path)
+    assert len(starts) >= 12
+    assert starts == [1, 2, 3, 4] * (len(starts) // 4)
+    assert len(sys.modules["counting"].Counting.started) == 4
+
+    simulate(load_scenario("smoke", settings), cross_check=True)
+    assert take_starts(tmp_path) == list(range(5, 5 + len(starts)))
+
+
+@pytest.mark.validate
+def test_jobs_share_modules_only_in_the_users_own_process(write, tmp_path):
+    write({"counting.py": COUNTING})
+    jobs = Sweep.of({"one": load_scenario("smoke", [*SETTINGS, "duration_s=0.5"])}).jobs(1) * 2
+    run_jobs_in_worker(jobs)
+    assert take_starts(tmp_path) == [1, 2, 3, 4] * 2
+    run_jobs(jobs)
+    assert take_starts(tmp_path) == list(range(1, 9))
+
+
+@pytest.mark.validate
+def test_a_module_that_fails_at_its_second_import_is_a_mistake(write, capsys):
+    write({"counting.py": f"{COUNTING}\nopen('once', 'x').close()"})
+    crash = 'fault=[{kind="crash", target="leader", window_s=[0.5]}]'
+    assert main(["run", "smoke", "--set", *SETTINGS, crash]) == 2
+    assert "cannot be loaded: FileExistsError" in capsys.readouterr().err
+
+
+TABLE = """
+import sys
+from quorbit.adversary import Byzantine
+from quorbit.consensus.protocols.pbft import Pbft
+from quorbit.protocol import Message
+
+class Table:
+    pass
+
+TABLE = Table()
+sys.modules[{test!r}].TABLES.add(TABLE)
+
+class Extra(Message, frozen=True):
+    def statement(self):
+        return b""
+
+class Mine(Pbft):
+    messages = (*Pbft.messages, Extra)
+
+class Idle(Byzantine):
+    pass
+"""
+TABLES = weakref.WeakSet()
+
+
+@pytest.mark.validate
+def test_a_worker_does_not_keep_the_modules_of_all_its_runs(write):
+    write({"table.py": TABLE.format(test=__name__)})
+    tables = {
+        "duration_s": 0.02,
+        "network": {"model": "fixed", "delay_ms": 5},
+        "committee": [{"on": "laboratory", "count": 4}],
+        "consensus": {"protocol": "table:Mine", "epochs": {"length_s": 10}},
+        "fault": [{"kind": "byzantine", "behaviour": "table:Idle", "target": "replica/1"}],
+    }
+    rows = run_jobs_in_worker(Sweep.of({"one": make_scenario(tables)}).jobs(1) * 75)
+    assert all(row.digest for row in rows)
+    gc.collect()
+    assert len(TABLES) < 70, "msgspec keeps the last 64 unions of message types, and no cache of ours keeps more"
