@@ -22,14 +22,21 @@ from quorbit.node.effect_validation import EffectValidator, short_repr
 _MESSAGES_AND_TIMERS: Final = (Send, Broadcast, SetTimer, CancelTimer)
 _LARGEST_NUMBER: Final = 2**50
 """A run records and adds up a block's numbers in 64 bits, even if every replica rejects the block."""
-_validator: Final = lru_cache(maxsize=8)(
-    EffectValidator
-)  # bounded, because each run of a study has new classes of the user's
+_validator: Final = lru_cache(maxsize=8)(EffectValidator)
+"""The cache is bounded, because each run of a study has new classes of the user's."""
 
 
 def checked(attack: type[Byzantine]) -> type[Byzantine]:
     """Return a subclass of `attack` that enforces the rule."""
     return type(attack.__name__, (_Checked, attack), {})
+
+
+def stray_timers_key(fault_number: int) -> int:
+    """Return the key that counts an attack's own timers, which never reach it, in the counter of misbehaviours.
+
+    That counter reaches the result from every engine and from nodes. The key is negative, so no fault has it.
+    """
+    return -1 - fault_number
 
 
 class _Checked(Byzantine):
@@ -43,6 +50,8 @@ class _Checked(Byzantine):
         if not hasattr(self, "_part"):
             raise self.__breach("__init__", "does not pass its argument to super().__init__")
         self.__validator = _validator(part.protocol.messages, part.seat.committee.n)
+        self.__honest_timers: set[str] = set()
+        """The names of the timers that the honest replica has set. The attack may set them, too."""
         self.__bypassing: list[Effect] = []
         """The honest replica's effects in this event that the attack does not see."""
         self.__passed_on: list[Effect] | None = None
@@ -68,6 +77,7 @@ class _Checked(Byzantine):
                 visible.append(effect)
             elif not (self._part.outermost and isinstance(effect, Fact)):
                 self.__bypassing.append(effect)
+        self.__honest_timers.update(each.timer for each in visible if isinstance(each, SetTimer))
         self.__passed_on = list(super().edit(visible))
         return list(self.__passed_on)
 
@@ -76,10 +86,11 @@ class _Checked(Byzantine):
 
     def later(self, delay_ns: int, effects: Iterable[Effect]) -> SetTimer:
         if not isinstance(effects, Iterable):
-            raise TypeError(f"later() takes a list of messages and timers, not {short_repr(effects)}")
+            raise TypeError(f"later() takes a list of Send and Broadcast, not {short_repr(effects)}")
         held = list(effects)
         if (fault := self.__fault_in(held)) is not None:
             raise ValueError(f"later() was given {fault}")
+        self.__count_stray_timers(held)
         return super().later(delay_ns, held)
 
     def __handle(self, method: str, handler: Callable[..., object], now_ns: int, *event: object) -> list[Effect]:
@@ -101,20 +112,36 @@ class _Checked(Byzantine):
         counted = counts[fault_number]
         returned = handler(*arguments)
         if not isinstance(returned, Iterable):
-            raise self.__breach(method, f"returned {short_repr(returned)}, which is not a list of messages and timers")
+            raise self.__breach(
+                method, f"returned {short_repr(returned)}, which is not a list of Send, Broadcast and timers"
+            )
         effects, original = list(returned), unchanged()
         known = set(map(id, original or ()))
-        if (fault := self.__fault_in(each for each in effects if id(each) not in known)) is not None:
+        added = [each for each in effects if id(each) not in known]
+        if (fault := self.__fault_in(added)) is not None:
             raise self.__breach(method, f"returned {fault}")
-        if effects != original and counts[fault_number] == counted:  # or the fault would seem to have changed nothing
+        self.__count_stray_timers(added)
+        acting = [each for each in effects if id(each) in known or not self.__is_stray_timer(each)]
+        if acting != original and counts[fault_number] == counted:  # or the fault would seem to have changed nothing
             self.count_deviation()
         return effects
+
+    def __count_stray_timers(self, effects: Iterable[Effect]) -> None:
+        if count := sum(map(self.__is_stray_timer, effects)):
+            self._part.misbehaviours[stray_timers_key(self._adversary.number)] += count
+
+    def __is_stray_timer(self, effect: Effect) -> bool:
+        """Return True for a timer of the attack's own. It goes to the honest replica, which does not know it."""
+        if not isinstance(effect, SetTimer) or effect.timer in self.__honest_timers:
+            return False
+        takes_timers = type(self).__bases__[-1].fire is not Byzantine.fire  # type: ignore[attr-defined]
+        return not (takes_timers or effect.timer.startswith(self._timer))
 
     def __fault_in(self, effects: Iterable[Any]) -> str | None:
         """Describe the first invalid effect, as in "SetTimer(…), whose delay is negative"; None if there is none."""
         for effect in effects:
             if not isinstance(effect, _MESSAGES_AND_TIMERS):
-                return f"{short_repr(effect)}, but an attack may return only messages and timers"
+                return f"{short_repr(effect)}, but an attack may return only Send, Broadcast and the timers of later()"
             if isinstance(effect, Broadcast) and not isinstance(effect.to, tuple | list | range | Set | None):
                 return f"{short_repr(effect)}, whose receivers must be a tuple, or None for all"
             fault = self.__validator.fault_in(effect)

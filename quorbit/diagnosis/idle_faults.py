@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from quorbit.measure.block_log import BlockLog
@@ -16,17 +16,22 @@ if TYPE_CHECKING:
     from pyarrow import Table
 
 
-def idle_fault_warnings(setup: Setup, begun: Iterable[FaultEffect], *, too_short: bool = False) -> Iterator[str]:
+def idle_fault_warnings(setup: Setup, begun: Sequence[FaultEffect], *, too_short: bool = False) -> Iterator[str]:
     """Yield a warning for each fault that began but had no effect on the run.
 
     `too_short` says that a caveat already names the recurring faults that the run has missed.
     """
     rerouted = {each.targets for each in setup.world.faults if each.avoid_after_s is not None}
     may_strike_later = too_short or setup.scenario.at_s is not None
+    for attack in dict.fromkeys(fault.behaviour for fault in begun if fault.stray_timers):
+        yield (
+            f"the attack {attack} returned a SetTimer of its own, but an attack has no on_timer; "
+            "hold messages back with later(), or compare now_ns with a time"
+        )
     for fault in begun:
         from quorbit.node.external.protocol import why_inapplicable
 
-        if fault.of_dish or (fault.struck_ns == () and may_strike_later):
+        if fault.of_dish or fault.stray_timers or (fault.struck_ns == () and may_strike_later):
             continue
         if fault.struck_ns == ():
             yield f"fault {fault.name} changed nothing: it affected no target"

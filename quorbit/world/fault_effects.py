@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from quorbit.network.delivery.faults import Window
+from quorbit.node.checked_attack import stray_timers_key
 from quorbit.scenario.fault_kinds import FAULTS, OutageFault
 from quorbit.scenario.quantities import in_short, seconds
 from quorbit.world.fault_windows import active_intervals, merge_intervals
@@ -44,6 +45,8 @@ class FaultEffect:
     """True for a dish's pause or gap. The user has not written it, so it is no mistake if it meets no message."""
     leader: int | None = None
     """The replica that the target "leader" stands for."""
+    stray_timers: int = 0
+    """The number of timers that a user's attack has set for itself, although none can reach it."""
 
     @property
     def name(self) -> str:
@@ -115,6 +118,7 @@ def fault_effects(
             every_s=fault.every_s,
             of_dish=bool(fault.of_dish),
             leader=world.leaders[number].replica if number in world.leaders else None,
+            stray_timers=affected.get(stray_timers_key(number), 0),
         )
         for number, (fault, count, episodes) in enumerate(zip(faults, counts, world.episodes, strict=True))
     ]

@@ -22,6 +22,27 @@ class Idle(Byzantine):
     pass
 
 
+class OwnTimer(Byzantine):
+    def edit_message(self, outgoing):
+        return [outgoing, SetTimer("begin", 50_000_000)]
+
+
+class OwnTimerLater(Byzantine):
+    def edit_message(self, outgoing):
+        return [outgoing, self.later(1, [SetTimer("begin", 50_000_000)])]
+
+
+class TakesOwnTimer(OwnTimer):
+    def fire(self, timer, now_ns):
+        return [] if timer == "begin" else super().fire(timer, now_ns)
+
+
+class StretchesTimers(Byzantine):
+    def receive(self, sender, message, now_ns):
+        effects = super().receive(sender, message, now_ns)
+        return [SetTimer(each.timer, 2 * each.delay_ns) if isinstance(each, SetTimer) else each for each in effects]
+
+
 class Deaf(Byzantine):
     def receive(self, sender, message, now_ns):
         assert self.now_ns == now_ns
@@ -93,6 +114,11 @@ class Garbles(Byzantine):
     def edit_message(self, outgoing):  # Garbles
         is_late_vote = isinstance(outgoing.message, Vote) and outgoing.message.view > 3
         return [Broadcast(rewritten(outgoing.message, view="one"))] if is_late_vote else [outgoing]
+
+
+class ReturnsBare(Byzantine):
+    def edit_message(self, outgoing):  # ReturnsBare
+        return [outgoing.message]
 
 
 class WaitsAFloat(Byzantine):

@@ -92,14 +92,39 @@ def test_an_attacks_own_names_hide_none_of_ours():
     assert own.consensus.committed_blocks == built_in.consensus.committed_blocks > 0
 
 
-ONLY = "but an attack may return only messages and timers"
+def timer_warnings(result):
+    return [each for each in result.warnings if "SetTimer" in each or "changed nothing" in each]
+
+
+@pytest.mark.parametrize("place", quickly(["flat", "groups", "epochs"], lambda place: place == "flat"))
+def test_an_attacks_own_timer_is_no_misbehaviour_and_gets_one_warning(place):
+    faults = [
+        attack("own_attacks:OwnTimer", target=f"replica/{number}") for number in (1, 5 if place == "groups" else 2)
+    ]
+    result = simulate(scenario_with(*faults, attack("own_attacks:Slow", delay_ms=1), place=place))
+    assert result.ok
+    assert [fault.effect.count > 0 for fault in result.faults] == [False, False, True]
+    (warning,) = timer_warnings(result)
+    assert re.fullmatch(r"the attack own_attacks:OwnTimer returned a SetTimer .* later\(\).*", warning)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("name", "warnings"), [("OwnTimerLater", 1), ("TakesOwnTimer", 0), ("StretchesTimers", 0)])
+def test_only_a_timer_that_nobody_knows_gets_the_warning(name, warnings):
+    result = simulate(scenario_with(attack(f"own_attacks:{name}")))
+    assert result.faults[0].effect.count > 0
+    assert len(timer_warnings(result)) == warnings
+
+
+ONLY = r"but an attack may return only Send, Broadcast and the timers of later\(\)"
 MISTAKES = {
     "Raises": "raised IndexError",
     "RaisesInBase": "raised IndexError",
     "RaisesWhenMade": "raised ZeroDivisionError",
     "ForgetsBase": r"does not pass its argument to super\(\).__init__",
-    "ReturnsNone": "returned None, which is not a list of messages and timers",
-    "ReturnsOne": r"returned \w+\(.*, which is not a list of messages and timers",
+    "ReturnsNone": "returned None, which is not a list of Send, Broadcast and timers",
+    "ReturnsOne": r"returned \w+\(.*, which is not a list of Send, Broadcast and timers",
+    "ReturnsBare": rf"returned \w+\(.*, {ONLY}",
     "Commits": rf"returned Committed\(.*, {ONLY}",
     "CommitsAtStart": rf"returned Committed\(.*, {ONLY}",
     "CommitsLater": rf"later\(\) was given Committed\(.*, {ONLY}",
@@ -151,10 +176,11 @@ def test_a_mistake_in_the_scenario_is_refused(keys, told):
 
 @pytest.mark.validate
 def test_stepped_nodes_run_an_attack_and_report_its_mistakes():
-    scenario = scenario_with(attack("own_attacks:Slow", delay_ms=7))
+    scenario = scenario_with(attack("own_attacks:Slow", delay_ms=7), attack("own_attacks:OwnTimer"))
     stepped, virtual = simulate_stepped(build_world(scenario), Options(processes=1)), simulate(scenario)
     assert virtual.faults[0].effect.count > 0
     assert (stepped.digest, stepped.faults) == (virtual.digest, virtual.faults)
+    assert ["later()" in each for each in timer_warnings(stepped)] == [True]
     with pytest.raises(ProtocolError, match=rf"{ONLY} \(\S*own_attacks\.py:{line_of('Commits')}, in receive\)"):
         simulate_stepped(build_world(scenario_with(attack("own_attacks:Commits"))), Options(processes=1))
 
