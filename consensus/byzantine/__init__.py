@@ -10,8 +10,6 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
-from msgspec.structs import replace
-
 from quorbit.consensus.byzantine.amnesia_and_skew import Amnesia, ClockSkew
 from quorbit.consensus.byzantine.censoring import Censor
 from quorbit.consensus.byzantine.invalid_proofs import OutOfTurn, StaleCertificates, WeakCertificates
@@ -144,15 +142,7 @@ def byzantine_member_factory(
     def member(protocol: type[Replica], seat: Seat, members: Sequence[ReplicaId]) -> StateMachine:
         # Translate the replica numbers in `adversaries` to those of the subgroup.
         numbers = {replica: number for number, replica in enumerate(members)}
-
-        def there(replicas: Sequence[int]) -> tuple[int, ...]:
-            return tuple(numbers[ReplicaId(replica)] for replica in replicas if replica in numbers)
-
-        inside = [
-            replace(each, replicas=there(each.replicas), victims=None if each.victims is None else there(each.victims))
-            for each in adversaries
-            if declaration_of(each.behaviour).groups_apart
-        ]
+        inside = [each.renumbered(numbers) for each in adversaries if declaration_of(each.behaviour).groups_apart]
         return wrap_in_adversaries(protocol, protocol, inside, misbehaviours, within_group=True, behaviours=behaviours)(
             seat
         )

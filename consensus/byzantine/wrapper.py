@@ -7,7 +7,8 @@ cannot be trusted and are dropped. Only its messages, their recipients and their
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
 from typing import ClassVar, Literal, NamedTuple
 
 import msgspec
@@ -32,6 +33,8 @@ class Adversary(msgspec.Struct, frozen=True, kw_only=True):
     end_ns: int | None
     again_ns: tuple[tuple[int, int | None], ...] = ()
     """Further (begin, end) windows in which the fault is active."""
+    others: tuple[int, ...] = ()
+    """The fault's replicas that have other windows, and so another `Adversary`."""
     victims: tuple[int, ...] | None = None
     """The targeted replicas, or clients (numbered after the replicas); None selects the behaviour's default."""
     delay_ns: int | None = None
@@ -45,6 +48,15 @@ class Adversary(msgspec.Struct, frozen=True, kw_only=True):
         if self.begin_ns <= now_ns and (self.end_ns is None or now_ns < self.end_ns):
             return True
         return any(begin <= now_ns and (end is None or now_ns < end) for begin, end in self.again_ns)
+
+    def renumbered(self, numbers: Mapping[ReplicaId, int]) -> Adversary:
+        """Return a copy for a group or an epoch. `numbers` has each host's number there; other hosts are left out."""
+
+        def there(hosts: Sequence[int]) -> tuple[int, ...]:
+            return tuple(numbers[ReplicaId(host)] for host in hosts if host in numbers)
+
+        victims = None if self.victims is None else there(self.victims)
+        return msgspec.structs.replace(self, replicas=there(self.replicas), others=there(self.others), victims=victims)
 
 
 class Part(NamedTuple):
@@ -122,6 +134,12 @@ class Byzantine:
         chosen = self._adversary.victims
         others = [i for i in range(self.seat.committee.n) if i != self.me]
         return frozenset(others[::2] if chosen is None else chosen)
+
+    @cached_property
+    def accomplices(self) -> frozenset[int]:
+        """The replicas that have this fault at any time, including this one. An attack may set its own."""
+        # A cached property yields to an attribute of the instance or a subclass, but would hide that of a later base.
+        return getattr(super(), "accomplices", frozenset((*self._adversary.replicas, *self._adversary.others)))
 
     @property
     def view_timeout_ns(self) -> int:

@@ -7,8 +7,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-import msgspec
-
 from quorbit.consensus.byzantine import Adversary, Byzantine, Part, declaration_of, wrap_in_adversaries
 from quorbit.consensus.byzantine.true_data import ForgeContent
 from quorbit.consensus.epochs.false_states import ForgersApplication, StateForger
@@ -55,7 +53,7 @@ def build_participant(
             )
             if inside:  # a behaviour may change the payloads or the clock, and the stamps must follow
                 make = partial(_stamp_again, protocol, inside, misbehaviours, epoch)
-        seated = [_with_seats(each, seats) for each in inside]
+        seated = [each.renumbered(seats) for each in inside]
         return wrap_in_adversaries(make, protocol, seated, misbehaviours, within_group=True, behaviours=behaviours)(
             seat
         )
@@ -105,16 +103,3 @@ def _seat_among(host: Seat, voters: Sequence[ReplicaId], me: ReplicaId, term: Te
         forecast=term.forecast,
         leaders=term.leaders,
     )
-
-
-def _with_seats(adversary: Adversary, seats: Mapping[ReplicaId, ReplicaId]) -> Adversary:
-    """Return a copy of `adversary` in which its replicas and victims are numbered as in one epoch's committee.
-
-    `seats` maps each host's number to its number in that committee. Hosts outside the committee are left out.
-    """
-
-    def seated(hosts: Sequence[int]) -> tuple[int, ...]:
-        return tuple(seats[ReplicaId(host)] for host in hosts if host in seats)
-
-    victims = None if adversary.victims is None else seated(adversary.victims)
-    return msgspec.structs.replace(adversary, replicas=seated(adversary.replicas), victims=victims)

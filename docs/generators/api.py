@@ -44,8 +44,8 @@ These names are imported from `quorbit.adversary`, and [keep working](../compati
 `Byzantine` that this page does not list may change. Do not reuse their names, such as `inner`, `start`, `fire`, `edit`
 and `recipients`."""
 _ATTACK_MEMBERS: Final = (
-    *("edit_message", "receive", "active", "me", "now_ns", "seat", "victims", "delay_ns", "view_timeout_ns"),
-    *("send_instead", "send_only_to", "later", "count_deviation"),
+    *("edit_message", "receive", "active", "me", "now_ns", "seat", "victims", "accomplices", "delay_ns"),
+    *("view_timeout_ns", "send_instead", "send_only_to", "later", "count_deviation"),
 )
 """The members of `Byzantine` that are promised. The others serve the built-in behaviours and the fuzzer."""
 _VARIANTS: Final = """\

@@ -1,4 +1,4 @@
-"""Two attacks by a leader on the honest blocks before its own, for protocols like HotStuff.
+"""Two attacks by a leader on the honest blocks before its own, for protocols like HotStuff. Attackers spare each other.
 
 `Overwrite` is the forking attack of Gai et al., "Dissecting the Performance of Chained-BFT" (ICDCS 2021). Here each
 attack also costs a timeout, which in that paper it does not: Quorbit's replicas begin a view only with a certificate.
@@ -15,12 +15,15 @@ KEPT_PROPOSALS = 16
 
 
 class HideVotes(Byzantine):
-    """Ignores the votes for the block before its own. After the timeout, it builds beside that block."""
+    """Ignores the votes for an honest block before its own. After the timeout, it builds beside that block."""
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
-        if self.active and isinstance(message, Vote):
+        if self.active and isinstance(message, Vote) and not self.is_led_by_accomplice(message.view):
             return []
         return super().receive(sender, message, now_ns)
+
+    def is_led_by_accomplice(self, view: int) -> bool:
+        return self.seat.leaders(self.seat.committee, view) in self.accomplices
 
 
 class Overwrite(HideVotes):
@@ -42,7 +45,7 @@ class Overwrite(HideVotes):
         if block is None or block.parent not in self.proposals:
             return [outgoing]
         victim = self.proposals[block.parent]
-        if victim.block.parent not in self.proposals:
+        if victim.block.proposer in self.accomplices or victim.block.parent not in self.proposals:
             return [outgoing]
         parent = self.proposals[victim.block.parent].block
         payload = self.seat.payloads(self.now_ns, self.seat.block_max_bytes, parent)

@@ -450,6 +450,7 @@ def _adversaries(world: World, number: int, fault: Fault, round_ns: int) -> Iter
             begin_ns=begin_ns,
             end_ns=end_ns,
             again_ns=tuple(again_ns),
+            others=tuple(sorted(times.keys() - replicas)),
             victims=None if victims is None else tuple(sorted(victims_of(fault.behaviour, world.target(victims)))),
             delay_ns=milliseconds(fault.values["delay_ms"]) if "delay_ms" in fault.values else None,
             schedule=schedule,

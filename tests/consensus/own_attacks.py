@@ -22,6 +22,34 @@ class Idle(Byzantine):
     pass
 
 
+class Introduces(Byzantine):
+    """Notes what each instance knows, as (size of its committee, its number, its accomplices)."""
+
+    known = None
+
+    def __init__(self, part):
+        super().__init__(part)
+        self.known.add((self.seat.committee.n, self.me, self.accomplices))
+
+
+class Gang:
+    accomplices = "own"
+
+
+class GangInInstance(Introduces):
+    def __init__(self, part):
+        self.accomplices = "own"
+        super().__init__(part)
+
+
+class GangInClass(Introduces):
+    accomplices = "own"
+
+
+class GangInLaterBase(Introduces, Gang):
+    pass
+
+
 class OwnTimer(Byzantine):
     def edit_message(self, outgoing):
         return [outgoing, SetTimer("begin", 50_000_000)]

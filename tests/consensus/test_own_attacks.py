@@ -116,6 +116,45 @@ def test_only_a_timer_that_nobody_knows_gets_the_warning(name, warnings):
     assert len(timer_warnings(result)) == warnings
 
 
+def known_to(name, monkeypatch, load):
+    """Return what the instances of an attack know; `load` makes its scenario from the behaviour."""
+    scenario, known = load(f"own_attacks:{name}"), set()
+    monkeypatch.setattr(sys.modules["own_attacks"].Introduces, "known", known)
+    simulate(scenario)
+    return known
+
+
+@pytest.mark.validate
+def test_accomplices_have_the_numbers_of_their_committee(monkeypatch):
+    def load(behaviour):
+        return scenario_with(attack(behaviour, target=["replica/1", "replica/6"]), place="groups")
+
+    known = known_to("Introduces", monkeypatch, load)
+    everybody = frozenset({1, 6})
+    assert known >= {(8, 1, everybody), (8, 6, everybody), (4, 1, frozenset({1})), (4, 2, frozenset({2}))}
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("keys", [{"count": 2}, {"during": "shadow"}], ids=["drawn", "with their own windows"])
+def test_accomplices_are_all_replicas_of_the_fault(monkeypatch, keys):
+    def load(behaviour):
+        faults = [attack(behaviour, target="committee/0", **keys)]
+        changes = {"duration_s": 3000, "consensus.protocol": "longest_chain", "fault": faults}
+        changes |= {"consensus.parameters.block_interval_s": 600, "network.update_interval_s": 1000}
+        changes |= {"network.reconfiguration_interval_s": 1000}
+        return load_scenario("smoke", set=changes | {"consensus.protocol_folder": str(HERE)})
+
+    known = known_to("Introduces", monkeypatch, load)
+    attackers = frozenset(me for _, me, _ in known)
+    assert len(attackers) >= 2
+    assert {accomplices for _, _, accomplices in known} == {attackers}
+
+
+@pytest.mark.parametrize("name", quickly(["GangInInstance", "GangInClass", "GangInLaterBase"], lambda n: "Inst" in n))
+def test_an_attack_keeps_its_own_accomplices(monkeypatch, name):
+    assert known_to(name, monkeypatch, lambda behaviour: scenario_with(attack(behaviour))) == {(4, 1, "own")}
+
+
 ONLY = r"but an attack may return only Send, Broadcast and the timers of later\(\)"
 MISTAKES = {
     "Raises": "raised IndexError",
@@ -270,3 +309,19 @@ def test_the_examples_study_gives_the_manuals_table(tmp_path):
     found = {(run["fault.0.behaviour"], run["consensus.protocol"]): run["losses:lost_per_turn"] for run in runs}
     protocols = ("hotstuff", "jolteon", "monadbft")
     assert found == {(row[0], name): int(lost) for row in rows for name, lost in zip(protocols, row[1:], strict=True)}
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("protocol", "name", "lost"), [("hotstuff", "Overwrite", 13), ("jolteon", "HideVotes", 7)])
+def test_the_examples_attackers_spare_each_other(protocol, name, lost):
+    # These leaders form seven stretches. `HideVotes` removes one honest block before each, and `Overwrite` two, except
+    # before 30, where the second is that of the accomplice 28.
+    leaders = [f"replica/{each}" for each in (3, 11, 16, 17, 20, 24, 25, 28, 30, 31)]
+    changes = {"committee.0.count": 32, "consensus.protocol": protocol, "duration_s": 6}
+    changes["fault"] = [attack(f"forking:{name}", target=leaders)]
+    result = simulate(load_scenario(ROOT / "examples/forking_attack/scenario.toml", set=changes))
+    views = [block["view"] for block in result.blocks.to_pylist() if block["final"]]
+    rotations = max(views) // 32 - 1  # whole ones, after the first
+    assert rotations >= 2
+    per_rotation = sum(32 <= view < 32 * (rotations + 1) for view in views) / rotations
+    assert per_rotation == pytest.approx(32 - lost, rel=0.05)

@@ -42,7 +42,7 @@ from quorbit.virtual.event_loop import Progress
 NO_DEFAULT = (inspect.Parameter.empty, msgspec.NODEFAULT, msgspec.UNSET)
 ATTACK_MEMBERS = (
     *("edit_message", "receive", "active", "me", "now_ns", "seat", "victims", "delay_ns", "view_timeout_ns"),
-    *("send_instead", "send_only_to", "later", "count_deviation"),
+    *("send_instead", "send_only_to", "later", "count_deviation", "accomplices"),
 )
 HANDED_TO_CALLBACKS = {
     "a progress report": Progress,
