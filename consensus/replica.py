@@ -143,6 +143,8 @@ class Seat:
     """True if the replica's clock may jump, so that it cannot tell how late a timer has fired."""
     keeps_leader: bool = False
     """True if `elect` returns the block's own proposer. It needs no voters, so it applies after a timeout too."""
+    _epoch_end_ns: int | None = None
+    """The scheduled end of the committee's term, if it has one. Only a block that is made from then on can end it."""
 
 
 class Term(NamedTuple):

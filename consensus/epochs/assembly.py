@@ -48,9 +48,8 @@ def build_participant(
         make: Callable[[Seat], StateMachine] = protocol
         seat = _seat_among(host, membership.committees[epoch], seats[host.me], terms(epoch))
         if membership.length_ns is not None:
-            seat = replace(
-                seat, payloads=stamped(host.payloads, epoch, anchor), valid=anchored(host.valid, epoch, anchor)
-            )
+            payloads, valid = stamped(host.payloads, epoch, anchor), anchored(host.valid, epoch, anchor)
+            seat = replace(seat, payloads=payloads, valid=valid, _epoch_end_ns=membership.end_ns(epoch))
             if inside:  # a behaviour may change the payloads or the clock, and the stamps must follow
                 make = partial(_stamp_again, protocol, inside, misbehaviours, epoch)
         seated = [each.renumbered(seats) for each in inside]

@@ -27,7 +27,7 @@ Deviations:
 - A certificate also covers its block's ancestors: an honest replica saw them notarized before it voted.
 - The scenario's `block_interval_ms` makes epochs longer than 2Δ; with `propose_empty` off, a leader skips its epoch if
   there are no transactions to propose or to finalize. So an epoch without a proposal then times out only if the chain
-  has transactions to finalize.
+  has transactions to finalize, or a change of committee is due.
 - We found no program by the authors, so we could not check how one waits for a crashed leader.
 
 Faults: n > 3f. Not responsive. Constant delay δ: a block is final E + 2δ after its proposal, when the next epoch's
@@ -176,9 +176,15 @@ class Streamlet(ChainReplica):
             SetTimer(_EPOCH, self.view * self._epoch_ns - self.now_ns),
         )
         # Transactions in this replica's mempool do not count, because the leader may not have them yet.
-        self._expects_block = self.parameters.propose_empty or self._has_unfinished_transactions()
+        self._expects_block = (
+            self.parameters.propose_empty or self._is_handover_due() or self._has_unfinished_transactions()
+        )
         if self.leader(self.view) == self.me and self._proposed < self.view:
             self._propose()
+
+    def _is_handover_due(self) -> bool:
+        end_ns = self._seat._epoch_end_ns
+        return end_ns is not None and self.now_ns >= end_ns
 
     def _has_unfinished_transactions(self) -> bool:
         head = self.tree.get(self.longest.block, self.longest.height)

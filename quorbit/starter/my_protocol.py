@@ -10,8 +10,8 @@ all honest locks before it proposes, and the rest of its view suffices for the p
 
 from quorbit.protocol import (
     GENESIS, Adopted, AllToAll, BftParameters, Block, Broadcast, ChainReplica, Entered, Height, Message, Persist,
-    Proposal, ProtocolFacts, QuorumCertificate, Reason, Recovered, ReplicaId, Seat, Send, SetTimer, Tally, Timeout,
-    View, Vote, epoch_ns, genesis_certificate,
+    Proposal, ProposalPace, ProtocolFacts, QuorumCertificate, Reason, Recovered, ReplicaId, Seat, Send, SetTimer,
+    Tally, Timeout, View, Vote, epoch_ns, genesis_certificate,
 )  # fmt: skip
 
 
@@ -25,6 +25,7 @@ class MyProtocol(ChainReplica):
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
         self.view_ns = epoch_ns(seat.timeout_ns, seat.delta_ns, 4.0, seat.parameters)
+        self.pace = ProposalPace.of(seat, self.view_ns)
         self.votes = Tally(seat.committee.quorum)
 
     def on_start(self, recovered: Recovered) -> None:
@@ -60,7 +61,8 @@ class MyProtocol(ChainReplica):
     def propose(self) -> None:
         parent = self.tree.get(self.newest.block, self.newest.height) or self.tree.final
         payload = self.payload_for(parent)
-        if payload.count or parent is not self.tree.final or self.parameters.propose_empty:
+        is_needed = payload.count > 0 or parent is not self.tree.final
+        if not self.pace.wait_ns(self.now_ns, self.now_ns, self.now_ns - self.view_ns, is_needed):
             self.proposed = Block(parent.id, Height(parent.height + 1), self.view, self.me, payload)
             self.emit(Persist("proposed", self.proposed), Broadcast(Proposal(self.proposed, self.newest)))
 

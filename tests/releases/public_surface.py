@@ -265,6 +265,8 @@ def signature(name, function, skip=0):
         several = argument.kind in (argument.VAR_POSITIONAL, argument.VAR_KEYWORD)
         if argument.default in NO_DEFAULT and not several:
             needed.append(argument.name)
+        elif argument.name.startswith("_"):  # underscored names are not promised
+            continue
         place = "" if argument.kind is argument.KEYWORD_ONLY else f" {number}"
         stars = "*" * several
         yield f"{name}() takes{place} {stars}{argument.name}{default_shown(argument.default)}"

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import dataclasses
 from itertools import pairwise
 
 import pytest
 from msgspec.structs import replace
 
 from quorbit import make_scenario, simulate
+from quorbit.consensus.membership import timestamp_ns
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.node.transactions.mempool_handover import CommitteeIntake
@@ -21,6 +23,7 @@ from quorbit.protocol import (
     Held,
     Persist,
     Proposal,
+    ProposalPace,
     Replica,
     Send,
     SetTimer,
@@ -37,12 +40,9 @@ from tests.laws.test_stepped_nodes import assert_same_on_nodes
 from tests.simulation.client_runs import FREE, Diary, trace
 from tests.simulation.test_epochs import from_file
 
-WOKEN = [
-    name
-    for name in BUILT_IN
-    if "propose_empty" in load_protocol(name).Parameters.__struct_fields__
-    and name != "streamlet"  # its leader proposes only when its epoch begins
-]
+CAN_WAIT = [name for name in BUILT_IN if "propose_empty" in load_protocol(name).Parameters.__struct_fields__]
+WOKEN = [name for name in CAN_WAIT if name != "streamlet"]  # its leader proposes only when its epoch begins
+WITH_EPOCHS = [name for name in CAN_WAIT if not load_protocol(name).facts.by_plane]
 CLIENT = {"at": "lab/1", "to": "replica/2", "transactions_per_s": 12}
 LOADS = {
     "shared": {"workload.transactions_per_s": 12},
@@ -191,13 +191,67 @@ def test_the_leader_of_a_group_is_woken(load):
 @pytest.mark.parametrize("protocol", ["pbft", "jolteon", "tendermint", "simplex", "raft"])
 @pytest.mark.ci_covers("protocol", "load")
 def test_leaders_are_woken_in_each_epoch(tmp_path, protocol, load):
-    """The voters only change seats, so that a client's transaction also reaches the leader who must end the epoch."""
     changes = LOADS[load] | from_file(tmp_path, range(4), *[(3, 2, 1, 0)] * 2, length_s=0.45, lead_s=0.2)
     if load == "clients":
         changes["client"] = [CLIENT | {"to": "nearest"}]
     short, long = (simulate(quiet(protocol, changes, delta_ms)) for delta_ms in (4000, 16_000))
     assert latency_ms(short) == latency_ms(long)
     assert latency_ms(long).count >= long.workload.submitted - 1
+
+
+def quiet_handover(tmp_path, protocol, changes=(), delta_ms=16_000):
+    """Return a scenario with new voters from 0.3 s on. The only transaction goes to these, at 0.31 s."""
+    keys = from_file(tmp_path, range(4), range(4, 8), length_s=0.3, lead_s=0.2) | {
+        "client": [{"at": "lab/1", "trace": trace(tmp_path, 0.31)}],
+        "committee.count": 8,
+        "compute": FREE,
+        "workload.share_interval_ms": 1,
+        "duration_s": 0.59,
+    }
+    return quiet(protocol, keys | dict(changes), delta_ms)
+
+
+def assert_hands_over_in_time(result):
+    assert result.ok, result.safety.violations
+    assert 0.3 < result.epochs.schedule[1].began_s < 0.4
+    assert result.workload.final == 1
+
+
+@pytest.mark.parametrize("protocol", [*WITH_EPOCHS, "quorbit.starter.my_protocol:MyProtocol"])
+def test_an_epochs_end_wakes_a_quiet_leader(tmp_path, protocol):
+    diary = Diary()
+    scenario = quiet_handover(tmp_path, protocol, delta_ms=16_000 if protocol in WOKEN else 10)
+    assert_hands_over_in_time(simulate(scenario, observers=[diary]))
+    stamps_ns = [timestamp_ns(block) for _, block in diary.proposals if timestamp_ns(block) > 100 * MS]
+    assert 300 * MS <= stamps_ns[0] <= (300 if protocol in WOKEN else 340) * MS
+
+
+@pytest.mark.parametrize("protocol", ["pbft", "raft"])
+def test_an_epochs_end_fills_no_window_with_empty_blocks(tmp_path, protocol):
+    changes = {"consensus.parameters.window": 64, "compute.sign_us": 50}
+    result = simulate(quiet_handover(tmp_path, protocol, changes))
+    assert_hands_over_in_time(result)
+    assert result.epochs.schedule[1].handover.discarded_blocks == 0
+
+
+def test_an_epochs_end_wakes_a_subclass_that_builds_its_own_seat(tmp_path):
+    class Smaller(HotStuff):
+        def __init__(self, seat):
+            super().__init__(dataclasses.replace(seat, block_max_bytes=1000))
+
+    assert_hands_over_in_time(simulate(quiet_handover(tmp_path, "hotstuff"), protocol=Smaller))
+
+
+def test_a_pace_that_a_user_builds_from_its_four_fields_waits_as_before():
+    pace = ProposalPace(0, False, 80, 5)
+    assert [pace.wait_ns(now_ns, 0, 0, False) for now_ns in (1, 79, 80)] == [5, 5, 0]
+
+
+def test_a_users_subclass_of_the_pace_may_add_a_field():
+    class Jittered(ProposalPace, frozen=True):
+        jitter_ns: int
+
+    assert Jittered(0, False, 80, 5, 7).jitter_ns == 7
 
 
 @pytest.mark.validate
