@@ -51,21 +51,25 @@ def why_no_estimate(setup: Setup) -> str:
 
 def estimate_forks_of_run(setup: Setup, metrics: BlockMetrics) -> ForkEstimate | None:
     """Return None if the run has no complete height, or for the reason that `why_no_estimate` gives."""
-    log, end_ns = metrics.block_log, metrics.duration_ns
-    if not log.blocks or why_no_estimate(setup):
+    end_ns = metrics.duration_ns
+    if not metrics.block_log.blocks or why_no_estimate(setup):
         return None
-    blocks = MinedBlocks(
-        height=np.array([block.height for block in log.blocks]),
-        found_ns=log.proposed_ns,
-        received_ns=np.where(log.held_ns == NOT_YET, end_ns, log.held_ns),
-        end_ns=end_ns,
-    )
     weights = np.array(setup.committee.weights)
     power = weights / weights.sum()
     interval_s = protocol_parameters(setup.scenario, setup.protocol).block_interval_s
     periods_ns = whole_periods_ns(setup.scenario) or end_ns
     since_ns = max(_steady_since_ns(setup, metrics), end_ns - periods_ns)
-    return estimate_forks(blocks, power, interval_s, since_ns)
+    return estimate_forks(mined_blocks_of(metrics), power, interval_s, since_ns)
+
+
+def mined_blocks_of(metrics: BlockMetrics) -> MinedBlocks:
+    log, end_ns = metrics.block_log, metrics.duration_ns
+    return MinedBlocks(
+        height=np.array([block.height for block in log.blocks]),
+        found_ns=log.proposed_ns,
+        received_ns=np.where(log.held_ns == NOT_YET, end_ns, log.held_ns),
+        end_ns=end_ns,
+    )
 
 
 def _steady_since_ns(setup: Setup, metrics: BlockMetrics) -> int:

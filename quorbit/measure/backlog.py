@@ -67,9 +67,10 @@ class Growth:
 
 
 class MinedBlocks(NamedTuple):
-    """The settings that limit a mined chain's throughput."""
+    """The figures that limit a mined chain's throughput."""
 
     interval_s: float
+    """Mean time in which the chain grows by one block."""
     max_bytes: int
     transaction_bytes: int
 

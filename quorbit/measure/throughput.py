@@ -82,8 +82,8 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     backlog_growth_per_s: Annotated[float | None, Unit("1/s"), LITTLE61, LESS, SIGNED]
     """Growth of the number of transactions that are neither lost nor final, including transactions that full mempools
     refused, over the run's second half. It is read just after commits; in a stall, with too few commits, or if blocks
-    are mined, at fixed times. If these readings miss a load beyond what mined blocks can hold at their mean interval,
-    it is that excess."""
+    are mined, at fixed times. If these readings miss a load beyond what mined blocks can hold at the chain's mean
+    growth, it is that excess."""
     backlog_growth_se: Annotated[float | None, Unit("1/s"), LAW_KELTON, NEITHER]
     """Standard error of the backlog's growth, from the scatter of the segments between the readings."""
     stable: Annotated[bool | None, LAW_KELTON, NEITHER]

@@ -118,6 +118,38 @@ def test_miners_are_overloaded_beyond_what_blocks_hold():
     assert sum(below) <= 1  # the t-test errs in one run of forty
 
 
+def of_six_miners(share, seed, delay_ms, kind, *window_s):
+    """Three of them have a fault of `kind`, if there is one."""
+    fault = {"kind": kind, "target": ["replica/3", "replica/4", "replica/5"], "window_s": window_s}
+    changed = {"committee": [{"on": "laboratory", "count": 6}], "network": {"model": "fixed", "delay_ms": delay_ms}}
+    attack = {"behaviour": "replay"} if kind == "byzantine" else {}
+    return mine(share, seed, fault=[fault | attack] if kind else [], **changed).workload
+
+
+SLOWER_CHAINS = {  # the share of 20 tx/s that a run of 3,000 blocks carries; the delay; the fault
+    "crashes": (0.5, 50, "crash", 0),
+    "stale blocks": (0.72, 5000, None),
+    "both": (0.42, 5000, "crash", 0),
+    "past crashes": (1, 50, "crash", 0, 200),
+    "harmless attackers": (1, 50, "byzantine", 0),
+}
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("case", SLOWER_CHAINS)
+def test_the_capacity_of_miners_is_what_their_chain_carries(case):
+    capacity, *conditions = SLOWER_CHAINS[case]
+    below, above = ([of_six_miners(share * capacity, seed, *conditions) for seed in range(5)] for share in (0.8, 1.25))
+    assert [each.stable for each in above] == [False] * 5
+    assert sum(each.stable is False for each in below) <= (case == "crashes")  # there the t-test errs once
+
+
+def test_the_excess_of_a_load_is_over_what_the_running_miners_carry():
+    found = of_six_miners(0.75, 5, 50, "crash", 0)
+    assert found.stable is False
+    assert found.backlog_growth_per_s == pytest.approx(15 - 10, abs=0.5)
+
+
 def test_a_mined_block_holds_only_whole_transactions():
     workload = {"block_max_bytes": 50_000, "transaction_bytes": 26_000, "transactions_per_s": 0.18}
     assert mine(0, seed=5, workload=workload).workload.stable is False
