@@ -10,9 +10,9 @@ without knowing its protocol. They give:
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, is_dataclass, replace
 from functools import cached_property
 from hashlib import blake2b
 from typing import Any
@@ -224,6 +224,30 @@ def blocks_in(message: Message) -> list[Block]:
     """Return the blocks in the field `blocks`. A user's message may have anything else under that name."""
     value = getattr(message, "blocks", None)
     return [each for each in value if isinstance(each, Block)] if isinstance(value, tuple | list) else []
+
+
+def parts_of(value: object) -> list[object]:
+    """List the values directly inside `value`: the fields of a struct or dataclass, or the items of a collection.
+
+    Integers, bytes and strings are left out, because a recursive search of a message need not visit them.
+    """
+    parts: Iterable[object] = ()
+    if isinstance(value, msgspec.Struct):
+        parts = msgspec.structs.astuple(value)
+    elif isinstance(value, tuple | list | frozenset | dict):
+        parts = value.values() if isinstance(value, dict) else value
+    elif is_dataclass(value):
+        parts = (getattr(value, each.name) for each in fields(value))
+    return [part for part in parts if not isinstance(part, (int, bytes, str))]
+
+
+def nested_blocks(value: object) -> Iterator[Block]:
+    """Yield every block in a message or a part of one, however deeply it is nested."""
+    if isinstance(value, Block):
+        yield value
+    else:
+        for part in parts_of(value):
+            yield from nested_blocks(part)
 
 
 def number_in(message: Message, field: str) -> int | None:

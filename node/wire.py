@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence, Set
-from dataclasses import fields, is_dataclass
+from collections.abc import Collection, Iterator, Sequence, Set
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from quorbit.consensus.messages import Content, Message
+from quorbit.consensus.messages import Content, Message, parts_of
 from quorbit.consensus.types import ReplicaId
 
 if TYPE_CHECKING:  # `quorbit protocols` starts without numpy
@@ -57,21 +56,6 @@ def _content_bytes(value: object) -> int:
     if isinstance(value, Content):
         return len(_encode(value.transactions))
     return sum(map(_content_bytes, parts_of(value)))
-
-
-def parts_of(value: object) -> list[object]:
-    """List the values directly inside `value`: the fields of a struct or dataclass, or the items of a collection.
-
-    Integers, bytes and strings are left out, because a recursive search of a message need not visit them.
-    """
-    parts: Iterable[object] = ()
-    if isinstance(value, msgspec.Struct):
-        parts = msgspec.structs.astuple(value)
-    elif isinstance(value, tuple | list | frozenset | dict):
-        parts = value.values() if isinstance(value, dict) else value
-    elif is_dataclass(value):
-        parts = (getattr(value, field.name) for field in fields(value))
-    return [part for part in parts if not isinstance(part, int | bytes | str)]
 
 
 def can_aggregate(messages: Sequence[type[Message]]) -> bool:

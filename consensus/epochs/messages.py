@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Iterator
-from dataclasses import fields, is_dataclass
 from functools import cached_property, lru_cache, reduce
 from hashlib import blake2b
 from itertools import accumulate
@@ -22,7 +21,7 @@ import msgspec
 from quorbit.consensus.added_messages import with_added
 from quorbit.consensus.effects import Effect
 from quorbit.consensus.membership import Membership, epoch_of, timestamp_ns
-from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block, Evidence, Message, Vote
+from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block, Evidence, Message, Vote, nested_blocks
 from quorbit.consensus.types import ReplicaId
 
 NO_HOST: Final = ReplicaId(-1)
@@ -85,26 +84,10 @@ class InEpoch(Message, frozen=True, array_like=True, dict=True):
             return 0
         stamps = (
             timestamp_ns(block) if epoch_of(block) == self.epoch else float("inf")
-            for block in _blocks_in(self.message)
+            for block in nested_blocks(self.message)
             if block.height
         )
         return max(stamps, default=0)
-
-
-def _blocks_in(value: object) -> Iterator[Block]:
-    """Yield every block in a message or a part of one, however deeply it is nested."""
-    parts: Any = ()
-    if isinstance(value, Block):
-        yield value
-    elif isinstance(value, msgspec.Struct):
-        parts = msgspec.structs.astuple(value)
-    elif isinstance(value, tuple | list | frozenset | dict):
-        parts = value.values() if isinstance(value, dict) else value
-    elif is_dataclass(value):
-        parts = [getattr(value, field.name) for field in fields(value)]
-    for part in parts:
-        if not isinstance(part, (int, bytes, str)):
-            yield from _blocks_in(part)
 
 
 class Attestation(Message, frozen=True, array_like=True, tag=True):
