@@ -11,8 +11,27 @@ from importlib.machinery import ModuleSpec
 from importlib.util import spec_from_file_location
 from pathlib import Path
 from types import CodeType, ModuleType
+from typing import NamedTuple
 
-from quorbit.node.protocol_source import pinned_sources, repeatable_files
+from quorbit.node.protocol_source import Source, pinned_copies, pinned_sources, record_sources, repeatable_files
+
+
+class RecordedCode(NamedTuple):
+    """The user's modules as one process has loaded them, for its workers."""
+
+    sources: Mapping[str, Source]
+    files: Mapping[str, tuple[Path, bytes]]
+
+    @classmethod
+    def of_this_process(cls) -> RecordedCode | None:
+        """Return None if there is no module to import anew."""
+        files = repeatable_files()
+        return cls(pinned_copies(), files) if files else None
+
+    def install(self) -> None:
+        """Make this process import the modules from this record, and not from their files."""
+        record_sources(self.sources)
+        sys.meta_path.insert(0, _RecordedImporter(self.files))
 
 
 @contextmanager

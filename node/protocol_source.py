@@ -9,7 +9,7 @@ from __future__ import annotations
 import ast
 import os
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -109,7 +109,10 @@ def import_protocol(module: str, folder: Path | None) -> ModuleType:
     if is_ours(module):
         return import_module(module)
     if module in _SOURCES and _SOURCES[module].is_pinned:
-        return import_module(module)
+        if module not in sys.modules:
+            with _searching(folder):  # for what has no source to record, such as a package without `__init__.py`
+                import_module(module)
+        return sys.modules[module]
     imported: set[str] = set()
     if module not in sys.modules:
         before = set(sys.modules)
@@ -142,13 +145,23 @@ def _resolves_to(module: str, file: Path, root: Path) -> bool:
     return is_kept(root) or not _is_elsewhere(module.partition(".")[0], root)
 
 
+def pinned_copies() -> dict[str, Source]:
+    """Return copies of the recorded sources that do not depend on the loaded modules, by the name of the module."""
+    return {module: replace(each, specs={}, is_pinned=True) for module, each in _SOURCES.items() if each.is_current()}
+
+
+def record_sources(sources: Mapping[str, Source]) -> None:
+    """Record `sources` as those of their modules, and let these import further modules from their folders."""
+    _SOURCES.update(sources)
+    if _LaterImports not in sys.meta_path:
+        sys.meta_path.insert(0, _LaterImports)
+
+
 @contextmanager
 def pinned_sources() -> Iterator[None]:
     """Keep the recorded sources valid during the `with` block, in which their modules are imported from them."""
     before = _SOURCES.copy()
-    _SOURCES.update(
-        {module: replace(source, specs={}, is_pinned=True) for module, source in before.items() if source.is_current()}
-    )
+    record_sources(pinned_copies())
     try:
         yield
     finally:
@@ -256,9 +269,7 @@ def _note_source(module: str, imported: Iterable[str]) -> None:
     source.add([module, *imported], _belonging(module, source.root))
     # A module that was loaded earlier may have been edited since.
     source.files |= {name: loaded for name in source.files if (loaded := _loaded_file(name)) is not None}
-    _SOURCES[module] = source
-    if _LaterImports not in sys.meta_path:
-        sys.meta_path.insert(0, _LaterImports)
+    record_sources({module: source})
 
 
 def _note_other_folders(imported: Iterable[str], folder: Path | None) -> None:

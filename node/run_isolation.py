@@ -24,10 +24,14 @@ def isolating_runs() -> Iterator[None]:
         _ISOLATING.reset(before)
 
 
+def is_isolating() -> bool:
+    return _ISOLATING.get()
+
+
 @contextmanager
 def isolated_run() -> Iterator[None]:
     """Give the run in the `with` block its own import of the user's modules, if runs are being isolated."""
-    if not _ISOLATING.get():
+    if not is_isolating():
         yield
         return
     from quorbit.node.fresh_modules import fresh_modules  # every command imports this module, even for `--help`

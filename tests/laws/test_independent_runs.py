@@ -11,6 +11,7 @@ import pytest
 from quorbit import load_scenario, load_study, simulate
 from quorbit.cli import main
 from quorbit.node.protocol_source import unload_modules
+from quorbit.study.runs.workers import on_all_cores
 from tests.dask_clusters import local_cluster
 
 pytestmark = pytest.mark.validate
@@ -125,9 +126,22 @@ def assert_each_as_alone(folder, settings, runs):
     assert [run["digest"] for run in runs] == [alone[int(run["fault.0.delay_ms"])] for run in runs]
 
 
+@pytest.mark.ci_cases("edited")  # other tests here have the protocol, and both together
 @pytest.mark.parametrize("case", CASES)
 def test_each_run_of_a_local_worker_is_as_it_would_be_alone(folder, case):
     assert_each_as_alone(folder, CASES[case], sweep(CASES[case], "--workers=1"))
+
+
+def test_a_worker_that_starts_after_an_edit_runs_the_code_that_the_command_loaded(folder, monkeypatch):
+    def start_late(*arguments, **options):
+        for name in MODULES:
+            (folder / f"{name}.py").write_text("half edited")
+        return on_all_cores(*arguments, **options)
+
+    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", start_late)
+    runs = sweep(CASES["together"], "--workers=1", "--metric=law_memory:marks")
+    assert all(run["law_memory:marks"] > 0 for run in runs)
+    assert_each_as_alone(folder, CASES["together"], runs)
 
 
 def test_each_run_of_a_dask_worker_is_as_it_would_be_alone(folder):

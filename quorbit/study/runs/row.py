@@ -155,7 +155,7 @@ class Job(msgspec.Struct, frozen=True):
     """An extra statistic to compute for the run and add to `Row.numbers` under its name. `key` must depend on this
     field."""
     code: Mapping[str, str] = {}
-    """The `user_code` that `key` stands for. A worker process imports the files anew, and they may have changed."""
+    """The `user_code` that `key` stands for. A worker may read the files itself, and they may have changed."""
     functions: Sequence[MetricFunction] = ()
     """The user's metrics to add to `Row.numbers`. `key` must depend on their code."""
     cross_check: CrossCheckPlan | None = None
@@ -201,7 +201,10 @@ def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
     for job in jobs:
         try:
             _load_code(job)
-            if job.cross_check is None:
+            if (module := _edited_module(job)) is not None:
+                why = f"{module} was edited after it was loaded; reload it, or start again"
+                row = error_row(job, why, outside=True)
+            elif job.cross_check is None:
                 world = _world(job.scenario, world)
                 row = _run(job, world, None if file is None else CostReporter(file, job.variant))
             else:
@@ -255,15 +258,14 @@ def _world(scenario: Scenario, before: World | None) -> World:
     return build_world(scenario, before=before)
 
 
-def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
+def _edited_module(job: Job) -> str | None:
+    """Return the name of a module that this process has loaded with another text than the job's key stands for."""
     loaded = user_code(job.scenario) if job.code else {}
-    if edited := [module for module, digest in job.code.items() if loaded.get(module, digest) != digest]:
-        return error_row(job, f"{edited[0]} was edited after it was loaded; reload it, or start again", outside=True)
-    with isolated_run():
-        return _measure(job, world, progress)
+    return next((module for module, digest in job.code.items() if loaded.get(module, digest) != digest), None)
 
 
-def _measure(job: Job, world: World, progress: CostReporter | None) -> Row:
+@isolated_run()
+def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
     if job.probe is None:
         result, probed = simulate(job.scenario, sky=world, progress=progress, patience_s=patience_s(os.environ)), {}
     else:

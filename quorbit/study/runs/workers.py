@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from quorbit.launch.worker_process import begin_worker, pool_size, shield_children_from_ctrl_c, start_context
+from quorbit.node.fresh_modules import RecordedCode
+from quorbit.node.run_isolation import is_isolating
 from quorbit.scenario import Walker
 from quorbit.study.runs.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs_in_worker
 
@@ -73,13 +75,22 @@ def _modules_for(groups: Sequence[Sequence[Job]]) -> list[str]:
 def _pool(workers: int, modules: list[str]) -> Iterator[ProcessPoolExecutor]:
     """Provide a process pool whose workers are terminated, even in mid-run, if the `with` block raises."""
     others = set(multiprocessing.active_children())  # those of the user's script or notebook
-    with ProcessPoolExecutor(workers, start_context(modules), initializer=begin_worker) as pool:
+    # A script or a notebook that has edited a file probably means the new text, so its workers say to reload it.
+    code = RecordedCode.of_this_process() if is_isolating() else None
+    with ProcessPoolExecutor(workers, start_context(modules), _begin_with, (code,)) as pool:
         try:
             yield pool
         except BaseException:
             for process in set(multiprocessing.active_children()) - others:
                 process.terminate()  # the pool treats this as a crash and shuts down
             raise
+
+
+def _begin_with(code: RecordedCode | None) -> None:
+    """Initialise a worker. It may start long after the study, when the user has edited the files of `code`."""
+    begin_worker()
+    if code is not None:
+        code.install()
 
 
 def _worker_died(made: Future[list[Row]]) -> bool:
