@@ -6,8 +6,7 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import lru_cache
-from importlib.abc import Loader
-from importlib.machinery import ModuleSpec
+from importlib.machinery import ModuleSpec, SourceFileLoader
 from importlib.util import spec_from_file_location
 from pathlib import Path
 from types import CodeType, ModuleType
@@ -31,7 +30,7 @@ class RecordedCode(NamedTuple):
     def install(self) -> None:
         """Make this process import the modules from this record, and not from their files."""
         record_sources(self.sources)
-        sys.meta_path.insert(0, _RecordedImporter(self.files))
+        sys.meta_path.insert(0, _RecordedFinder(self.files))
 
 
 @contextmanager
@@ -44,14 +43,14 @@ def fresh_modules() -> Iterator[None]:
     if not files:
         yield
         return
-    importer = _RecordedImporter(files)
+    finder = _RecordedFinder(files)
     with pinned_sources():
         earlier = _remove_modules(files)
-        sys.meta_path.insert(0, importer)
+        sys.meta_path.insert(0, finder)
         try:
             yield
         finally:
-            sys.meta_path.remove(importer)
+            sys.meta_path.remove(finder)
             _remove_modules(files.keys() | repeatable_files().keys())  # the block may have loaded further ones
             _restore_modules(earlier)
 
@@ -75,8 +74,8 @@ def _restore_modules(modules: Mapping[str, ModuleType]) -> None:
             vars(sys.modules[package]).setdefault(attribute, module)
 
 
-class _RecordedImporter(Loader):
-    """Finds and executes modules without reading their files, which may have been edited or deleted."""
+class _RecordedFinder:
+    """Finds modules without looking at their files, which may have been edited or deleted."""
 
     def __init__(self, files: Mapping[str, tuple[Path, bytes]]) -> None:
         self._files = files
@@ -84,14 +83,21 @@ class _RecordedImporter(Loader):
     def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
         if name not in self._files:
             return None
-        file, _ = self._files[name]
-        folders = [str(file.parent)] if file.name == "__init__.py" else None
-        return spec_from_file_location(name, file, loader=self, submodule_search_locations=folders)
+        file, content = self._files[name]
+        return spec_from_file_location(name, file, loader=_RecordedLoader(name, file, content))
+
+
+class _RecordedLoader(SourceFileLoader):
+    """Executes a module's recorded text. Its base class serves the data files of a package."""
+
+    def __init__(self, name: str, file: Path, content: bytes) -> None:
+        super().__init__(name, str(file))
+        self._content = content
 
     def exec_module(self, module: ModuleType) -> None:
         if hasattr(module, "__path__"):
             _attach_submodules(module)
-        exec(_compile(*self._files[module.__name__]), vars(module))
+        exec(_compile(self.path, self._content), vars(module))
 
 
 def _attach_submodules(package: ModuleType) -> None:
@@ -103,5 +109,5 @@ def _attach_submodules(package: ModuleType) -> None:
 
 
 @lru_cache(maxsize=256)
-def _compile(file: Path, content: bytes) -> CodeType:
+def _compile(file: str, content: bytes) -> CodeType:
     return compile(content, file, "exec", dont_inherit=True)

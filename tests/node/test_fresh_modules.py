@@ -1,9 +1,10 @@
 """A run can have its own import of the user's modules, which leaves the loaded ones as they are."""
 
 import gc
+import pkgutil
 import sys
 import weakref
-from importlib import import_module
+from importlib import import_module, resources
 
 import pytest
 
@@ -67,6 +68,14 @@ def test_each_block_gets_new_modules_from_the_recorded_source(write, tmp_path, l
     assert import_protocol(name, None) is top
     assert import_module(top.state.__name__).SEEN == ["first"]
     assert loaded_source(name).is_current()
+
+
+def test_a_package_still_finds_its_data_files(write):
+    write({"pack/__init__.py": "", "pack/table.csv": "1,2"})
+    import_protocol("pack", None)
+    with fresh_modules():
+        assert resources.files("pack").joinpath("table.csv").read_text() == "1,2"
+        assert pkgutil.get_data("pack", "table.csv") == b"1,2"
 
 
 def test_libraries_stay_and_only_the_needed_modules_are_imported(write, tmp_path, monkeypatch):
