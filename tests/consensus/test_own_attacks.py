@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from quorbit import ProtocolError, Result, ScenarioError, load_scenario, make_scenario, run_study, simulate
 from quorbit.cli import main
@@ -17,6 +18,7 @@ from quorbit.study.runs.portable_jobs import pack, run_portable_jobs
 from quorbit.study.runs.row import run_jobs
 from quorbit.study.runs.run_key import run_key
 from quorbit.study.runs.sweep import Sweep
+from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 from quorbit.world.build import build_world
 from tests.cases import quickly
 
@@ -255,12 +257,13 @@ def test_an_edited_attack_gets_no_earlier_run(late):
 
 @pytest.mark.validate
 def test_a_worker_refuses_an_attack_that_was_edited_after_the_study_began(late):
-    jobs = Sweep.of({"one": load_scenario(late)}).jobs(1)
+    (job,) = Sweep.of({"one": load_scenario(late)}).jobs(1)
     with late.with_name("late.py").open("a") as file:
         file.write("# edited\n")
     del sys.modules["late"]
-    (row,) = run_jobs(jobs)
-    assert "late was edited after it was loaded" in row.error
+    run, cross_check = run_jobs([job, replace(job, cross_check=CrossCheckPlan())])
+    assert "late was edited after it was loaded" in run.error
+    assert cross_check.error == run.error
 
 
 @pytest.mark.validate
