@@ -116,7 +116,7 @@ def test_a_run_that_was_not_made_is_no_failure():
 def test_a_curve_adds_one_line_for_its_worst_doubtful_value():
     overloaded = TROUBLES["overloaded"]
     study = study_of(SIZES, runs(100), runs(120), runs(900, **overloaded), runs(500, **overloaded))
-    assert words_of(study) == {("count 7", "count 4"): "higher", ("count 10", "count 4"): "higher"}
+    assert words_of(study) == {("count 7", "count 4"): "higher", ("count 10", "count 7"): "higher"}
 
 
 def test_a_wait_that_moves_far_more_comes_first():

@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
-from itertools import pairwise
-from typing import NamedTuple
+from itertools import combinations, pairwise
+from typing import Final, NamedTuple
 
 from quorbit.study.design.names import FLIGHT
 from quorbit.study.findings import Word
@@ -14,6 +14,9 @@ from quorbit.study.metrics.ranking import NEGLIGIBLE, UNSURE_FACTOR, Contender, 
 from quorbit.study.verdict.comparison import Comparison
 
 Apart = Collection[frozenset[str]]
+
+MOST_UNSURE_CUTS: Final = 2
+"""A difference that is untested or unclear may be noise, so it gives a curve no more cuts than this."""
 
 
 class Pair(NamedTuple):
@@ -78,8 +81,9 @@ def find_pairs(comparison: Comparison, factors: Iterable[int], *, is_exact: bool
         apart = comparison.find_differences(names, claims=len(groups))
         judge = partial(judge_pair, comparison, factor, apart=apart, is_exact=is_exact)
         if design.factors[factor].numeric:
-            pairs += _judge_curve(comparison, sound, judge, apart) if sound[1:] else []
-            pairs += _judge_doubtful_values(comparison, names, sound, judge)
+            parts = _judge_curve(comparison, sound, judge) if sound[1:] else []
+            parts += _judge_doubtful_values(comparison, names, sound, judge)
+            pairs += sorted(parts, key=lambda pair: names.index(pair.reference))
         elif design.has_baseline(factor):
             pairs += [judge(names[0], name) for name in names[1:]]
             if names[0] not in sound:
@@ -109,12 +113,12 @@ def holds(comparison: Comparison, pair: Pair) -> bool:
 def _judge_doubtful_values(
     comparison: Comparison, curve: Sequence[str], sound: Sequence[str], judge: Callable[[str, str], Pair]
 ) -> list[Pair]:
-    """Pair each of a curve's doubtful values with a sound one. Of those that hold, only the worst is returned."""
+    """Pair each of a curve's doubtful values with the nearest sound one. Of those that hold, the worst is returned."""
     worse, withheld = {}, []
     for name in (name for name in curve if name not in sound):
         place = curve.index(name)
-        farthest_first = sorted(map(curve.index, sound), key=lambda other: -abs(other - place))
-        pairs = [judge(curve[max(place, other)], curve[min(place, other)]) for other in farthest_first]
+        nearest_first = sorted(map(curve.index, sound), key=lambda other: abs(other - place))
+        pairs = [judge(curve[max(place, other)], curve[min(place, other)]) for other in nearest_first]
         if holding := [pair for pair in pairs if holds(comparison, pair)]:
             worse[name] = holding[0]
         else:
@@ -128,22 +132,47 @@ def _rank_values(comparison: Comparison, names: Collection[str]) -> list[list[in
     return [list(dict.fromkeys(values)) for values in zip(*ranked, strict=True)]
 
 
-def _judge_curve(
-    comparison: Comparison, curve: Sequence[str], judge: Callable[[str, str], Pair], apart: Apart
-) -> list[Pair]:
-    """Compare a curve's last value with its first. Where that would hide a turn, compare the parts around it."""
+def _judge_curve(comparison: Comparison, curve: Sequence[str], judge: Callable[[str, str], Pair]) -> list[Pair]:
+    """Compare a curve's last value with its first, and cut the curve around each difference that this would hide."""
     lowest, *_, highest = sorted(curve, key=lambda name: comparison.estimates[name].mean)
-    ends, extremes = judge(curve[-1], curve[0]), judge(highest, lowest)
-    if comparison.design.factors[ends.factor].key == FLIGHT:  # it may turn many times, and its ends meet
+    extremes = judge(highest, lowest)
+    if comparison.design.factors[extremes.factor].key == FLIGHT:  # it may turn many times, and its ends meet
         return [extremes]
-    turns = []
-    for name in extremes.names:
-        if all(frozenset((name, end)) in apart for end in ends.names):
-            turns.append(name)
-    if ends.word.is_close and not extremes.word.is_close:
-        turns = turns or list(extremes.names)
-    corners = [name for name in curve if name in (*ends.names, *turns)]
-    return [judge(after, before) for before, after in pairwise(corners)]
+    pairs = {(first, last): judge(curve[last], curve[first]) for first, last in combinations(range(len(curve)), 2)}
+    landmarks = {curve[0], curve[-1], lowest, highest}
+    notable = [span for span, pair in pairs.items() if landmarks.issuperset(pair.names) or _is_plain(comparison, pair)]
+    notable.sort(key=lambda span: distance(comparison, pairs[span]), reverse=True)
+
+    def needs_cut(span: tuple[int, int], corners: set[int]) -> bool:
+        inner = pairs[span]
+        if inner.word in (Word.UNTESTED, Word.UNCLEAR) and len(corners.union(span)) > 2 + MOST_UNSURE_CUTS:
+            return False
+        around = (part for part in pairwise(sorted(corners)) if part[0] <= span[0] and span[1] <= part[1])
+        return any(_hides(comparison, pairs[part], inner) for part in around)
+
+    corners = {0, len(curve) - 1}
+    while cut := next((span for span in notable if needs_cut(span, corners)), None):
+        corners.update(cut)
+    return [pairs[part] for part in pairwise(sorted(corners))]
+
+
+def _hides(comparison: Comparison, outer: Pair, inner: Pair) -> bool:
+    """Return True if a line on `outer` would deny or doubt what `inner`, which lies within it, shows."""
+    if outer.word.is_close:
+        return not inner.word.is_close
+    if inner.direction == outer.direction:
+        return inner.is_large and not outer.is_decided
+    return inner.is_decided or _is_plain(comparison, inner)
+
+
+def _is_plain(comparison: Comparison, pair: Pair) -> bool:
+    """Return True if a pair differs by over a tenth, either clearly or with intervals that do not overlap."""
+    low, high = sorted((comparison.estimates[name] for name in pair.names), key=lambda each: each.mean)
+    return pair.is_large or (pair.direction != 0 and low.high < high.low and UNSURE_FACTOR * low.mean < high.mean)
+
+
+def distance(comparison: Comparison, pair: Pair) -> float:
+    return abs(comparison.estimates[pair.variant].mean - comparison.estimates[pair.reference].mean)
 
 
 def judge_pair(

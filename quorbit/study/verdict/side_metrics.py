@@ -15,7 +15,7 @@ from quorbit.study.runs.row import Row
 from quorbit.study.verdict.biases import has_faults
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.contrasts import Role, write_contrasts
-from quorbit.study.verdict.pairs import Pair, find_pairs, holds, judge_pair
+from quorbit.study.verdict.pairs import Pair, distance, find_pairs, holds, judge_pair
 from quorbit.study.verdict.wording import Writer
 
 WAITS: Final = ("workload.confirmation_ms.p50", "consensus.transaction_latency_ms.mean")
@@ -69,17 +69,13 @@ def _find_differences(side: Comparison, pairs: Sequence[Pair], *, is_exact: bool
     for factor in curves:
         for curve in design.groups(factor):
             if own := [pair for pair in found if pair.factor == factor and pair.variant in curve]:
-                largest.append(max(own, key=partial(_distance, side)))
+                largest.append(max(own, key=partial(distance, side)))
     return largest
 
 
 def _have_one_protocol(design: Design, pair: Pair) -> bool:
     one, other = (design.values.get(name, {}).get(PROTOCOL) for name in pair.names)
     return one == other
-
-
-def _distance(comparison: Comparison, pair: Pair) -> float:
-    return abs(comparison.estimates[pair.variant].mean - comparison.estimates[pair.reference].mean)
 
 
 def _as_judged_by(main: Comparison, pair: Pair, known: Sequence[Pair], *, is_exact: bool) -> Pair:
