@@ -51,7 +51,7 @@ def notes_in(figure):
     ("values", "note"),
     [
         ([(9.1, 9.4, 9.7), (14, 21, 31)], "3 repetitions leave 1 comparison of median finality open."),
-        ([(211, 206, 218, 207, 211, 199), (64, 81, 75, 79, 69, 139)], "5 near 75 ms and 1 near 139 ms"),
+        ([(211, 206, 218, 207, 211, 199), (69, 81, 75, 79, 135, 139)], "4 near 77 ms and 2 near 137 ms"),
     ],
 )
 def test_a_doubt_is_a_footnote_and_its_advice_only_a_warning(values, note):

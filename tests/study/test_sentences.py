@@ -57,8 +57,9 @@ def test_a_tie_is_not_read_from_a_wide_interval_and_clusters_are_named():
     """The first six repetitions of claims/location. Forty put orbit ahead of worldwide fibre."""
     orbit, worldwide = (211, 206, 218, 207, 211, 199), (232, 241, 184, 242, 193, 176)
     assert [*words_of(analyse(*rows_of([TWO], [orbit, worldwide]))).values()] == ["unclear"]
-    (warning,) = analyse(*rows_of([TWO], [orbit, (64, 81, 75, 79, 69, 139)])).describe_warnings()
-    assert "ost, the repetitions fall into two clusters of median finality, 5 near 75 ms and 1 near 139 ms" in warning
+    assert not analyse(*rows_of([TWO], [orbit, (64, 81, 75, 79, 69, 139)])).describe_warnings()  # one is no cluster
+    (warning,) = analyse(*rows_of([TWO], [orbit, (69, 81, 75, 79, 135, 139)])).describe_warnings()
+    assert "ost, the repetitions fall into two clusters of median finality, 4 near 77 ms and 2 near 137 ms" in warning
     assert "--until 10%" in warning
 
 

@@ -181,13 +181,14 @@ def subtract(one: Estimate, other: Estimate) -> Estimate:
 def split_clusters(values: Sequence[float | None]) -> tuple[list[float], list[float]] | None:
     """Return the lower and the upper values if a wide gap separates them, otherwise None.
 
-    The gap must be `CLUSTER_GAP`, and twice as wide as either group. Small counts have no clusters.
+    The gap must be `CLUSTER_GAP`, and twice as wide as either group. Small counts have no clusters, and one value is
+    none.
     """
     known = sorted(value for value in values if value is not None)
     if len(known) < 5 or known[0] <= 0 or all(value == round(value) and value < 20 for value in known):
         return None
     logs = np.log(known)
-    at = int(np.diff(logs).argmax()) + 1
+    at = int(np.diff(logs[1:-1]).argmax()) + 2
     least = max(math.log(CLUSTER_GAP), 2 * (logs[at - 1] - logs[0]), 2 * (logs[-1] - logs[at]))
     return (known[:at], known[at:]) if logs[at] - logs[at - 1] >= least else None
 
