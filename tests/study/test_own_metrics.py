@@ -202,3 +202,17 @@ def test_a_stated_direction_is_stored_with_a_function(folder):
     assert mean_and_runs("maximise my_costs:cost") == ([8], 1)
     assert json.loads((folder / "studies/small/study.json").read_text())["better"] == "more"
     assert load_study("studies/small").table("minimise my_costs:cost")["mean"].to_pylist() == [8]
+
+
+@pytest.mark.parametrize(
+    ("metric", "cause"),
+    [
+        ("mine:agreed_ms", "mine:agreed_ms returned no number"),
+        ("measured.value.mean", "no honest replica measured a value of this name"),
+        ("2 * measured.value.mean", "the run has no 2 * measured.value.mean"),
+        ("consensus.finality_ms.p50 / 2", "nothing was committed"),
+    ],
+)
+def test_a_missing_value_is_blamed_on_commits_only_if_it_needs_them(metric, cause):
+    rows = [Row(key="", variant="a", repetition=1, ok=True, numbers={"consensus.committed_blocks": 0})]
+    assert analyse(rows, metric, ()).footnotes() == [f"† No value in 1 of 1 repetitions ({cause})."]

@@ -99,6 +99,13 @@ class Metric:
         """True for a user's formula or function."""
         return _is_formula(self.key) or is_function(self.key)
 
+    @property
+    def is_reported(self) -> bool:
+        """True if a user's function or protocol supplies the value, which it may do without any block."""
+        if _is_formula(self.key):
+            return all(part.is_reported for part in self._formula[1].values())
+        return is_function(self.key) or _is_measured(self.key)
+
     @cached_property
     def _definition(self) -> Definition:
         if self.is_own:

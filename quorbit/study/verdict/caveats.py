@@ -26,7 +26,7 @@ from quorbit.scenario.quantities import unknown_name_message
 from quorbit.study.design.factors import Design, drop_shared_words, list_levels
 from quorbit.study.design.names import as_line
 from quorbit.study.findings import FAILED, Caveat, RunWarning
-from quorbit.study.metrics.metric import Metric
+from quorbit.study.metrics.metric import Metric, is_function
 from quorbit.study.runs.row import Row, mean_block_bytes
 from quorbit.study.verdict.spared_leaders import find_spared_leaders
 from quorbit.time_units import format_duration
@@ -454,11 +454,12 @@ def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
 
 
 def _explain_failure(row: Row, metric: Metric) -> str:
-    if row.outcome == STOPPED and row.outcome_detail and not row.numbers.get("consensus.committed_blocks"):
+    lacks_blocks = not row.numbers.get("consensus.committed_blocks") and not (row.ok and metric.is_reported)
+    if lacks_blocks and row.outcome == STOPPED and row.outcome_detail:
         return row.outcome_detail
     if row.error:
         return row.error
-    if not row.numbers.get("consensus.committed_blocks"):
+    if lacks_blocks:
         return NOTHING_COMMITTED
     if metric.measured_name is not None and f"measured.{metric.measured_name}.count" in row.numbers:
         return "no value was reported, or held, in the time that this statistic covers"
@@ -473,6 +474,8 @@ def _measured_names(row: Row) -> list[str]:
 
 
 def _describe_lack(metric: Metric) -> str:
+    if is_function(metric.key):
+        return f"{metric.key} returned no number"
     if metric.measured_name is not None:
         return "no honest replica measured a value of this name"
     if ".missed_signatures." in metric.key:
