@@ -217,7 +217,7 @@ def test_a_variant_whose_runs_mostly_end_in_a_pause_is_not_compared(pauses, is_c
 )  # fmt: skip
 def test_a_chain_that_stopped_is_compared_only_by_what_its_stop_makes_worse(metric, is_compared):
     design = design_of(variants_of([PROTOCOLS]))
-    rows = rows_of(design, (DOUBLE, BASE), metric)
+    rows = rows_of(design, (BASE, DOUBLE) if metric == STALL else (DOUBLE, BASE), metric)
     rows[3:] = (
         replace(row, outcome="stopped", last_final_s=2, numbers=row.numbers | {"engine.virtual_s": 9})
         for row in rows[3:]

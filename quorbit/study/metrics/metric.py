@@ -188,6 +188,17 @@ class Metric:
         return is_time and bool(self.among or self.key.startswith("propagation."))
 
     @property
+    def includes_backlog(self) -> bool:
+        """True for a time that includes the wait in the mempool, and so keeps growing under an overload."""
+        is_wait = re.search(r"(latency|confirmation\w*|in_mempool)_ms\.(?!min$)", self.key)
+        return self.is_latency and bool(is_wait)
+
+    @property
+    def includes_final_stall(self) -> bool:
+        """True for a time that keeps growing once the chain has stopped."""
+        return self.key in ("stalls.longest_ms", "consensus.longest_pause_ms", "consensus.downtime.without_quorum_s")
+
+    @property
     def is_success(self) -> bool:
         return self.key == SUCCESS
 

@@ -31,6 +31,7 @@ from quorbit.study.runs.row import Row
 from quorbit.study.verdict.answer import ONE_REPETITION, compare_other_keys, describe_mining_interval, mention_programs
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.pairs import Pair, holds, judge_pair
+from quorbit.study.verdict.templates import ENDLESS
 from quorbit.study.verdict.troubles import describe_outcomes
 from quorbit.study.verdict.wording import Writer
 
@@ -341,6 +342,8 @@ class _Analyst:
         return f"{clause}: {join_words(large)}" if large else clause
 
     def _describe_size(self, effect: Effect) -> str:
+        if self.pairs[effect.variants[0]].is_endless:
+            return ENDLESS
         (ratio,), value = effect.ratios, self.writer.format_means(effect.variants) + self.writer.unit.suffix
         return value if ratio is None else f"{value}, {format_ratio(ratio[0])} times"
 

@@ -37,6 +37,7 @@ class _Trouble(NamedTuple):
     doubts: frozenset[str]
     """The kinds of the caveats that may bias the variant's value."""
     failures: int
+    is_endless: bool
 
 
 class Biases:
@@ -47,7 +48,13 @@ class Biases:
         self._troubles = {}
         for name, rows in runs.items():
             doubts = frozenset(each.kind for each in caveats.found if each.is_doubt and name in each.variants)
-            self._troubles[name] = _Trouble(doubts, sum(_has_failed(row, metric) for row in rows))
+            failures = sum(_has_failed(row, metric) for row in rows)
+            is_endless = 2 * sum(_grows_with_run(row, metric) for row in rows) > len(rows)
+            self._troubles[name] = _Trouble(doubts, failures, is_endless)
+
+    def is_endless(self, name: str) -> bool:
+        """Return True if a variant's value is a wait that, in most runs, only their length decides."""
+        return self._troubles[name].is_endless
 
     def of(self, name: str, other: str) -> Bias:
         """Return the bias of the variant `name` in a comparison with `other`."""
@@ -86,6 +93,8 @@ class Biases:
             return True
         if UNDECIDED in own.doubts:  # two pauses of unknown length need not be alike
             return True
+        if own.is_endless and self._metric.includes_final_stall:  # the end of the run has cut it short
+            return True
         if SPARED_LEADER in own.doubts and is_spared(self._runs[name], self._runs[other]):
             return True
         if "overloaded" in own.doubts:
@@ -108,6 +117,12 @@ def _has_steady_blocks(rows: Sequence[Row]) -> bool:
         if slow_ms > STEADY_SPREAD * row.numbers[FINALITY]:
             return False
     return True
+
+
+def _grows_with_run(row: Row, metric: Metric) -> bool:
+    if metric.includes_final_stall:
+        return row.outcome == STOPPED
+    return row.overloaded and metric.includes_backlog
 
 
 def has_faults(row: Row) -> bool:

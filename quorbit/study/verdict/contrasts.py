@@ -150,6 +150,8 @@ class _Line:
 
     def _describe_size(self) -> str:
         """Give the range of several pairs, or the values of one. A clear pair also has its size and interval."""
+        if self.first.is_endless:
+            return templates.ENDLESS
         sizes = [_turn_up(pair) for pair in self.pairs]
         spread = self._format_range([each.mean for each in sizes])
         size = templates.SIZES[self.by].format(size=spread.text)

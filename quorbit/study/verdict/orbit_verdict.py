@@ -128,6 +128,8 @@ def _describe_point(writer: Writer, factor: int, placement: Placement, point: _P
 
 def _describe_change(writer: Writer, name: str, reference: str) -> str:
     """Format a variant's paired difference from its reference, in brackets; "" if it is not known."""
+    if any(map(writer.comparison.biases.is_endless, (name, reference))):
+        return ""
     paired = writer.comparison.against(name, reference)
     has_one_run = writer.comparison.repetitions == 1  # otherwise, a change without an interval would look exact
     if not (math.isfinite(paired.ratio) and (paired.compared or has_one_run)):

@@ -30,6 +30,8 @@ class Pair(NamedTuple):
     size: Estimate
     """The ratio of the variant to its reference or, with `by_difference`, their difference."""
     by_difference: bool
+    is_endless: bool
+    """True if the length of the runs decides one of the values, so that `size` says nothing about the key."""
 
     @property
     def names(self) -> tuple[str, str]:
@@ -65,13 +67,13 @@ class Pair(NamedTuple):
     @property
     def form(self) -> tuple[object, ...]:
         """What all pairs of a line must share."""
-        return self.word, self.direction, self.by_difference
+        return self.word, self.direction, self.by_difference, self.is_endless
 
 
-def find_pairs(comparison: Comparison, factors: Iterable[int], *, is_exact: bool) -> list[Pair]:
+def find_pairs(comparison: Comparison, factors: Iterable[int], *, is_exact: bool, claims: int = 1) -> list[Pair]:
     """Judge these keys wherever all other keys agree. A pair is a finding only if it `holds`.
 
-    With `is_exact`, further repetitions would give the same.
+    With `is_exact`, further repetitions would give the same. A clear pair must also be significant as one of `claims`.
     """
     design, pairs = comparison.design, []
     valued = [(factor, comparison.with_values(group)) for factor in factors for group in design.groups(factor)]
@@ -79,10 +81,12 @@ def find_pairs(comparison: Comparison, factors: Iterable[int], *, is_exact: bool
     best_first = _rank_values(comparison, {name for _, _, sound in groups for name in sound})
     for factor, names, sound in groups:
         apart = comparison.find_differences(names, claims=len(groups))
+        if claims > 1:
+            apart = {pair for pair in apart if comparison.find_differences(sorted(pair), claims)}
         judge = partial(judge_pair, comparison, factor, apart=apart, is_exact=is_exact)
         if design.factors[factor].numeric:
             parts = _judge_curve(comparison, sound, judge) if sound[1:] else []
-            parts += _judge_doubtful_values(comparison, names, sound, judge)
+            parts += _judge_doubtful_values(comparison, names, sound, judge, parts)
             pairs += sorted(parts, key=lambda pair: names.index(pair.reference))
         elif design.has_baseline(factor):
             pairs += [judge(names[0], name) for name in names[1:]]
@@ -104,22 +108,34 @@ def find_soundest(comparison: Comparison, names: Sequence[str]) -> list[str]:
 
 def holds(comparison: Comparison, pair: Pair) -> bool:
     """Return True if no bias could reverse a pair's word: there is none, or it favours the clear loser."""
-    if comparison.biases.are_unbiased(*pair.names):
+    if comparison.biases.are_unbiased(*pair.names) and not pair.is_endless:
         return True
     winner, loser = comparison.best_first(pair.names)
     return (pair.word.is_clear or pair.is_large) and comparison.biases.may_lose(loser, winner)
 
 
 def _judge_doubtful_values(
-    comparison: Comparison, curve: Sequence[str], sound: Sequence[str], judge: Callable[[str, str], Pair]
+    comparison: Comparison,
+    curve: Sequence[str],
+    sound: Sequence[str],
+    judge: Callable[[str, str], Pair],
+    parts: Sequence[Pair],
 ) -> list[Pair]:
-    """Pair each of a curve's doubtful values with the nearest sound one. Of those that hold, the worst is returned."""
+    """Pair each of a curve's doubtful values with the nearest sound one against which it holds, and keep the worst.
+
+    No pair spans one of the sound curve's `parts` that goes the other way. Pairs that do not hold are returned too.
+    """
+
+    def spans_turn(pair: Pair) -> bool:
+        spanned = set(curve[curve.index(pair.reference) : curve.index(pair.variant) + 1])
+        return any(part.direction * pair.direction < 0 and spanned.issuperset(part.names) for part in parts)
+
     worse, withheld = {}, []
     for name in (name for name in curve if name not in sound):
         place = curve.index(name)
         nearest_first = sorted(map(curve.index, sound), key=lambda other: abs(other - place))
         pairs = [judge(curve[max(place, other)], curve[min(place, other)]) for other in nearest_first]
-        if holding := [pair for pair in pairs if holds(comparison, pair)]:
+        if holding := [pair for pair in pairs if holds(comparison, pair) and not spans_turn(pair)]:
             worse[name] = holding[0]
         else:
             withheld.append(pairs[0])
@@ -197,7 +213,8 @@ def judge_pair(
         size = Estimate(ratio, found.low, found.high, own.count)
     if is_exact:
         size = Estimate(size.mean, size.mean, size.mean, size.count)
-    pair = Pair(factor, name, reference, Word.UNTESTED, found, size, by_difference)
+    is_endless = any(map(comparison.biases.is_endless, (name, reference)))
+    pair = Pair(factor, name, reference, Word.UNTESTED, found, size, by_difference, is_endless)
     return pair._replace(word=_choose_word(comparison, pair, apart)) if found.compared or is_exact else pair
 
 

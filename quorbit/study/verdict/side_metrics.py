@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from functools import partial
 from typing import Final, NamedTuple
 
 from quorbit.study.design.factors import PROTOCOL, Design
@@ -51,26 +50,32 @@ def write_side_findings(main: Comparison, pairs: Sequence[Pair], *, is_exact: bo
                 trade_offs.append(judged)
         told = {pair.factor for pair in leading}
         trade_offs = [pair for pair in trade_offs if pair.factor not in told]
-        found.leading.extend(write_contrasts(Writer(side), leading, Role.LEADING))
-        found.trade_offs.extend(write_contrasts(Writer(side), trade_offs, Role.TRADE_OFF))
+        found.leading.extend(write_contrasts(Writer(side), _one_for_each_curve(side, leading), Role.LEADING))
+        found.trade_offs.extend(write_contrasts(Writer(side), _one_for_each_curve(side, trade_offs), Role.TRADE_OFF))
     return found
 
 
 def _find_differences(side: Comparison, pairs: Sequence[Pair], *, is_exact: bool) -> list[Pair]:
-    """Return the pairs that differ much by the metric of `side`. A curve has one, because it may turn elsewhere."""
+    """Return the pairs that differ much by the metric of `side`. A curve gets new ones, as it may turn elsewhere."""
     design, claims = side.design, SIDE_CLAIMS * len(pairs)
     curves = sorted({pair.factor for pair in pairs if design.factors[pair.factor].numeric})
-    candidates = [pair for pair in pairs if pair.factor not in curves] + find_pairs(side, curves, is_exact=is_exact)
+    candidates = [pair for pair in pairs if pair.factor not in curves]
+    candidates += find_pairs(side, curves, is_exact=is_exact, claims=claims)
     if side.metric.key == THROUGHPUT:  # protocols fill blocks at their own pace, and `note_loads` says so
         candidates = [pair for pair in candidates if _have_one_protocol(design, pair)]
     judged = (_judge_again(side, pair, claims, is_exact=is_exact) for pair in candidates)
-    found = [pair for pair in judged if pair is not None]
-    largest = [pair for pair in found if pair.factor not in curves]
-    for factor in curves:
+    return [pair for pair in judged if pair is not None]
+
+
+def _one_for_each_curve(side: Comparison, pairs: Sequence[Pair]) -> list[Pair]:
+    """Keep only the largest part of each curve. One with a size comes before any without."""
+    design = side.design
+    kept = [pair for pair in pairs if not design.factors[pair.factor].numeric]
+    for factor in sorted({pair.factor for pair in pairs if design.factors[pair.factor].numeric}):
         for curve in design.groups(factor):
-            if own := [pair for pair in found if pair.factor == factor and pair.variant in curve]:
-                largest.append(max(own, key=partial(distance, side)))
-    return largest
+            if parts := [pair for pair in pairs if pair.factor == factor and pair.variant in curve]:
+                kept.append(max(parts, key=lambda pair: (not pair.is_endless, distance(side, pair))))
+    return kept
 
 
 def _have_one_protocol(design: Design, pair: Pair) -> bool:

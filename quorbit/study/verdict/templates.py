@@ -44,6 +44,7 @@ TRADE_OFF: Final = "however, {finding}"
 AGAINST: Final = "{a} against {b}"
 FROM_TO: Final = "from {b} to {a}"
 SIZES: Final = {"ratio": "a factor of {size}", "difference": "a difference of {size}"}
+ENDLESS: Final = "by how much depends on the length of the run"
 WITH_INTERVAL: Final = "{size} (95 % interval {ends})"
 INTERVAL: Final = "95 % interval of the {by}: {ends}"
 NO_INTERVAL: Final = "the runs saw too few events for an interval"
