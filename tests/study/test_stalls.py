@@ -129,7 +129,8 @@ def test_a_chain_without_a_quorum_for_half_of_its_run_is_told_and_drawn(tmp_path
     (tmp_path / "stall.toml").write_text(SCENARIO)
     study = run_study(tmp_path / "stall.toml", vary={"fault.0.count": [0, 2]}, repeat=3, out=tmp_path / "out")
     assert "Longest stall rises as the number of faulty replicas grows" in study.answer
-    assert [axes.get_ylabel() for axes in study.plot().axes] == ["Median finality (ms)", "Longest stall (ms)"]
+    panels = [" ".join(axes.get_ylabel().split()) for axes in study.plot().axes]
+    assert panels == ["Median finality (ms)", "Mean transaction latency (ms)", "Longest stall (ms)"]
     assert study.table()["metric"].to_pylist() == [FINALITY] * 2
 
 

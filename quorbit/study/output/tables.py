@@ -180,24 +180,28 @@ def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str
         if name in findings.losses and point.failures and point.name in known:
             # A loss has no footnotes of its own, but the runs that its mean lacks may have been the worst.
             first = next(iter(findings.shown.values()))
-            caveats = [each for each in first.marked_caveats(point.name) if each.kind == FAILED]
+            caveats += [each for each in first.marked_caveats(point.name) if each.kind == FAILED]
         marks = " ".join(symbols[caveat.text] for caveat in caveats)
         cells[point.name] = Cell(*texts.get(point.name, ("–", "")), marks)
     return heading, cells
 
 
 def _format_details(findings: Findings) -> dict[str, dict[str, Cell]]:
-    """Return the non-empty extra columns of a table with one metric, as {heading: {variant name: cell}}."""
+    """Return the non-empty extra columns of a table with one metric, as {heading: {variant name: cell}}.
+
+    A metric with which the verdict leads takes the place of the first, and beside a loss that of the traffic too.
+    """
     columns = {}
-    if findings.design.axis.numeric:
+    has_room = all(each.metric not in findings.leading_metrics for each in findings.beside.values())
+    if has_room and findings.design.axis.numeric:
         unit = findings.display(findings.label)[1]
         predicted = {point.name: point.predicted for point in findings.variants}
         columns[unit.heading(Metric(findings.metric).theory.capitalize())] = _format_column(predicted, unit)
-    elif len(findings.variants) > 1:
+    elif has_room and len(findings.variants) > 1:
         heading = "Relative to best" if findings.better else "Relative to lowest"
         columns[heading] = {point.name: _format_ratio(point, findings) for point in findings.variants}
     costs = _COSTS if len(findings.beside) < 2 else ()  # a terminal has no room for both
-    for field, text, name in costs:
+    for field, text, name in costs if has_room or not findings.losses else costs[:1]:
         found = {point.name: getattr(point, field) for point in findings.variants}
         values = {variant: None if value is msgspec.UNSET else value for variant, value in found.items()}
         unit = DisplayUnit.of(name, filter(None, values.values()))
