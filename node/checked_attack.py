@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from quorbit.consensus.byzantine import Byzantine, Part
-from quorbit.consensus.effects import Broadcast, CancelTimer, Effect, Fact, Send, SetTimer
+from quorbit.consensus.effects import Broadcast, CancelTimer, Effect, Send, SetTimer
 from quorbit.consensus.groups import Within
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Recovered
@@ -75,8 +75,8 @@ class _Checked(Byzantine):
         for effect in effects:
             if isinstance(effect, _MESSAGES_AND_TIMERS):
                 visible.append(effect)
-            elif not (self._part.outermost and isinstance(effect, Fact)):
-                self.__bypassing.append(effect)
+            else:
+                self.__bypassing += self._part.passed_on(effect)
         self.__honest_timers.update(each.timer for each in visible if isinstance(each, SetTimer))
         self.__passed_on = list(super().edit(visible))
         return list(self.__passed_on)

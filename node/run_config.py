@@ -238,7 +238,9 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     def executor(self, me: ReplicaId, archive: Archive, trace: Trace) -> Executor | None:
         """Create the executor of the application at replica `me`, or return None if the run has no application."""
-        return None if self.application is None else Executor(me, self.application, archive, trace)
+        if self.application is None:
+            return None
+        return Executor(me, self.application, archive, trace, hidden=me in self.faulty)
 
     def wire_messages(self, protocol: type[Replica]) -> tuple[type[Message], ...]:
         return wire_messages(protocol.messages, self.membership)

@@ -121,7 +121,7 @@ def wrap_in_adversaries(
     """
     # The first adversary becomes the innermost wrapper.
     for adversary in adversaries:
-        # The outermost wrapper drops the facts, except in a subgroup, where the enclosing replica needs them.
+        # The outermost wrapper hides the facts, except in a subgroup, where the enclosing replica needs them.
         outermost = adversary is adversaries[-1] and not within_group
         make = partial(_wrap, behaviours[adversary.behaviour], make, protocol, adversary, misbehaviours, outermost)
     return make

@@ -103,8 +103,8 @@ class Twins(Byzantine):
             self.note(FIRST, effect)
             if isinstance(effect, Send | Broadcast):
                 said += self._route(effect, FIRST)
-            elif not (self._part.outermost and isinstance(effect, Fact)):
-                said.append(effect)
+            else:
+                said += self._part.passed_on(effect)
         return said
 
     def _second_copy_effects(self, effects: Sequence[Effect]) -> list[Effect]:

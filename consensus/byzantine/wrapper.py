@@ -1,7 +1,7 @@
 """The base class of all adversaries. An adversary wraps an honest replica and edits its output.
 
 The wrapped replica runs the honest code and is unaware of the wrapper. Its reports, such as "I committed this block",
-cannot be trusted and are dropped. Only its messages, their recipients and their timing are observable.
+cannot be trusted and are hidden. Only its messages, their recipients and their timing are observable.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import ClassVar, Literal, NamedTuple
 import msgspec
 
 from quorbit.consensus.byzantine.twins_schedule import Rounds, Schedule
-from quorbit.consensus.effects import Broadcast, Effect, Fact, Send, SetTimer
+from quorbit.consensus.effects import Broadcast, Committed, Effect, Fact, HiddenCommit, Restored, Send, SetTimer
 from quorbit.consensus.groups import Within
 from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.pacemaker import ViewTimer
@@ -70,9 +70,15 @@ class Part(NamedTuple):
     make: Callable[[Seat], StateMachine]
     """The factory of the replica to wrap."""
     outermost: bool = True
-    """True if no other wrapper surrounds this one; it then drops the replica's facts."""
+    """True if no other wrapper surrounds this one; it then hides the replica's facts."""
     rounds: Rounds | None = None
     """The adversary's schedule, if it has one."""
+
+    def passed_on(self, effect: Effect) -> tuple[Effect, ...]:
+        """Return what leaves the wrapper of an effect of the honest replica that is not a message."""
+        if not self.outermost or not isinstance(effect, Fact) or isinstance(effect, Restored):  # that is never traced
+            return (effect,)
+        return (HiddenCommit(effect.block),) if isinstance(effect, Committed) else ()
 
 
 class Byzantine:
@@ -182,8 +188,8 @@ class Byzantine:
             if isinstance(effect, Send | Broadcast):
                 elsewhere = self.groups_apart and isinstance(effect.message, Within)
                 kept.extend(self.edit_message(effect) if self.active and not elsewhere else (effect,))
-            elif not (self._part.outermost and isinstance(effect, Fact)):
-                kept.append(effect)
+            else:
+                kept += self._part.passed_on(effect)
         return kept
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:

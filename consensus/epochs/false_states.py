@@ -11,9 +11,7 @@ from typing import Any, AnyStr, Final, Protocol
 import msgspec
 
 from quorbit.consensus.byzantine import Adversary
-from quorbit.consensus.effects import Committed, Effect, Restored
 from quorbit.consensus.epochs.state_transfer import ApplicationState
-from quorbit.consensus.messages import Block
 
 MOST_TRIED: Final = 200
 """Limit on the false states that a forger tries on its own application for one checkpoint."""
@@ -21,20 +19,14 @@ _FORMATS: Final = (msgspec.msgpack, msgspec.json)
 
 
 class ForgersApplication(ApplicationState, Protocol):
-    """The access to its own application that a forger needs, since its host ignores what it reports."""
-
-    def follow(self, block: Block) -> None:
-        """Add a committed block to the history."""
-
-    def skip_to(self, state: bytes) -> None:
-        """Continue the history after a peer's `state`, which was adopted."""
+    """The access to its own application that a forger needs."""
 
     def would_adopt(self, state: bytes, state_hash: bytes, now_ns: int) -> bool:
         """Return True if the encoded `state` has this hash, and leave the application as it was."""
 
 
 class StateForger:
-    """Keeps a Byzantine host's application up to date, and gives new voters nearly true states in place of its own.
+    """Gives new voters nearly true states in place of a Byzantine host's own.
 
     It tries the false states on its own application first, and prefers those that have the true root.
     """
@@ -45,14 +37,6 @@ class StateForger:
         self._false: list[bytes] = []
         """The false states for the checkpoint at `_position`."""
         self._sent = 0
-
-    def follow(self, effects: Sequence[Effect]) -> None:
-        """Pass the commits and restored states among the honest code's `effects` to the application."""
-        for effect in effects:
-            if isinstance(effect, Committed):
-                self._application.follow(effect.block)
-            elif isinstance(effect, Restored):
-                self._application.skip_to(effect.state)
 
     def snapshot(self, position: int, now_ns: int) -> bytes | None:
         """Return another false state for each call while the fault is active; None if the host lacks the true one."""

@@ -87,8 +87,6 @@ class HandoverLies(Byzantine):
 
     def edit(self, effects: Sequence[Effect]) -> Sequence[Effect]:
         self._committed = next((each.block for each in effects[::-1] if isinstance(each, Committed)), self._committed)
-        if self._forger is not None:
-            self._forger.follow(effects)
         forged: list[Effect] = []
         for value in (each.value for each in effects if isinstance(each, Persist)):
             if isinstance(value, LogEntry) and self._adversary.behaviour == ForgeContent.name:

@@ -25,7 +25,6 @@ from typing import Any, TypeVar
 import msgspec
 
 from quorbit.consensus.bounded_dict import BoundedDict
-from quorbit.consensus.messages import Block
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.applications.abci import AbciApplication, AbciError, AbciParameters
 from quorbit.node.applications.history import AppliedBlock, History, StateTransfer
@@ -107,8 +106,13 @@ class TransactionGenerator(ApplicationCaller):
 class Executor(ApplicationCaller):
     """Runs the application of one replica: applies final blocks in order, checks transactions and answers queries."""
 
-    def __init__(self, me: ReplicaId, config: ApplicationConfig, archive: Archive, trace: Trace) -> None:
-        """Prepare the executor. `archive` keeps the replica's final blocks across crashes."""
+    def __init__(
+        self, me: ReplicaId, config: ApplicationConfig, archive: Archive, trace: Trace, *, hidden: bool = False
+    ) -> None:
+        """Prepare the executor. `archive` keeps the replica's final blocks across crashes.
+
+        If the replica's commits are `hidden`, as a Byzantine one's are, `trace` is told only of the initial state.
+        """
         super().__init__(config, f"replica {me}")
         self.history = History(archive)
         self.position = 0
@@ -122,6 +126,7 @@ class Executor(ApplicationCaller):
         self.abci: AbciApplication | None = None
         """The application as last started, if it is an ABCI application."""
         self._me, self._trace = me, trace
+        self._block_trace = Trace([]) if hidden else trace
         self._context = Context(self.parameters, config.clients, me)
         self._instance: Application | None = None
         self._snapshots = BoundedDict[int, bytes](_KEPT_SNAPSHOTS)
@@ -194,7 +199,7 @@ class Executor(ApplicationCaller):
         self.history.mark_checkpoint(position)
 
     def state_hash(self, position: int, now_ns: int) -> bytes:
-        """Return the hash of the state at `position`; empty if the history lacks it, as a Byzantine replica's does."""
+        """Return the hash of the state at `position`; empty if the history lacks it."""
         if not self.history.base.position <= position <= self.history.length:
             return b""
         self.apply_through(position, now_ns)
@@ -207,14 +212,6 @@ class Executor(ApplicationCaller):
     def would_adopt(self, state: bytes, state_hash: bytes, now_ns: int) -> bool:
         """Return True if the encoded `state` has `state_hash`, and leave the application as it was."""
         return self._try_state(state, state_hash, now_ns, keep=False)
-
-    def follow(self, block: Block) -> None:
-        """Add a committed block to the history. `apply_through` executes it."""
-        self.history.append(block)
-
-    def skip_to(self, state: bytes) -> None:
-        """Continue the history after a peer's encoded `state`, which `adopt` has accepted."""
-        self.history.skip_to(state)
 
     def _try_state(self, state: bytes, state_hash: bytes, now_ns: int, *, keep: bool) -> bool:
         instance = self._instance
@@ -263,7 +260,7 @@ class Executor(ApplicationCaller):
         self.position, self.root, self._adopted = base.position, self._state_root(instance), 0
         self._snapshots.put(base.position, base.snapshot)
         restored = Execution(base.position, base.block, self.root, restored=True)
-        self._trace.applied(self.now_ns, self._me, self._with_answers(instance, restored))
+        self._block_trace.applied(self.now_ns, self._me, self._with_answers(instance, restored))
         self.history.record_root(base.position, self.root)
         self.call("commit", instance.commit)
 
@@ -272,7 +269,8 @@ class Executor(ApplicationCaller):
         applied = AppliedBlock(block, self._replies(instance, block), self._state_root(instance))
         replayed = self.history.get(block.position) is not None
         summary, is_checkpoint = _summarise(applied, duplicates), self.history.is_checkpoint(block.position)
-        self._trace.applied(self.now_ns, self._me, self._with_answers(instance, summary) if is_checkpoint else summary)
+        execution = self._with_answers(instance, summary) if is_checkpoint else summary
+        self._block_trace.applied(self.now_ns, self._me, execution)
         if not replayed:
             self.history.record(applied)
         self.call("commit", instance.commit)

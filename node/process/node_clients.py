@@ -21,7 +21,13 @@ from quorbit.network.clock import Clock
 from quorbit.node.host import Host
 from quorbit.node.process.frame_types import Refusal, Refused
 from quorbit.node.process.parcels import LaneEntries
-from quorbit.node.process.trace_log import CommittedRecord, SharedRecord, TraceRecord, TransactionRecord
+from quorbit.node.process.trace_log import (
+    CommittedRecord,
+    HiddenCommitRecord,
+    SharedRecord,
+    TraceRecord,
+    TransactionRecord,
+)
 from quorbit.node.trace_observers import Trace
 from quorbit.node.transactions.client_intake import Admission, Batch, Intake, Transaction
 from quorbit.node.transactions.client_mempools import Lane, Lanes, Ready, continues
@@ -182,6 +188,11 @@ class NodeIntake(Intake):
         self._copies = lanes
         self._entered_ns = 0
         self._arrivals: Iterator[tuple[int, ...]] = ARRIVAL.iter_unpack(config.arrivals)
+        host.on_hidden_commit = self._on_hidden_commit
+
+    def _on_hidden_commit(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        self._write(HiddenCommitRecord(now_ns, block))
+        self._lanes.committed(now_ns, replica, block)
 
     def resume(self, records: Iterable[TraceRecord], boot_ns: int) -> None:
         """Rebuild the replica's mempool after a restart, and resume accepting clients' transactions.
@@ -192,7 +203,7 @@ class NodeIntake(Intake):
         for record in records:
             if isinstance(record, TransactionRecord) and record.refusal is None:
                 record.append_to(self._lanes, self._me, self._singled_out)
-            elif isinstance(record, CommittedRecord):
+            elif isinstance(record, CommittedRecord | HiddenCommitRecord):
                 self._lanes.committed(record.now_ns, ReplicaId(self._me), record.block)
         for lane, _, end in self._lanes.unshared(self._me, self._shared, boot_ns):
             self._shared[lane] = end

@@ -120,6 +120,12 @@ class CommittedRecord(TraceRecord, frozen=True, array_like=True, tag=5):
         trace.committed(self.now_ns, replica, self.block)
 
 
+class HiddenCommitRecord(TraceRecord, frozen=True, array_like=True, tag=25):
+    """The record of a Byzantine replica's commit, from which it rebuilds its mempool after a restart."""
+
+    block: Block
+
+
 class AppliedRecord(TraceRecord, frozen=True, array_like=True, tag=30):
     """The record of a replica's application executing a final block (`Observer.applied`)."""
 
@@ -257,6 +263,7 @@ def record_decoder(
         | AdoptedRecord
         | SpeculatedRecord
         | CommittedRecord
+        | HiddenCommitRecord
         | AppliedRecord
         | SettledRecord
         | RejectedRecord

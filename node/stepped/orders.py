@@ -11,7 +11,7 @@ from typing import Any, Final, get_args
 
 import msgspec
 
-from quorbit.consensus.effects import Effect, Execute, Multicast
+from quorbit.consensus.effects import Effect, Execute, HiddenCommit, Multicast
 from quorbit.consensus.messages import AnyPayload, Block
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.contract import format_seconds
@@ -21,7 +21,7 @@ from quorbit.node.stepped.session import PIECE_BYTES
 
 encode: Final = msgspec.msgpack.Encoder().encode
 
-EFFECT_TYPES: Final[tuple[Any, ...]] = (*get_args(Effect), Multicast, Execute)
+EFFECT_TYPES: Final[tuple[Any, ...]] = (*get_args(Effect), Multicast, Execute, HiddenCommit)
 """An effect travels as its type's index here, and its fields. Of a `Persist`, only the key leaves the node."""
 
 QUESTIONS: Final[dict[str, tuple[Any, Any]]] = {
@@ -34,8 +34,6 @@ QUESTIONS: Final[dict[str, tuple[Any, Any]]] = {
     "snapshot": (tuple[int, int], bytes | None),
     "adopt": (tuple[bytes, bytes, int], bool),
     "would_adopt": (tuple[bytes, bytes, int], bool),
-    "follow": (tuple[Block], None),
-    "skip_to": (tuple[bytes], None),
 }
 """The engine's functions that a handler may call, with the types of their arguments and of their answer."""
 

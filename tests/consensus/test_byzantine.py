@@ -11,6 +11,7 @@ import pytest
 
 from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, wrap_in_adversaries
 from quorbit.consensus.byzantine.lying import FLOOD, INFLATION
+from quorbit.consensus.effects import HiddenCommit
 from quorbit.consensus.notarizing import NOTARIZE, Chain, Nullification, Propose
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.consensus.protocols.longest_chain import LongestChain, Mined
@@ -131,11 +132,11 @@ def to_others(effects: Sequence[Effect]) -> list[tuple[int, Message]]:
 
 
 @pytest.mark.parametrize("name", BEHAVIOURS)
-def test_what_is_neither_said_nor_a_fact_passes_and_facts_do_not(name: str) -> None:
+def test_what_is_neither_said_nor_a_fact_passes_and_facts_are_hidden(name: str) -> None:
     protocol = LongestChain if BEHAVIOURS[name].suits == "mining" else Pbft
     stage = Stage(name, protocol=protocol)
     kept = Persist("promise", BLOCK)
-    assert stage.says(Entered(View(2)), kept, Adopted(GENESIS), Committed(GENESIS)) == [kept]
+    assert stage.says(Entered(View(2)), kept, Adopted(GENESIS), Committed(GENESIS)) == [kept, HiddenCommit(GENESIS)]
 
 
 @pytest.mark.parametrize("name", sorted(set(BEHAVIOURS) - {"clock_skew", "amnesia"}))
