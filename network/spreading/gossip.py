@@ -13,6 +13,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from copy import copy as shallow_copy
 from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Annotated, NamedTuple
@@ -147,6 +148,12 @@ class Rumour:
         self.told_ns = [NEVER_NS] * members
         """Time at which each replica gets its first announcement of the message."""
 
+    def with_parcel(self, parcel: object) -> Rumour:
+        """Return a rumour that shares this one's state, but delivers the same message as the object `parcel`."""
+        same = shallow_copy(self)
+        same.parcel = parcel
+        return same
+
 
 class PendingRequest(NamedTuple):
     """A request for an announced message, whose retry timer is running."""
@@ -204,6 +211,7 @@ class Gossip(Dissemination):
         self._take_body = [partial(self._on_body, member) for member in range(count)]
         self._take_announcement = [partial(self._on_announcement, member) for member in range(count)]
         self._take_request = [partial(self._on_request, member) for member in range(count)]
+        self._take_handed = [partial(self._on_handed, member) for member in range(count)]
 
     @classmethod
     def draw(cls, rng: random.Random) -> dict[str, float]:
@@ -212,11 +220,24 @@ class Gossip(Dissemination):
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
         """Start gossiping a message, and return `UNDER_WAY` for every target."""
+        self._pass_on(source, (self.begin(source, parcel, size_bytes), source), now_ns)
+        return np.full(len(targets), UNDER_WAY, dtype=np.int64)
+
+    def begin(self, source: int, parcel: object, size_bytes: int) -> Rumour:
+        """Return the state of a new message that only `source` has."""
         rumour = self._new_rumour(source, parcel, size_bytes)
         rumour.have[source] = rumour.asked[source] = True
         self.counters.rumours += 1
-        self._pass_on(source, (rumour, source), now_ns)
-        return np.full(len(targets), UNDER_WAY, dtype=np.int64)
+        return rumour
+
+    def hand(self, source: int, target: int, rumour: Rumour, now_ns: int) -> IntArray:
+        """Send a message in full to `target` alone, which need not be a peer, and return `UNDER_WAY`.
+
+        The copy is always delivered, like a direct message. If it is new to `target`, it spreads from there.
+        """
+        self.counters.bodies += 1
+        self._bodies.carry_one(source, target, rumour.size_bytes, (rumour, source), self._take_handed, now_ns)
+        return np.full(1, UNDER_WAY, dtype=np.int64)
 
     def _new_rumour(self, source: int, parcel: object, size_bytes: int) -> Rumour:
         return Rumour(parcel, size_bytes, len(self._receivers))
@@ -342,6 +363,12 @@ class Gossip(Dissemination):
             self._clock.at(now_ns + self._validation_ns, partial(self._accept, me), copy)
         else:
             self._accept(me, copy, now_ns)
+
+    def _on_handed(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
+        rumour, _ = copy
+        if rumour.have[me]:
+            self._clock.at(now_ns + self._validation_ns, self._receivers[me], rumour.parcel)
+        self._on_body(me, copy, now_ns)
 
     def _accept(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
         valid_ns = self._receivers[me](copy[0].parcel, now_ns)

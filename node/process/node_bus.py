@@ -120,7 +120,7 @@ class NodeBus(Forwarding):
             return
         encoded = self._to_parcel(parcel, actions)
         if isinstance(encoded, GossipCopy):
-            self._write(CopiesRecord(now_ns, tuple(targets), tuple(due_ns), size_bytes, full=encoded.step == 0))
+            self._write(CopiesRecord(now_ns, tuple(targets), tuple(due_ns), size_bytes, encoded.is_full))
         self._queue(to, tuple(stated_ns), encode_parcel(encoded), True)
 
     def _to_parcel(self, parcel: object, actions: object) -> Parcel:

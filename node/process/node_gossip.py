@@ -70,8 +70,8 @@ class NodeGossip(Gossip):
         `publishing_ns` is the longest time until this process knows of a message that another has sent.
         """
         super().__init__(medium, rules, rng)
-        self.handlers = (self._take_body, self._take_announcement, self._take_request)
-        """For full copies, announcements and requests: the handler of each receiver."""
+        self.handlers = (self._take_body, self._take_announcement, self._take_request, self._take_handed)
+        """For full copies, announcements, requests and copies from `hand`: the handler of each receiver."""
         self._rumours = rumours
         self._notify = notify
         self._publishing_ns = publishing_ns

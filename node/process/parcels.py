@@ -23,10 +23,10 @@ class BatchParcel(msgspec.Struct, frozen=True, array_like=True, tag=0):
 class GossipCopy(msgspec.Struct, frozen=True, array_like=True, tag=1):
     """A gossip message between processes: a full copy of a broadcast, an announcement of it, or a request for it."""
 
-    # All three kinds really contain the whole broadcast, so that the receiver can handle each on its own. Delays depend
+    # All kinds really contain the whole broadcast, so that the receiver can handle each on its own. Delays depend
     # on the modelled size only.
 
-    step: Annotated[int, msgspec.Meta(ge=0, le=2)]
+    step: Annotated[int, msgspec.Meta(ge=0, le=3)]
     """The index of the receiver's handler in `NodeGossip.handlers`."""
     origin: Index
     """The replica that began the broadcast."""
@@ -35,6 +35,11 @@ class GossipCopy(msgspec.Struct, frozen=True, array_like=True, tag=1):
     size_bytes: Index
     content: bytes | BatchParcel
     """An encoded protocol message, or a batch of transactions."""
+
+    @property
+    def is_full(self) -> bool:
+        """False for an announcement or a request."""
+        return self.step not in (1, 2)
 
 
 class GossipReceipt(msgspec.Struct, frozen=True, array_like=True, tag=2):

@@ -238,7 +238,10 @@ def replay(
             for lane, first, end in record.batches:
                 lanes.known(replica, lane).add(first, end)
         elif isinstance(record, SentRecord) and trace.observes_received:
-            envelopes[replica, record.message.signature, record.to] = record.replay_envelope(trace, replica)
+            sent = replica, record.message.signature
+            envelopes[*sent, record.to] = record.replay_envelope(trace, replica)
+            # Gossip takes an attacker's proposal to replicas to which it was not addressed.
+            envelopes.setdefault((*sent, None), envelopes[*sent, record.to])
         elif isinstance(record, ReceivedRecord):
             sent = record.sender, record.signature
             if (envelope := envelopes.get((*sent, replica)) or envelopes.get((*sent, None))) is not None:

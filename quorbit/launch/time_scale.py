@@ -103,7 +103,7 @@ class _Workload(Observer):
         self.deliveries += 1
         process, rules = self._process_of[replica], self._gossip
         self.steps.append((now_ns, process, DELIVER, True))
-        if rules is not None and envelope.to is None:
+        if rules is not None and envelope.to != replica:
             # The replica relays the message, and on average receives as many copies as it sends.
             copies = min(rules.push * rules.rounds + rules.lazy, rules.peers, len(self._process_of))
             self.steps.append((now_ns, process, DELIVER * copies, False))
