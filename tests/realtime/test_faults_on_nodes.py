@@ -76,6 +76,43 @@ def test_a_users_attack_runs_on_nodes() -> None:
     assert result.faults[0].effect.count > 0
 
 
+@pytest.mark.validate
+@pytest.mark.parametrize("rules", [{}, {"push": 0, "sleep_ms": 5}], ids=["push", "announcements"])
+@pytest.mark.ci_cases("push")
+def test_gossip_passes_on_a_withheld_block_on_nodes(rules: dict[str, int]) -> None:
+    fault = {"kind": "byzantine", "behaviour": "withhold_block", "target": "replica/0"}
+    network = {"dissemination": "gossip", "gossip": rules}
+    consensus = {"parameters": {"block_interval_ms": 500}}
+    real, ideal = both(starlink("pbft", 4, 2.45, fault=[fault], network=network, consensus=consensus))
+    assert failed_checks(real) == set()
+    assert real["consensus"]["view_changes"] == 0
+    assert real["consensus"]["committed_blocks"] == ideal["consensus"]["committed_blocks"] >= 4
+    assert "fetch" not in real["network"]["by_kind"]
+    assert real["network"]["gossip"]["rumours"] == ideal["network"]["gossip"]["rumours"]
+    assert real["engine"]["undelivered"] == 0
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("restarts", [False, True], ids=["up", "restart"])
+@pytest.mark.ci_cases("restart")
+def test_an_attackers_mempool_empties_on_nodes(restarts: bool) -> None:
+    """It has room for 1.5 s of the load, so after a restart it must know what was committed before."""
+    tables = {
+        "duration_s": 6,
+        "consensus": {"protocol": "pbft", "delta_ms": 250, "parameters": {"block_interval_ms": 400}},
+        "committee": [{"on": "laboratory", "count": 4}],
+        "network": {"model": "fixed", "delay_ms": 20},
+        "workload": {"transaction_bytes": 100, "mempool_max_bytes": 6000},
+        "client": [{"at": "lab/1", "to": "replica/1", "transactions_per_s": 40}],
+        "fault": [{"kind": "byzantine", "behaviour": "replay", "target": "replica/1", "window_s": [0, 1]}],
+    }
+    tables["fault"] += [crash(1, 3, 4.5)] * restarts
+    real, ideal = both(tables)
+    assert failed_checks(real) == set()
+    assert real["workload"]["dropped"].keys() == ideal["workload"]["dropped"].keys() <= {"receiver_down"}
+    assert real["workload"]["final"] > 120
+
+
 @pytest.fixture(scope="module")
 def late_run():
     """A run with modelled signatures, and with a lateness budget that no machine meets."""
