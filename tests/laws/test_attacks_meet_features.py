@@ -15,7 +15,16 @@ from quorbit.consensus.replica import Dag
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.world.build import build_world
 from tests.laws.harness import Case
-from tests.laws.test_neutral_changes import EQUAL_DELAYS, TOLERANCE, N, case_of, figures_of, refuses_epochs
+from tests.laws.test_neutral_changes import (
+    EQUAL_DELAYS,
+    NO_EMPTY_BLOCKS,
+    TOLERANCE,
+    N,
+    case_of,
+    figures_of,
+    has_parameter,
+    refuses_epochs,
+)
 from tests.laws.test_stepped_nodes import assert_same_on_nodes
 
 IDLE, ONLY_TO_VICTIMS = "attacks:Idle", "attacks:OnlyToVictims"
@@ -63,6 +72,7 @@ FEATURES = {
     "groups_gossip": PLANES | gossip(),
     "epochs": CLIENTS | EPOCHS,
     "epochs_application": LEDGER | EPOCHS,
+    "epochs_quiet": CLIENTS | EPOCHS | {"client.0.transactions_per_s": 4},
 }
 LIMITED = ("mempool", "application", "batches", "epochs")
 """Their mempools have room for two thirds of the run's transactions."""
@@ -72,6 +82,8 @@ def applies(protocol, feature):
     facts = load_protocol(protocol).facts
     if feature.startswith("groups"):
         return facts.by_plane
+    if feature == "epochs_quiet" and not has_parameter(protocol, "propose_empty"):
+        return False
     if feature.startswith("epochs"):
         return not refuses_epochs(protocol)
     if feature == "batches":
@@ -80,7 +92,7 @@ def applies(protocol, feature):
 
 
 def healthy_case(protocol, feature):
-    case = case_of(protocol, FEATURES[feature], {})
+    case = case_of(protocol, FEATURES[feature], NO_EMPTY_BLOCKS if feature == "epochs_quiet" else {})
     if protocol == "streamlet" and feature.startswith("epochs"):  # a block takes a second
         case = case.changed({"consensus.epochs.length_s": 5})
     if feature not in LIMITED:
@@ -103,7 +115,7 @@ class HonestCommits(Observer):
 @pytest.mark.parametrize(
     ("protocol", "feature"), [(each, feature) for feature in FEATURES for each in BUILT_IN if applies(each, feature)]
 )
-@pytest.mark.ci_cases("mysticeti-mempool", "hotstuff-epochs_application", "raft-epochs")
+@pytest.mark.ci_cases("mysticeti-mempool", "hotstuff-epochs_application", "raft-epochs", "raft-epochs_quiet")
 @pytest.mark.ci_covers("protocol", "feature")
 def test_an_attack_that_does_nothing_moves_no_figure(protocol, feature):
     healthy = healthy_case(protocol, feature)
