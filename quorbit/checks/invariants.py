@@ -13,7 +13,16 @@ from dataclasses import dataclass
 from typing import Annotated, Literal
 
 from quorbit.checks.proposers import ProposerRule
-from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, blocks_in, votes_in
+from quorbit.consensus.messages import (
+    GENESIS,
+    Block,
+    Certificate,
+    Message,
+    QuorumCertificate,
+    blocks_in,
+    nested_blocks,
+    votes_in,
+)
 from quorbit.consensus.replica import NUMBERED, Dag, ProtocolFacts, ViewNames
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.measure.result_structs import ReportPart, Unit
@@ -281,7 +290,7 @@ class Validity(Check):
     """Checks that each committed block is valid.
 
     The block must be proposed and signed by a replica that may propose in its view. It may contain only transactions
-    that were submitted.
+    that were submitted. The proposer may commit its own block before it has sent it.
     """
 
     name = "validity"
@@ -306,7 +315,8 @@ class Validity(Check):
         self._notary = notary
         self._mempool, self._facts = mempool, facts
         self._proposed: dict[BlockId, tuple[Block, str]] = {}
-        self._signed: set[BlockId] = set()
+        self._signed: dict[BlockId, bool] = {}
+        """For each block that its proposer has sent, whether it ever did so with a good signature."""
         self._impersonated: set[BlockId] = set()
         self._unsent: dict[ReplicaId, set[BlockId]] = {}
         """For each replica, the blocks that it has proposed but not yet been seen to send with a signature."""
@@ -335,7 +345,8 @@ class Validity(Check):
         elif takes_from_others(block, self._facts, self._committee.n):
             fault = _FOREIGN_TRANSACTIONS
         self._proposed[block.id] = (block, fault)
-        self._unsent.setdefault(replica, set()).add(block.id)
+        if block.proposer == replica and not self._signed.get(block.id):
+            self._unsent.setdefault(replica, set()).add(block.id)
         self._known[block.id] = block
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
@@ -344,17 +355,19 @@ class Validity(Check):
             return
         self._last = message
         block = message.proposes()
-        blocks: Sequence[Block] = (block,) if block is not None else blocks_in(message)
-        if any(each.proposer == sender for each in blocks) and self._notary.check(envelope):
-            # A replica may have proposed a block to itself alone. It signs for the block when it sends it to others
-            # that have asked for it.
-            self._signed.update(each.id for each in blocks if each.proposer == sender)
-        if unsent := self._unsent.get(sender):
-            unsent = self._unsent[sender] = {each for each in unsent if each not in self._signed}
-            if unsent and self._notary.check(envelope):
-                # The signed proposal may also travel inside another message, as in a timeout of MonadBFT.
-                carried = (statement.proposes() for signer, statement, _ in message.evidence() if signer == sender)
-                self._signed.update(each.id for each in carried if each is not None and each.id in unsent)
+        if blocks := (blocks_in(message) if block is None else [block]):
+            self._note_signed(envelope, blocks)
+        if self._unsent.get(sender):  # too slow for every message
+            carried = (statement.proposes() for signer, statement, _ in message.evidence() if signer == sender)
+            self._note_signed(envelope, [*nested_blocks(message), *filter(None, carried)])
+
+    def _note_signed(self, envelope: Envelope, blocks: Iterable[Block]) -> None:
+        """Record the sender's own blocks. It signs for them in any message: a proposal, a piece or a timeout."""
+        for block in blocks:
+            if block.proposer == envelope.sender and not self._signed.get(block.id):
+                self._signed[block.id] = self._notary.check(envelope)
+                if self._signed[block.id]:
+                    self._unsent.get(block.proposer, set()).discard(block.id)
 
     def commits_alike(self, commits: int) -> None:
         self.seen += commits
@@ -364,7 +377,7 @@ class Validity(Check):
         _, fault = self._proposed.get(block.id, (block, "was never proposed"))
         if fault in (_INVALID_TRANSACTIONS, _FOREIGN_TRANSACTIONS) and self._discard is not None:
             self._discard(block)
-        if not fault and self._committee.n > 1 and block.id not in self._signed:
+        if not fault and not self._signed.get(block.id, replica == block.proposer):
             fault = "was never sent with a good signature"
         if fault:
             sentence = f"replica {replica} committed height {block.height}, which {fault}"

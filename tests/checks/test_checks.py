@@ -24,6 +24,7 @@ from quorbit.checks.invariants import (
     something_happened_verdict,
 )
 from quorbit.checks.proposers import RecentVoterProposers
+from quorbit.consensus.messages import Ancestors, UnsentProposal
 from quorbit.consensus.notarizing import Nullify
 from quorbit.consensus.protocols.alpenglow import Skip
 from quorbit.consensus.protocols.hotstuff import HotStuff
@@ -303,6 +304,40 @@ def test_anothers_signature_does_not_make_a_block_its_proposers(notary: Notary) 
     propose(check, notary, ONE, sign=False)
     check.sent(0, signed(notary, 3, Proposal(ONE, genesis_certificate("vote"))), NOBODY, 0)
     assert not commit(check, 0, ONE).verdict().ok
+
+
+def test_only_its_proposer_may_commit_a_block_that_was_never_sent(notary: Notary) -> None:
+    check = validity(notary)
+    check.proposed(100, ONE.proposer, ONE, UnsentProposal(ONE))
+    assert commit(check, ONE.proposer, ONE).verdict().ok
+    (violation,) = commit(check, 3, ONE).verdict().violations
+    assert violation == "replica 3 committed height 1, which was never sent with a good signature"
+
+
+def test_a_proposer_may_not_commit_a_block_that_it_sent_only_with_a_bad_signature(notary: Notary) -> None:
+    check = validity(notary)
+    propose(check, notary, ONE, sign=False)
+    assert not commit(check, ONE.proposer, ONE).verdict().ok
+
+
+class Piece(Message, frozen=True, array_like=True, tag=True):
+    parts: tuple[tuple[int, Block], ...]
+
+
+@pytest.mark.parametrize(("sender", "sign", "is_valid"), [(1, True, True), (1, False, False), (2, True, False)])
+def test_a_proposer_signs_for_its_block_anywhere_in_a_message(notary, sender, sign, is_valid):
+    check, piece = validity(notary), Piece(((0, ONE),))
+    check.proposed(100, ONE.proposer, ONE, UnsentProposal(ONE))
+    check.proposed(100, TWO.proposer, TWO, UnsentProposal(TWO))
+    check.sent(100, signed(notary, sender, piece) if sign else Envelope(sender, piece), NOBODY, 100)
+    assert commit(check, 3, ONE).verdict().ok == is_valid
+
+
+def test_a_proposer_may_send_its_block_before_it_reports_it(notary: Notary) -> None:
+    check = validity(notary)
+    check.sent(100, signed(notary, ONE.proposer, Ancestors((ONE,))), NOBODY, 100)
+    check.proposed(100, ONE.proposer, ONE, UnsentProposal(ONE))
+    assert commit(check, 3, ONE).verdict().ok
 
 
 def test_miners_lead_nothing(notary: Notary) -> None:

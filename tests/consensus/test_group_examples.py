@@ -219,6 +219,12 @@ def test_reputation_ends_the_stalls_that_silent_members_cause():
     assert late_blocks(False) < 0.8 * late_blocks(True)
 
 
+def test_a_council_of_one_may_commit_before_it_announces():
+    result = simulate(scenario_of(TIERS | {"parameters": {"shards": 1}}, n=4, duration_s=0.5))
+    assert result.ok, result.safety.violations
+    assert result.consensus.committed_blocks > 2
+
+
 @pytest.mark.validate
 def test_a_group_that_outlives_its_epoch_is_not_taken_for_the_next_epochs():
     result = simulate(scenario_of(TIERS | {"epochs": {"length_s": 0.4}}, duration_s=0.8))

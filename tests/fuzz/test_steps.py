@@ -347,7 +347,7 @@ def test_a_proposal_that_leaves_its_leader_only_inside_a_timeout_is_valid():
     (hidden,) = run.progress.old
     (validity,) = (check for check in run.checks if check.name == "validity")
     assert not trial.failed
-    assert hidden in validity._signed
+    assert validity._signed[hidden]
 
 
 @pytest.mark.validate
