@@ -101,6 +101,9 @@ def examples(place):
         Trait.PLANE_QUORUMS: {"consensus.protocol": "orbitbft"},
         Trait.REPLICA_PROGRAM: {"consensus.protocol": None, "consensus.command": [sys.executable, "-IS", "small.py"]},
         Trait.STAKES: {"committee": [place | {"count": 3, "select": "first"}, place | {"count": 1, "weight": 1.2}]},
+        Trait.FIBRE_ONLY: {
+            "ground_station": [{"name": "A", "latitude_deg": 0, "longitude_deg": 0, "fibre_only": True}]
+        },
         Trait.CENSOR: client | {"fault": [byzantine | {"behaviour": "censor", "victims": first}]},
     }
 
@@ -266,3 +269,22 @@ def test_a_kind_that_does_not_act_on_packets_is_refused_with_a_transport(folder,
     with_fault(folder, "fixed", "none", slow)
     with pytest.raises(ScenarioError, match="acts on whole messages"):
         with_fault(folder, "fixed", "tcp", slow)
+
+
+def test_the_remedy_for_hosts_on_fibre_with_store_and_forward_brings_transactions_in():
+    """One satellite carries them, and never sees both stations at once."""
+    tables = {
+        "consensus": {"protocol": "raft", "delta_ms": 600_000, "parameters": {"propose_empty": False}},
+        "network": {"store_and_forward": True, "hybrid": True},
+        "shell": [{"planes": 1, "satellites_per_plane": 1, "altitude_km": 510, "inclination_deg": 0, "isl": "none"}],
+        "ground_station": [
+            {"name": "Island", "latitude_deg": 0, "longitude_deg": 0, "fibre": False},
+            {"name": "Port", "latitude_deg": 0, "longitude_deg": 90},
+        ],
+        "client": [{"at": "gs/Island", "transactions_per_s": 0.01}],
+        "duration_s": 12_000,
+    }
+    with pytest.raises(ScenarioError, match=r'committee.select = \["net/NAME"\] in place of cities'):
+        make_scenario(tables | {"committee": [{"on": "terrestrial", "cities": {"Port": 1}}]})
+    result = simulate(make_scenario(tables | {"committee": [{"on": "terrestrial", "select": ["net/Port"]}]}))
+    assert result.workload.final > 0

@@ -45,7 +45,7 @@ def allows(places: Places, feature: Feature) -> bool:
 def causes_in(places: Places) -> dict[Feature | Trait, Cause]:
     """Return the features and traits of a scenario. Those whose keys are invalid are left out."""
     causes: dict[Feature | Trait, Cause] = {use.feature: _cause_of(use) for use in features_of(places.draft).uses}
-    for traits in (_protocol_traits, _committee_traits, _fault_traits):
+    for traits in (_protocol_traits, _committee_traits, _station_traits, _fault_traits):
         with suppress(UnreadableError):
             causes.update(traits(places))
     if not getattr(places.draft, "committee", ()):  # only the sky of such a scenario is used
@@ -82,6 +82,11 @@ def _protocol_traits(places: Places) -> Iterator[tuple[Trait, Cause]]:
 def _committee_traits(places: Places) -> Iterator[tuple[Trait, Cause]]:
     if places.weighted:
         yield Trait.STAKES, Cause(("committee",), ABSENT, Trait.STAKES.value)
+
+
+def _station_traits(places: Places) -> Iterator[tuple[Trait, Cause]]:
+    if any(station.fibre_only for station in places.draft.ground_station):
+        yield Trait.FIBRE_ONLY, Cause(("ground_station",), ABSENT, Trait.FIBRE_ONLY.value)
 
 
 def _fault_traits(places: Places) -> Iterator[tuple[Trait, Cause]]:

@@ -17,9 +17,8 @@ def check_customers(places: Places) -> Iterator[Mistake]:
 
 
 def check_fibre(places: Places) -> Iterator[Mistake]:
-    """Check that a station without fibre has an antenna, and that hosts on fibre meet no routing over contacts."""
-    stations = places.draft.ground_station
-    for number, station in enumerate(stations):
+    """Check that a station with a dish or without fibre has an antenna."""
+    for number, station in enumerate(places.draft.ground_station):
         if station.dish and not (places.draft.shell and station.has_antenna):
             text = 'needs satellites, such as constellation = "starlink"'
             why = (
@@ -29,12 +28,6 @@ def check_fibre(places: Places) -> Iterator[Mistake]:
         elif not (station.fibre or station.has_antenna):
             text = "leaves this site without any link, as it has no antenna either; remove customer or fibre_only"
             yield Mistake(("ground_station", number, "fibre"), text, False)
-    if places.draft.network.store_and_forward and any(station.fibre_only for station in stations):
-        text = (
-            "cannot keep the hosts of a chain, or others with fibre_only, off the satellites;"
-            ' remove it: with network.transport.kind = "tcp", connections wait for the next contact'
-        )
-        yield Mistake(("network", "store_and_forward"), text, True)
 
 
 def check_gateways(places: Places) -> Iterator[Mistake]:
