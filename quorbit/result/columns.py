@@ -81,7 +81,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
         "cpu_ns": "Time for which its modelled CPU worked; null in runs of Quorbit 0.3 and earlier.",
     },
     "messages": {
-        "sender": "Replica that sent the message.",
+        "sender": "Replica that sent the message; under gossip or shreds, the origin of a relayed broadcast.",
         "target": "Replica to which this copy was sent.",
         "kind": "Kind of message, such as proposal or vote.",
         "view": "View of the message; null if it has none.",

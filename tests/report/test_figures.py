@@ -242,6 +242,34 @@ def test_each_message_of_a_block_is_a_line() -> None:
     assert len(lines["lost"]) == 3, "one line without length"
 
 
+@pytest.mark.parametrize(
+    ("protocol", "dissemination", "drawn"),
+    [
+        ("hotstuff", "gossip", {"vote"}),  # votes go straight to the leader
+        ("pbft", "gossip", set()),
+        ("pbft", "shreds", {"prepare", "commit"}),  # small messages are not cut into shreds
+        ("pbft", "unicast", {"pre_prepare", "prepare", "commit"}),
+    ],
+)
+def test_a_broadcast_that_replicas_relay_has_no_lines(protocol, dissemination, drawn):
+    network = {"model": "fixed", "delay_ms": 40.0, "dissemination": dissemination}
+    consensus = {"protocol": protocol, "delta_ms": 200}
+    result = laboratory(network=network, consensus=consensus, workload={"block_bytes": 10_000}, duration_s=0.6)
+    log = message_log(result)
+    assert set(log.kinds) == drawn
+    assert len(log.replicas) == 4
+    assert FIGURES["messages"].is_informative(result) == bool(drawn)
+    assert "messages" in figures_of(result), "it can still be asked for"
+
+
+def test_a_diagram_without_lines_shows_when_each_replica_received_the_block():
+    network = {"model": "fixed", "delay_ms": 40.0, "dissemination": "gossip"}
+    result = laboratory(network=network, consensus={"protocol": "pbft", "delta_ms": 200}, duration_s=0.6)
+    lines = {line.get_gid(): line.get_xdata() for line in result.plot.messages().axes[0].get_lines()}
+    assert lines.keys() == {"lost", "dots-held", "dots-final"}
+    assert sorted(lines["dots-held"][:-1]) == pytest.approx([0, 40, 40, 40], abs=1)
+
+
 def test_lost_messages_are_seen() -> None:
     result = simulate(load_scenario("smoke", ["network.loss=0.2", "duration_s=3"]))
     log = message_log(result)

@@ -65,6 +65,12 @@ def messages(result: Result, width_in: float = FULL_IN, block: int | None = None
     return figure
 
 
+def has_lines(result: Result) -> bool:
+    """Return True if a block without a rival was recorded, and any message can be drawn."""
+    log = message_log(result)
+    return len(log.unrivalled) > 0 and len(log.sender) > 0
+
+
 def default_block(result: Result, log: MessageLog) -> int:
     """Return the index in `log` of the unrivalled block with the median latency, or the slowest if the run failed."""
     took_ms = log.end_ms if ends_on_receipt(result) else _median_ms(log)

@@ -9,12 +9,15 @@ import numpy as np
 import pyarrow.compute as pc
 
 from quorbit.measure.statistics import MS
-from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.arrays import BoolArray, FloatArray, IntArray
+from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.report.figures.block_times import block_times, is_mined
 from quorbit.report.figures.canvas import evenly_spaced_indices
 from quorbit.report.races import Races
 
 if TYPE_CHECKING:
+    from pyarrow import Table
+
     from quorbit.result.model import Result
 
 MOST_LINES: Final = 300
@@ -73,6 +76,7 @@ def message_log(result: Result) -> MessageLog:
         rows = rows[(result.voters[rows] == voters).all(axis=1)]
         table = table.filter(np.isin(table["sender"].to_numpy(), voters) & np.isin(table["target"].to_numpy(), voters))
     replicas = np.unique(table["target"].to_numpy()).astype(np.int64)
+    table = table.filter(~is_relayed(result, table))
     begin_ms, end_ms, held_ms, final_ms = _block_timings(result, rows, replicas)
     kinds = tuple(dict.fromkeys(table["kind"].to_pylist()))
     kind = np.array([kinds.index(name) for name in table["kind"].to_pylist()], dtype=np.int64)
@@ -111,6 +115,22 @@ def message_log(result: Result) -> MessageLog:
         sent_ms=sent_ms[kept],
         travel_ms=np.where(lost, np.inf, travel_ms)[kept],
     )
+
+
+def is_relayed(result: Result, table: Table) -> BoolArray:
+    """Tell for each row of a table of messages whether it belongs to a broadcast that replicas relay.
+
+    Such a row names the origin of the broadcast, which may have sent nothing to that receiver.
+    """
+    network = result.scenario.network
+    method = DISSEMINATIONS[network.dissemination]
+    if not method.relayed:
+        return np.zeros(len(table), dtype=np.bool_)
+    sendings = np.column_stack([table[name].to_numpy() for name in ("sender", "sent_ns", "bytes")])
+    _, sending, receivers = np.unique(sendings, axis=0, return_inverse=True, return_counts=True)
+    direct_below_bytes = getattr(method.rules and network.rules(method.rules), "whole_below_bytes", 0)
+    relayed: BoolArray = (receivers[sending.ravel()] > 1) & (table["bytes"].to_numpy() >= direct_below_bytes)
+    return relayed
 
 
 def ends_on_receipt(result: Result) -> bool:

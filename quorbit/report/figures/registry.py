@@ -15,7 +15,7 @@ from quorbit.report.figures.contact_timeline import timeline, timeline_summary
 from quorbit.report.figures.laser_map import has_busy_lasers, lasers, lasers_summary
 from quorbit.report.figures.latency_curves import finality, finality_summary, propagation, propagation_summary
 from quorbit.report.figures.link_bars import has_link_bars, links, links_summary
-from quorbit.report.figures.message_diagram import messages, messages_summary
+from quorbit.report.figures.message_diagram import has_lines, messages, messages_summary
 from quorbit.report.figures.race_diagram import race, race_summary
 from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.report.figures.timeline import block_durations, blocks, blocks_summary, forks, forks_summary
@@ -109,11 +109,12 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
     "messages": FigureEntry(
         "One block, message by message",
         "Each replica has a lane, in the order in which they received the block. A line runs from the sending of a "
-        "message to its arrival. Faint lines are messages about other blocks.",
+        "message to its arrival. Faint lines are messages about other blocks. A broadcast that replicas relay, as in "
+        "gossip, has no lines.",
         messages,
         lambda result: result.recorded.blocks > 0 and len(result.messages) > 0,
         messages_summary,
-        is_informative=lambda result: not Races(result).has_rival[result.blocks["recorded"].to_numpy()].all(),
+        is_informative=has_lines,
     ),
     "lasers": FigureEntry(
         "Load of inter-satellite links",
