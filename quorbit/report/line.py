@@ -2,9 +2,22 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 OPTION_LABEL: Final = "To run that"
+
+Subject = int | str
+"""The number of a fault, or the name of another cause."""
+SHORT_TIMEOUT: Final = "short timeout"
+
+
+class Claim(NamedTuple):
+    """What a line says of possible causes. Code and tests read this, and never the line's words."""
+
+    subjects: frozenset[Subject] = frozenset()
+    stance: Literal["names", "blames", "clears"] = "names"
+    metric: str = ""
+    """The key in the result of what the subjects are blamed for."""
 
 
 class Line(NamedTuple):
@@ -18,6 +31,7 @@ class Line(NamedTuple):
     after: str = ""
     option: str = ""
     """The option for a run that measures what the line estimates."""
+    claim: Claim = Claim()
 
     @property
     def text(self) -> str:

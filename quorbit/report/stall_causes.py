@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from itertools import accumulate, chain
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
@@ -15,6 +15,7 @@ from quorbit.diagnosis.cuts import overlaps
 from quorbit.measure.stalls import Period, longest_of, total_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, IntArray
+from quorbit.report.line import SHORT_TIMEOUT, Claim, Subject
 from quorbit.report.number_format import counted, format_percent, format_seconds, name_targets, named_replicas
 from quorbit.result.run_stalls import (
     BRIEF_SHARE,
@@ -39,7 +40,22 @@ MOST_FAULTS: Final = 2
 """Number of faults, other than crashes, that are named."""
 
 
-def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: bool = True) -> list[str]:
+class Clause(NamedTuple):
+    """One possible cause in words, and the faults or settings that it stands for."""
+
+    text: str
+    subjects: frozenset[Subject] = frozenset()
+
+
+def blame(causes: Sequence[Clause], metric: str = "stalls") -> Claim:
+    return Claim(frozenset(subject for each in causes for subject in each.subjects), "blames", metric)
+
+
+def numbers_of(result: Result, faults: Sequence[FaultReport]) -> frozenset[Subject]:
+    return frozenset(number for number, each in enumerate(result.faults) if any(each is fault for fault in faults))
+
+
+def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: bool = True) -> list[Clause]:
     """Return a clause for each possible cause of a stall, in a chain whose blocks usually take `usual_ns`."""
     # Blocks that were under way when a fault ended may still become final before the chain stalls.
     span = Period(pause.begin_ns - usual_ns, pause.end_ns)
@@ -47,13 +63,13 @@ def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: 
     down, unrouted = span.clip(list_quorum_gaps(result)), span.clip(_list_route_gaps(result))
     down = down if matters(down) else []
     crashed = [replica for replica, periods in find_down(result, *span).items() if matters(periods)]
-    crashes, routes = list(_describe_crashes(result, down, crashed)), list(_describe_route_gaps(unrouted))
+    crashes, routes = list(_describe_crashes(result, span, down, crashed)), list(_describe_route_gaps(unrouted))
     if 2 * total_ns(down) > pause.length_ns:
         return crashes + routes
     if 2 * total_ns(span.clip(_list_route_gaps(result, with_faults=False))) > pause.length_ns:
         # The chain would have stalled without the faults too, except for those that take routes away.
         outages = [each for each in find_faults(result, *span) if FAULTS[each.kind].harms in ("places", "relays")]
-        return [*(crashes if down else ()), *map(describe_fault, outages[:MOST_FAULTS]), *routes]
+        return [*(crashes if down else ()), *_describe_faults(result, outages[:MOST_FAULTS]), *routes]
     faults = find_stalling_faults(result, pause, span.begin_ns)
     unrouted_clauses = [*_describe_unrouted_leaders(result, pause), *routes]
     if not (down or unrouted_clauses or has_harmful_loss(result, *span)) and _are_part_of_the_pace(result, faults):
@@ -64,9 +80,9 @@ def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: 
     later_ns = [at_ns for at_ns in timeouts_ns if at_ns > returned_ns]
     if later_ns and not others:
         waited = format_seconds((max(later_ns) - returned_ns) / SECOND_NS, 0.01)
-        others.append(f"the replicas then waited {waited} for {counted(len(later_ns), 'view')} to time out")
+        others.append(Clause(f"the replicas then waited {waited} for {counted(len(later_ns), 'view')} to time out"))
     elif timeouts_ns:
-        others.append(f"{counted(len(timeouts_ns), 'view')} timed out")
+        others.append(Clause(f"{counted(len(timeouts_ns), 'view')} timed out"))
     return crashes + others
 
 
@@ -85,29 +101,30 @@ def _list_route_gaps(result: Result, *, with_faults: bool = True) -> list[Period
     return [Period.of_seconds(each.period_s) for each in gaps if with_faults or not each.needs_faults]
 
 
-def _describe_route_gaps(gaps: Sequence[Period]) -> Iterator[str]:
+def _describe_route_gaps(gaps: Sequence[Period]) -> Iterator[Clause]:
     if gaps:
-        yield f"too few replicas had a route to each other for {format_seconds(total_ns(gaps) / SECOND_NS, 0.01)}"
+        lacked = format_seconds(total_ns(gaps) / SECOND_NS, 0.01)
+        yield Clause(f"too few replicas had a route to each other for {lacked}")
 
 
-def _describe_unrouted_leaders(result: Result, pause: Period) -> Iterator[str]:
+def _describe_unrouted_leaders(result: Result, pause: Period) -> Iterator[Clause]:
     stalls = result.stalls
     if stalls and stalls.unrouted_leaders and pause == longest_of(stalls.finished):
-        yield f"{named_replicas(stalls.unrouted_leaders)} had no route to a quorum while leading"
+        yield Clause(f"{named_replicas(stalls.unrouted_leaders)} had no route to a quorum while leading")
 
 
-def list_lasting_causes(result: Result) -> list[str]:
+def list_lasting_causes(result: Result) -> list[Clause]:
     """Return a clause for each possible cause of timeouts throughout a run."""
     whole = Period.of_seconds((0, result.engine.virtual_s))
     matters = partial(_met_many_timeouts, result, np.array(find_timeouts_ns(result, *whole), dtype=np.int64))
     gaps, down = list_quorum_gaps(result), find_down(result, *whole)
     faults = [each for each in find_harmful_faults(result, *whole) if matters(list_periods(result, each))]
-    causes: list[str] = []
+    causes: list[Clause] = []
     if matters(list(chain(*down.values()))):
-        causes += _describe_crashes(result, gaps if matters(gaps) else [], down)
+        causes += _describe_crashes(result, whole, gaps if matters(gaps) else [], down)
     causes += _describe_disturbances(result, faults, whole)
     if result.outcome.needed_timeout_ms is not None:
-        causes.append("the timeout is too short")
+        causes.append(Clause("the timeout is too short", frozenset({SHORT_TIMEOUT})))
     return causes
 
 
@@ -118,30 +135,35 @@ def _met_many_timeouts(result: Result, timeouts_ns: IntArray, periods: Sequence[
     return bool(overlaps(timeouts_ns, timeouts_ns, felt).sum() > BRIEF_SHARE * len(timeouts_ns))
 
 
-def join_causes(causes: Sequence[str]) -> str:
+def join_causes(causes: Sequence[Clause]) -> str:
     """Return the end of a sentence, such as ": replica 2 was down, and 1 view timed out"."""
-    if len(causes) < 2:
-        return "".join(f": {each}" for each in causes)
-    return f": {', '.join(causes[:-1])}, and {causes[-1]}"
+    texts = [each.text for each in causes]
+    if len(texts) < 2:
+        return "".join(f": {each}" for each in texts)
+    return f": {', '.join(texts[:-1])}, and {texts[-1]}"
 
 
-def _describe_disturbances(result: Result, suspects: Sequence[FaultReport], span: Period) -> Iterator[str]:
+def _describe_disturbances(result: Result, suspects: Sequence[FaultReport], span: Period) -> Iterator[Clause]:
     """Name the faults other than crashes, and the network's own loss.
 
     The fault that began nearest to the start of `span` is the likeliest cause, and comes first.
     """
     faults = [each for each in suspects if not FAULTS[each.kind].stops_nodes]
     faults.sort(key=lambda fault: _distance_s(fault, span.begin_ns / SECOND_NS))
-    yield from map(describe_fault, faults[:MOST_FAULTS])
+    yield from _describe_faults(result, faults[:MOST_FAULTS])
     if unnamed := faults[MOST_FAULTS:]:
-        yield f"{counted(len(unnamed), 'more fault')} struck"
+        yield Clause(f"{counted(len(unnamed), 'more fault')} struck")
     if has_harmful_loss(result, *span):
         sent = "messages" if result.scenario.network.transport.kind == "none" else "packets"
-        yield f"the network lost {format_percent(result.scenario.network.loss)} of its {sent}"
+        yield Clause(f"the network lost {format_percent(result.scenario.network.loss)} of its {sent}")
 
 
 def _distance_s(fault: FaultReport, at_s: float) -> float:
     return min(abs(begin_s - at_s) for begin_s, _ in fault.times_s(math.inf))
+
+
+def _describe_faults(result: Result, faults: Sequence[FaultReport]) -> Iterator[Clause]:
+    return (Clause(describe_fault(each), numbers_of(result, [each])) for each in faults)
 
 
 def describe_fault(fault: FaultReport) -> str:
@@ -153,16 +175,19 @@ def describe_fault(fault: FaultReport) -> str:
     return f'the fault "{fault.behaviour or fault.kind}" hit {targets}'
 
 
-def _describe_crashes(result: Result, gaps: Sequence[Period], replicas: Collection[int]) -> Iterator[str]:
+def _describe_crashes(
+    result: Result, span: Period, gaps: Sequence[Period], replicas: Collection[int]
+) -> Iterator[Clause]:
     """Name the `gaps` without a quorum, or else the `replicas` that were down."""
+    crashes = numbers_of(result, [each for each in find_faults(result, *span) if FAULTS[each.kind].stops_nodes])
     if gaps:
         down = _describe_down(result, gaps[0].begin_ns, gaps[-1].end_ns)
         # A quiet chain may have lost its quorum long before a transaction came.
         whole = [each for each in list_quorum_gaps(result) if each.clip(gaps)]
         lacked = format_seconds(total_ns(whole) / SECOND_NS, 0.01)
-        yield f"{down}, which left no quorum for {lacked}"
+        yield Clause(f"{down}, which left no quorum for {lacked}", crashes)
     elif replicas:
-        yield f"{named_replicas(replicas)} {_were(len(replicas))} down"
+        yield Clause(f"{named_replicas(replicas)} {_were(len(replicas))} down", crashes)
 
 
 def _describe_down(result: Result, since_ns: int, end_ns: int) -> str:

@@ -12,14 +12,17 @@ from quorbit.measure.stalls import LONG_STALL_MS, NOTABLE_FACTOR, Period, longes
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS
 from quorbit.report.limit_sentences import named_limits
-from quorbit.report.line import Line
+from quorbit.report.line import Claim, Line
 from quorbit.report.number_format import counted, format_seconds, time_text
 from quorbit.report.stall_causes import (
     MOST_FAULTS,
+    Clause,
+    blame,
     describe_fault,
     join_causes,
     list_causes,
     list_lasting_causes,
+    numbers_of,
 )
 from quorbit.report.time_sentences import describe_length
 from quorbit.result.outcome import SPLIT
@@ -64,32 +67,35 @@ def describe_stalls(result: Result) -> Iterator[Line]:
     stalls = stalls_of(result)
     pauses, median_ms = stalls.finished, stalls.median_pause_ms or 0.0
     longest = longest_of(pauses)
-    causes = join_causes(list_causes(result, longest, stalls.usual_ns))
+    clauses = list_causes(result, longest, stalls.usual_ns)
+    causes, claim = join_causes(clauses), blame(clauses)
     length, when = _seconds(longest.length_ns), f", {_since(result, longest.begin_ns)}{causes}."
     subject = "Before its last commit, the chain " if result.outcome.ends_in_pause else "The chain "
     if len(pauses) == 1:
-        yield Line(subject, f"stalled for {length}", when)
+        yield Line(subject, f"stalled for {length}", when, claim=claim)
         return
     together = _seconds(total_ns(pauses))
     if _is_slowdown(pauses, median_ms):
         since = _since(result, pauses[0].begin_ns)
         slow = time_text(median(each.length_ns for each in pauses) / MS)
         pace = f"a commit every {slow} instead of every {time_text(median_ms)}"
-        yield Line(subject, f"slowed down for {together}", f", {since}, to {pace}{causes}.")
+        yield Line(subject, f"slowed down for {together}", f", {since}, to {pace}{causes}.", claim=claim)
         return
     span = describe_length(result)
     if has_stall_in_lead_in(result):
         span = f"{format_duration(result.engine.virtual_s, digits=3)} with its lead-in"
     pauses_of = f" of the run's {span}, in {len(pauses):,} long pauses between commits."
     yield Line(subject, f"stalled for {together}", pauses_of)
-    yield Line(f"The longest stall lasted {length}{when}")
+    yield Line(f"The longest stall lasted {length}{when}", claim=claim)
 
 
 def describe_last_pause(result: Result, begin_s: float) -> Iterator[Line]:
     """Give the possible causes of a pause that the run ended in, and that its outcome does not explain."""
     pause = Period.of_seconds((begin_s, result.engine.virtual_s))
     if causes := list_causes(result, pause, 0):
-        yield Line(f"The run ended in a pause of {_seconds(pause.length_ns)}{join_causes(causes)}.")
+        yield Line(
+            f"The run ended in a pause of {_seconds(pause.length_ns)}{join_causes(causes)}.", claim=blame(causes)
+        )
 
 
 def describe_missing_start(result: Result) -> Iterator[Line]:
@@ -109,7 +115,8 @@ def describe_timeouts(result: Result) -> Line:
     timeouts = counted(result.consensus.view_changes, "view")
     blocks = counted(result.consensus.committed_blocks, "block")
     causes = list_lasting_causes(result) if has_many_timeouts(result) else []
-    return Line("", f"{timeouts} timed out", f", and {blocks} became final{join_causes(causes)}.")
+    after = f", and {blocks} became final{join_causes(causes)}."
+    return Line("", f"{timeouts} timed out", after, claim=blame(causes, "consensus.view_changes"))
 
 
 def has_timeouts(result: Result) -> bool:
@@ -127,27 +134,31 @@ def has_many_timeouts(result: Result) -> bool:
 def describe_pauses(result: Result) -> Iterator[Line]:
     """Give the longest stall of a run without an unusual one, or say that its faults made none."""
     stalls = stalls_of(result)
-    causes = join_causes(_list_untold_causes(result))
+    clauses = _list_untold_causes(result)
+    causes, claim = join_causes(clauses), blame(clauses)
     has_stall_line = result.running.finality_ms is not None and result.consensus.reversals is None
     if is_long_pause(result):
         interval_ms = result.consensus.block_interval_ms
         usual = "" if interval_ms is None else f"; the median block interval is {time_text(interval_ms.p50)}"
-        yield Line(f"The chain stood still for up to {time_text(stalls.longest_ms)}{causes}{usual}.")
+        yield Line(f"The chain stood still for up to {time_text(stalls.longest_ms)}{causes}{usual}.", claim=claim)
     elif not (result.active_faults or causes) or not has_stall_line:
         return
     elif stalls.count:
         longest = longest_of(stalls.periods)
         since = _since(result, longest.begin_ns)
-        yield Line(f"The longest stall lasted {_seconds(longest.length_ns)}, {since}{causes}.")
+        yield Line(f"The longest stall lasted {_seconds(longest.length_ns)}, {since}{causes}.", claim=claim)
     elif stalls.notable_pause_s is not None:
         longest = Period.of_seconds(stalls.notable_pause_s)
         since = _since(result, longest.begin_ns)
         yield Line(f"The longest pause between commits was {_seconds(longest.length_ns)}, {since}.")
     elif not has_timeouts(result) and limits.FAULTS not in named_limits(result):
-        yield Line("The faults did not interrupt the commits of new blocks.")
+        yield Line(
+            "The faults did not interrupt the commits of new blocks.",
+            claim=Claim(numbers_of(result, result.active_faults), "clears"),
+        )
 
 
-def _list_untold_causes(result: Result) -> list[str]:
+def _list_untold_causes(result: Result) -> list[Clause]:
     """Return the causes of the longest stall, without what `describe_timeouts` says in the same answer."""
     stalls = stalls_of(result)
     if not stalls.count:
@@ -168,11 +179,12 @@ def describe_faults_of_miners(result: Result) -> Iterator[Line]:
     for fault in ended[:MOST_FAULTS]:
         times_s, lost = fault.times_s(0), _count_stale(fault)
         begin, end = map(format_duration, times_s[0])
+        claim = Claim(numbers_of(result, [fault]), "blames" if lost else "names", "consensus.stale_rate.value")
         if len(times_s) > 1:
-            yield Line(f"In {len(times_s):,} periods from {begin} on, {describe_fault(fault)}.")
+            yield Line(f"In {len(times_s):,} periods from {begin} on, {describe_fault(fault)}.", claim=claim)
         else:
             stale = f"{counted(lost, 'block') if lost else 'no block'} of that time went stale"
-            yield Line(f"From {begin} to {end}, {describe_fault(fault)}, and {stale}.")
+            yield Line(f"From {begin} to {end}, {describe_fault(fault)}, and {stale}.", claim=claim)
 
 
 def _count_stale(fault: FaultReport) -> int:
