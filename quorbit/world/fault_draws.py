@@ -88,7 +88,7 @@ def _candidates(fault: Fault, directory: Directory, isls: Callable[[], IntArray]
 def draw_mistakes(scenario: Scenario, directory: Directory, isls: Callable[[], IntArray]) -> Iterator[Mistake]:
     """Yield a mistake for each fault whose target has too little to draw from."""
     for number, fault in enumerate(scenario.fault):
-        if fault.count is not None or fault.share is not None:
+        if not fault.idle and (fault.count is not None or fault.share is not None):
             there, what = len(_candidates(fault, directory, isls)), fault.among or "replicas"
             if fault.count is not None and fault.count > there:
                 text = f"must be at most {there}, the {what} of its target"
