@@ -35,7 +35,8 @@ def find_timer_wait(setup: Setup, metrics: BlockMetrics, propagation: Propagatio
     if metrics.finality_ms is None:
         return None
     finality_ms = metrics.finality_ms.p50
-    waits = [*_epochs(setup), *_pacing(setup, metrics, propagation, finality_ms), *_timeouts(setup, metrics)]
+    waits = [*_epochs(setup), *_pacing(setup, metrics, propagation, finality_ms)]
+    waits += _timeouts(setup, metrics, propagation)
     return next((each for each in waits if finality_ms / 2 < each.wait_ms <= finality_ms), None)
 
 
@@ -74,7 +75,7 @@ def _pacing(
         yield TimerWait(wait_ms=round(later * idle_ms, 3), cause=cause)
 
 
-def _timeouts(setup: Setup, metrics: BlockMetrics) -> Iterator[TimerWait]:
+def _timeouts(setup: Setup, metrics: BlockMetrics, propagation: PropagationMetrics) -> Iterator[TimerWait]:
     """Yield the time that the median block spends in pauses between proposals which only a timeout ended."""
     (rows, final_ns), block_log = metrics.final_ns, metrics.block_log
     if not block_log.view_changes_ns or setup.world.network.contacts is not None:  # a pause may be for a contact
@@ -83,7 +84,9 @@ def _timeouts(setup: Setup, metrics: BlockMetrics) -> Iterator[TimerWait]:
     changes_ns, proposed_ns = sorted(block_log.view_changes_ns.values()), block_log.proposed_ns[rows]
     gaps_ns, changes = np.diff(edges_ns), np.searchsorted(changes_ns, edges_ns, "right")
     timer, views = setup.view_timer, np.diff(changes)
-    timed_out = (views > 0) & (gaps_ns >= timer.length_ns)
+    # A block and the votes for it take about twice the block's propagation time, even if no timer runs out.
+    network_ns = 0.0 if propagation.t90_ms is None else 2 * propagation.t90_ms.p50 * MS
+    timed_out = (views > 0) & (gaps_ns >= max(timer.length_ns, network_ns))
     # A pause lasts longer than its timeouts if the next leader's block is slow to come.
     most_ns = timer.timeout_ns * (2.0 ** np.minimum(views, MOST_DOUBLINGS) - 1) + float(timer.extra_ns) * views
     lost_ns = np.concatenate([[0], np.cumsum(np.minimum(gaps_ns, most_ns) * timed_out)])

@@ -21,6 +21,7 @@ from quorbit.network.arrays import SECOND_NS, IntArray
 
 NOTABLE_FACTOR: Final = 2.0
 """The longest pause is notable if it exceeds this multiple of the median pause."""
+FEWEST_IN_SERIES: Final = 3
 LONG_STALL_MS: Final = 3_600_000
 """A pause of this length is a stall even if it is usual for the run, unless blocks are mined."""
 SIMULTANEOUS_NS: Final = MS
@@ -149,7 +150,7 @@ def find_stalls(pauses: Sequence[Period], unfinished: Period | None, evidence: S
     waits = [each for each in waits if each.length_ns > SIMULTANEOUS_NS]
     other_waits_ns = sorted(each.length_ns for each in waits)[:-1]
     usual_ns = _usual_ns(other_waits_ns, evidence) if others_ns else None
-    long = [] if usual_ns is None else _find_long(waits, usual_ns, evidence)
+    long = [] if usual_ns is None else _without_slower_pace(_find_long(waits, usual_ns, evidence), evidence)
     is_unusual = bool(long) and _stands_out(longest_of(long), other_waits_ns, round(usual_ns or 0), evidence)
     found = _find_timed_out(waits, evidence)
     if is_unusual or evidence.waits_for_contacts:
@@ -195,6 +196,30 @@ def _find_long(pauses: Sequence[Period], usual_ns: float, evidence: StallEvidenc
         if lacked_quorum or pause.length_ns > factor * usual_ns:
             found.append(pause)
     return [each for each in found if not evidence.is_warm_up(each, round(usual_ns))]
+
+
+def _without_slower_pace(long: list[Period], evidence: StallEvidence) -> list[Period]:
+    """Leave out a series of even waits, as under a far leader: it is the pace of its time, and no stall.
+
+    If there is nothing else, the series stays, and is reported as a slowdown.
+    """
+    if evidence.waits_for_contacts or evidence.mining_interval_ms is not None:
+        return long
+    timed_out = set(_find_timed_out(long, evidence))
+    series: list[list[Period]] = []
+    for wait in long:
+        if wait in timed_out or wait.clip(evidence.quorum_gaps):
+            continue
+        if series and wait.begin_ns - series[-1][-1].end_ns < wait.length_ns / NOTABLE_FACTOR:
+            series[-1].append(wait)
+        else:
+            series.append([wait])
+    paced = set[Period]()
+    for waits in series:
+        if len(waits) >= FEWEST_IN_SERIES:
+            most_ns = NOTABLE_FACTOR * median(each.length_ns for each in waits)
+            paced.update(each for each in waits if each.length_ns < most_ns)
+    return [each for each in long if each not in paced] or long
 
 
 def _stands_out(longest: Period, others_ns: Sequence[int], usual_ns: int, evidence: StallEvidence) -> bool:

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from quorbit.diagnosis.cross_check import describe_prospect
 from quorbit.diagnosis.stop_causes import SATURATED
 from quorbit.escaping import command_line
 from quorbit.measure.result_structs import flat_numbers
-from quorbit.report.line import Line
+from quorbit.report.fault_sentences import name_fault
+from quorbit.report.line import Claim, Line
 from quorbit.report.number_format import describe_pace, format_percent, time_text
-from quorbit.scenario.assumptions.limits import LIMITS, Limit
+from quorbit.result.fault_findings import findings_of
+from quorbit.scenario.assumptions.limits import FAULTS, LIMITS, Limit
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
@@ -25,14 +27,33 @@ def describe_limit(result: Result) -> Iterator[Line]:
     search, limits = result.limit, named_limits(result)
     if search is None or search.estimate_ms is None or not limits:
         return
+    settings, suspects = list(search.settings), list[int]()
+    if FAULTS in limits:
+        lifted = {number: f"fault.{number}.count=0" for number in range(len(result.faults))}
+        harmless = [lifted[number] for number in findings_of(result).harmless]
+        settings = [each for each in settings if each not in harmless]
+        suspects = [number for number, setting in lifted.items() if setting in settings]
+        if (named := _name_lasting_fault(result, suspects, is_alone=len(limits) == 1)) is None:
+            return
+        limits = [named if each is FAULTS else each for each in limits]
     subjects = " together with ".join(each.subject for each in limits)
-    lifted = " and ".join(each.lifted for each in limits)
     prospect = describe_prospect(search.metric, search.estimate_ms)
     own_ms = dict(flat_numbers(result.to_dict())).get(search.metric)
     if own_ms is not None and not result.outcome.is_interrupted:
         prospect += f" instead of {time_text(own_ms)}"
-    option = command_line("--set", *search.settings) if search.settings else ""
-    yield Line("The limit is ", subjects, f": with {lifted}, {prospect}.", option=option)
+    after = f": with {' and '.join(each.lifted for each in limits)}, {prospect}."
+    option = command_line("--set", *settings) if settings else ""
+    yield Line("The limit is ", subjects, after, option, Claim(frozenset(suspects), "names", search.metric))
+
+
+def _name_lasting_fault(result: Result, suspects: Sequence[int], *, is_alone: bool) -> Limit | None:
+    """Name the fault that the search has lifted. None if it lifted several at once, or a cost says the same."""
+    written = [number for number in suspects if not result.scenario.fault[number].of_dish]
+    if not written and any(each.of_dish for each in result.scenario.fault):
+        return FAULTS._replace(subject="the dishes' pauses", lifted="no pauses")
+    if len(written) != 1 or (is_alone and written[0] not in findings_of(result).unmeasured):
+        return None
+    return FAULTS._replace(subject=name_fault(result, written[0]), lifted="that fault removed")
 
 
 def describe_full_processor(result: Result) -> Iterator[Line]:

@@ -244,7 +244,7 @@ def _finality_rows(result: Result) -> Iterator[tuple[str, str]]:
 
 
 def add_faults(table: Table, result: Result) -> None:
-    """Add a row for each fault with its effect and the recovery from it, and one for the replicas' downtime."""
+    """Add a row for each fault with its effect and the recovery from it, and rows for attackers and downtime."""
     # Recovery is not measured for hosts that do not vote.
     hosts = "voters" if result.scenario.follower or result.scenario.consensus.epochs else "replicas"
     for fault in result.faults:
@@ -258,8 +258,20 @@ def add_faults(table: Table, result: Result) -> None:
         if fault.recovery is not None:
             for line in _recovery(fault.recovery, hosts):
                 table.add_row("", line)
+    if any(fault.behaviour for fault in result.active_faults):
+        table.add_row("Attackers", _attackers(result))
     if (found := result.consensus.downtime) is not None and found.at_once:
         table.add_row("Replicas down", _downtime(found))
+
+
+def _attackers(result: Result) -> str:
+    """Say what became of the attackers' blocks and messages, because an attack that misfires shows there."""
+    is_theirs = ~result.replicas["honest"].to_numpy()[result.blocks["proposer"].to_numpy()]
+    final = result.blocks["final"].to_numpy()[is_theirs]
+    blocks = f"{final.sum():,} of their {counted(len(final), 'block')} became final" if len(final) else "no blocks"
+    rejected = result.network.rejected
+    reasons = f" ({_reasons(rejected)})" if rejected else ""
+    return f"{blocks}; {counted(sum(rejected.values()), 'message')} rejected in the run{reasons}"
 
 
 def _downtime(found: Downtime) -> str:

@@ -15,8 +15,11 @@ from quorbit.diagnosis.cuts import overlaps
 from quorbit.measure.stalls import Period, longest_of, total_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, IntArray
+from quorbit.report.fault_sentences import name_victims
 from quorbit.report.line import SHORT_TIMEOUT, Claim, Subject
-from quorbit.report.number_format import counted, format_percent, format_seconds, name_targets, named_replicas
+from quorbit.report.number_format import counted, format_percent, format_seconds, named_replicas
+from quorbit.result.compared_figures import GOES_ON, LONGEST_PAUSE, STALLED, STARTED, TIMEOUTS
+from quorbit.result.fault_findings import findings_of
 from quorbit.result.run_stalls import (
     BRIEF_SHARE,
     find_down,
@@ -38,6 +41,8 @@ if TYPE_CHECKING:
 
 MOST_FAULTS: Final = 2
 """Number of faults, other than crashes, that are named."""
+_OF_STALLS: Final = (GOES_ON, STARTED, LONGEST_PAUSE, STALLED)
+"""The figures in which the cause of a stall shows."""
 
 
 class Clause(NamedTuple):
@@ -47,12 +52,26 @@ class Clause(NamedTuple):
     subjects: frozenset[Subject] = frozenset()
 
 
+TOO_SHORT_TIMEOUT: Final = Clause("the timeout is too short", frozenset({SHORT_TIMEOUT}))
+
+
 def blame(causes: Sequence[Clause], metric: str = "stalls") -> Claim:
     return Claim(frozenset(subject for each in causes for subject in each.subjects), "blames", metric)
 
 
-def numbers_of(result: Result, faults: Sequence[FaultReport]) -> frozenset[Subject]:
+def _numbers_of(result: Result, faults: Sequence[FaultReport]) -> frozenset[Subject]:
     return frozenset(number for number, each in enumerate(result.faults) if any(each is fault for fault in faults))
+
+
+def _keep_suspects(result: Result, faults: Sequence[FaultReport], keys: Collection[str]) -> list[FaultReport]:
+    """Leave out the faults whose removal has improved none of these figures."""
+    innocent = [result.faults[number] for number in findings_of(result).innocent_of(keys)]
+    return [each for each in faults if not any(each is other for other in innocent)]
+
+
+def find_suspects(result: Result, pause: Period, since_ns: int) -> list[FaultReport]:
+    """Return the faults from `since_ns` on that may explain a pause, by their time and by their measured cost."""
+    return _keep_suspects(result, find_stalling_faults(result, pause, since_ns), _OF_STALLS)
 
 
 def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: bool = True) -> list[Clause]:
@@ -63,14 +82,16 @@ def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: 
     down, unrouted = span.clip(list_quorum_gaps(result)), span.clip(_list_route_gaps(result))
     down = down if matters(down) else []
     crashed = [replica for replica, periods in find_down(result, *span).items() if matters(periods)]
-    crashes, routes = list(_describe_crashes(result, span, down, crashed)), list(_describe_route_gaps(unrouted))
-    if 2 * total_ns(down) > pause.length_ns:
+    crashes = list(_describe_crashes(result, span, down, crashed, _OF_STALLS))
+    routes = list(_describe_route_gaps(unrouted))
+    if crashes and 2 * total_ns(down) > pause.length_ns:
         return crashes + routes
     if 2 * total_ns(span.clip(_list_route_gaps(result, with_faults=False))) > pause.length_ns:
         # The chain would have stalled without the faults too, except for those that take routes away.
         outages = [each for each in find_faults(result, *span) if FAULTS[each.kind].harms in ("places", "relays")]
+        outages = _keep_suspects(result, outages, _OF_STALLS)
         return [*(crashes if down else ()), *_describe_faults(result, outages[:MOST_FAULTS]), *routes]
-    faults = find_stalling_faults(result, pause, span.begin_ns)
+    faults = find_suspects(result, pause, span.begin_ns)
     unrouted_clauses = [*_describe_unrouted_leaders(result, pause), *routes]
     if not (down or unrouted_clauses or has_harmful_loss(result, *span)) and _are_part_of_the_pace(result, faults):
         return []
@@ -78,7 +99,7 @@ def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: 
     returned_ns = down[-1].end_ns if down else pause.end_ns
     timeouts_ns = find_timeouts_ns(result, *pause) if with_timeouts else []
     later_ns = [at_ns for at_ns in timeouts_ns if at_ns > returned_ns]
-    if later_ns and not others:
+    if crashes and later_ns and not others:
         waited = format_seconds((max(later_ns) - returned_ns) / SECOND_NS, 0.01)
         others.append(Clause(f"the replicas then waited {waited} for {counted(len(later_ns), 'view')} to time out"))
     elif timeouts_ns:
@@ -115,17 +136,16 @@ def _describe_unrouted_leaders(result: Result, pause: Period) -> Iterator[Clause
 
 def list_lasting_causes(result: Result) -> list[Clause]:
     """Return a clause for each possible cause of timeouts throughout a run."""
+    if result.outcome.needed_timeout_ms is not None:  # it is measured, whereas the others are only possible
+        return [TOO_SHORT_TIMEOUT]
     whole = Period.of_seconds((0, result.engine.virtual_s))
     matters = partial(_met_many_timeouts, result, np.array(find_timeouts_ns(result, *whole), dtype=np.int64))
     gaps, down = list_quorum_gaps(result), find_down(result, *whole)
     faults = [each for each in find_harmful_faults(result, *whole) if matters(list_periods(result, each))]
     causes: list[Clause] = []
     if matters(list(chain(*down.values()))):
-        causes += _describe_crashes(result, whole, gaps if matters(gaps) else [], down)
-    causes += _describe_disturbances(result, faults, whole)
-    if result.outcome.needed_timeout_ms is not None:
-        causes.append(Clause("the timeout is too short", frozenset({SHORT_TIMEOUT})))
-    return causes
+        causes += _describe_crashes(result, whole, gaps if matters(gaps) else [], down, [TIMEOUTS])
+    return [*causes, *_describe_disturbances(result, _keep_suspects(result, faults, [TIMEOUTS]), whole)]
 
 
 def _met_many_timeouts(result: Result, timeouts_ns: IntArray, periods: Sequence[Period]) -> bool:
@@ -153,7 +173,8 @@ def _describe_disturbances(result: Result, suspects: Sequence[FaultReport], span
     yield from _describe_faults(result, faults[:MOST_FAULTS])
     if unnamed := faults[MOST_FAULTS:]:
         yield Clause(f"{counted(len(unnamed), 'more fault')} struck")
-    if has_harmful_loss(result, *span):
+    is_measured = bool(suspects and result.fault_costs) and not findings_of(result).unmeasured
+    if has_harmful_loss(result, *span) and not is_measured:
         sent = "messages" if result.scenario.network.transport.kind == "none" else "packets"
         yield Clause(f"the network lost {format_percent(result.scenario.network.loss)} of its {sent}")
 
@@ -163,11 +184,11 @@ def _distance_s(fault: FaultReport, at_s: float) -> float:
 
 
 def _describe_faults(result: Result, faults: Sequence[FaultReport]) -> Iterator[Clause]:
-    return (Clause(describe_fault(each), numbers_of(result, [each])) for each in faults)
+    return (Clause(_describe_fault(each), _numbers_of(result, [each])) for each in faults)
 
 
-def describe_fault(fault: FaultReport) -> str:
-    targets = "all replicas" if list(fault.target) == ["all"] else name_targets(fault.target)
+def _describe_fault(fault: FaultReport) -> str:
+    targets = name_victims(fault)
     if FAULTS[fault.kind].isolates():
         return f"a partition cut off {targets}"
     if FAULTS[fault.kind].stops_nodes:
@@ -176,11 +197,15 @@ def describe_fault(fault: FaultReport) -> str:
 
 
 def _describe_crashes(
-    result: Result, span: Period, gaps: Sequence[Period], replicas: Collection[int]
+    result: Result, span: Period, gaps: Sequence[Period], replicas: Collection[int], keys: Collection[str]
 ) -> Iterator[Clause]:
-    """Name the `gaps` without a quorum, or else the `replicas` that were down."""
-    crashes = numbers_of(result, [each for each in find_faults(result, *span) if FAULTS[each.kind].stops_nodes])
-    if gaps:
+    """Name the `gaps` without a quorum, or else the `replicas` that were down, unless they left `keys` as they are."""
+    faults = [each for each in find_faults(result, *span) if FAULTS[each.kind].stops_nodes]
+    suspects = _keep_suspects(result, faults, keys)
+    crashes = _numbers_of(result, suspects)
+    if len(suspects) < len(faults) and not (gaps and suspects):  # the events do not tell whose replicas are down
+        yield from _describe_faults(result, suspects[:MOST_FAULTS] if replicas else [])
+    elif gaps:
         down = _describe_down(result, gaps[0].begin_ns, gaps[-1].end_ns)
         # A quiet chain may have lost its quorum long before a transaction came.
         whole = [each for each in list_quorum_gaps(result) if each.clip(gaps)]

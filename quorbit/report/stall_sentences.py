@@ -11,29 +11,26 @@ from quorbit.diagnosis.timeout_advice import FEW_PER_BLOCK, FEW_VIEW_CHANGES
 from quorbit.measure.stalls import LONG_STALL_MS, NOTABLE_FACTOR, Period, longest_of, total_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS
-from quorbit.report.limit_sentences import named_limits
-from quorbit.report.line import Claim, Line
+from quorbit.report.line import Line
 from quorbit.report.number_format import counted, format_seconds, time_text
 from quorbit.report.stall_causes import (
-    MOST_FAULTS,
+    TOO_SHORT_TIMEOUT,
     Clause,
     blame,
-    describe_fault,
+    find_suspects,
     join_causes,
     list_causes,
     list_lasting_causes,
-    numbers_of,
 )
 from quorbit.report.time_sentences import describe_length
+from quorbit.result.compared_figures import TIMEOUTS
 from quorbit.result.outcome import SPLIT
-from quorbit.result.run_stalls import find_harmful_faults, find_stalling_faults, has_stall_in_lead_in, stalls_of
+from quorbit.result.run_stalls import has_stall_in_lead_in, stalls_of
 from quorbit.result.stable_leader import replicas_with
-from quorbit.scenario.assumptions import limits
-from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
-    from quorbit.result.model import FaultReport, Result
+    from quorbit.result.model import Result
 
 FEWEST_FOR_PACE: Final = 5
 
@@ -50,7 +47,7 @@ def is_stalled_from_outside(result: Result) -> bool:
     if longest.times_s[1] <= (result.engine.lead_in_s or 0.0):  # the backlog's growth is measured later
         return False
     lacked_routes = stalls.route_gaps or stalls.unrouted_leaders
-    return bool(lacked_routes or find_stalling_faults(result, longest, longest.begin_ns - stalls.usual_ns))
+    return bool(lacked_routes or find_suspects(result, longest, longest.begin_ns - stalls.usual_ns))
 
 
 def _is_slowdown(pauses: Sequence[Period], median_pause_ms: float) -> bool:
@@ -110,13 +107,19 @@ def describe_missing_start(result: Result) -> Iterator[Line]:
         yield Line(f"Meanwhile, {cause.text}; {cause.remedy}.")
 
 
+def describe_short_timeout(result: Result) -> Iterator[Line]:
+    """Name the timeout of a chain that was held up, if its blocks outlasted it. The run's warning has the remedy."""
+    if result.outcome.needed_timeout_ms is not None:
+        yield Line("The timeout is too short for the time that blocks take.", claim=blame([TOO_SHORT_TIMEOUT]))
+
+
 def describe_timeouts(result: Result) -> Line:
     """Count the views that timed out in a run without a stall, with their possible causes if they are many."""
     timeouts = counted(result.consensus.view_changes, "view")
     blocks = counted(result.consensus.committed_blocks, "block")
     causes = list_lasting_causes(result) if has_many_timeouts(result) else []
     after = f", and {blocks} became final{join_causes(causes)}."
-    return Line("", f"{timeouts} timed out", after, claim=blame(causes, "consensus.view_changes"))
+    return Line("", f"{timeouts} timed out", after, claim=blame(causes, TIMEOUTS))
 
 
 def has_timeouts(result: Result) -> bool:
@@ -132,7 +135,7 @@ def has_many_timeouts(result: Result) -> bool:
 
 
 def describe_pauses(result: Result) -> Iterator[Line]:
-    """Give the longest stall of a run without an unusual one, or say that its faults made none."""
+    """Give the longest stall of a run without an unusual one."""
     stalls = stalls_of(result)
     clauses = _list_untold_causes(result)
     causes, claim = join_causes(clauses), blame(clauses)
@@ -141,21 +144,10 @@ def describe_pauses(result: Result) -> Iterator[Line]:
         interval_ms = result.consensus.block_interval_ms
         usual = "" if interval_ms is None else f"; the median block interval is {time_text(interval_ms.p50)}"
         yield Line(f"The chain stood still for up to {time_text(stalls.longest_ms)}{causes}{usual}.", claim=claim)
-    elif not (result.active_faults or causes) or not has_stall_line:
-        return
-    elif stalls.count:
+    elif stalls.count and has_stall_line and (result.active_faults or causes):
         longest = longest_of(stalls.periods)
         since = _since(result, longest.begin_ns)
         yield Line(f"The longest stall lasted {_seconds(longest.length_ns)}, {since}{causes}.", claim=claim)
-    elif stalls.notable_pause_s is not None:
-        longest = Period.of_seconds(stalls.notable_pause_s)
-        since = _since(result, longest.begin_ns)
-        yield Line(f"The longest pause between commits was {_seconds(longest.length_ns)}, {since}.")
-    elif not has_timeouts(result) and limits.FAULTS not in named_limits(result):
-        yield Line(
-            "The faults did not interrupt the commits of new blocks.",
-            claim=Claim(numbers_of(result, result.active_faults), "clears"),
-        )
 
 
 def _list_untold_causes(result: Result) -> list[Clause]:
@@ -166,29 +158,6 @@ def _list_untold_causes(result: Result) -> list[Clause]:
     told = list_lasting_causes(result) if has_many_timeouts(result) else []
     causes = list_causes(result, longest_of(stalls.periods), stalls.usual_ns, with_timeouts=False)
     return [each for each in causes if each not in told]
-
-
-def describe_faults_of_miners(result: Result) -> Iterator[Line]:
-    """Name the faults that ended, with the stale blocks of their time. Miners go on, so no stall shows a fault."""
-    if result.consensus.reversals is None or result.running.finality_ms is None:
-        return
-    faults = find_harmful_faults(result, 0, round(result.engine.virtual_s * SECOND_NS))
-    ended = [each for each in faults if each.recovery or len(each.times_s(0)) > 1]
-    # A miner that is down makes no rival blocks, so other faults come first.
-    ended.sort(key=lambda each: (FAULTS[each.kind].stops_nodes, -_count_stale(each)))
-    for fault in ended[:MOST_FAULTS]:
-        times_s, lost = fault.times_s(0), _count_stale(fault)
-        begin, end = map(format_duration, times_s[0])
-        claim = Claim(numbers_of(result, [fault]), "blames" if lost else "names", "consensus.stale_rate.value")
-        if len(times_s) > 1:
-            yield Line(f"In {len(times_s):,} periods from {begin} on, {describe_fault(fault)}.", claim=claim)
-        else:
-            stale = f"{counted(lost, 'block') if lost else 'no block'} of that time went stale"
-            yield Line(f"From {begin} to {end}, {describe_fault(fault)}, and {stale}.", claim=claim)
-
-
-def _count_stale(fault: FaultReport) -> int:
-    return fault.recovery.lost_blocks if fault.recovery else 0
 
 
 def is_long_pause(result: Result) -> bool:

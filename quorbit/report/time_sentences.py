@@ -11,7 +11,8 @@ from quorbit.report.limit_sentences import named_limits
 from quorbit.report.line import Line
 from quorbit.report.number_format import counted, describe_pace, format_percent, time_text
 from quorbit.result.median_bound import median_bound_ms
-from quorbit.scenario.assumptions.limits import PACING
+from quorbit.result.stable_leader import lasting_leaders
+from quorbit.scenario.assumptions.limits import FAULTS, PACING
 from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.scenario.quantities import in_short
@@ -176,7 +177,7 @@ def _compare_with_bound(result: Result, finality_ms: Summary) -> str:
     # of those timers too, and is not the network's.
     if ratio < 0.995 or (result.timers is not None and ratio < 1.995):
         return ""
-    network = " on the intact network" if bound.ignored_faults else ""
+    network = (" on the intact network" if bound.ignored_faults else "") + _name_bound_leaders(result)
     if ratio < NOTABLY_LONGER:
         return f", which is its lower bound{network}"
     distance = f"{100 * (ratio - 1):.0f} % above" if ratio < 1.995 else f"{three_digits(ratio)} times"
@@ -184,9 +185,18 @@ def _compare_with_bound(result: Result, finality_ms: Summary) -> str:
     return f", {distance} its lower bound{value}{network}"
 
 
+def _name_bound_leaders(result: Result) -> str:
+    """Return a remark if few replicas led. Another leader then has another bound, unless all have the same delays."""
+    network, leaders = result.scenario.network, set(lasting_leaders(result))
+    if not 0 < 2 * len(leaders) <= result.committee_size or (network.laboratory and network.delay_file is None):
+        return ""
+    return " under this leader" if len(leaders) == 1 else " under the run's leaders"
+
+
 def describe_timers(result: Result) -> Iterator[Line]:
     """Say so if timers make most of a block's time to finality, or of a client's wait."""
-    if PACING in named_limits(result) and not result.consensus.view_changes:  # the limit's line says it
+    limits = [each for each in named_limits(result) if each is not FAULTS]
+    if PACING in limits or (limits and result.timers is not None):  # a limit is measured, and timers only estimated
         return
     if result.timers is not None:
         yield Line(f"Timers, not the network, make most of a block's time: {result.timers.cause}.")

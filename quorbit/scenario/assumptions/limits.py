@@ -5,7 +5,7 @@ A limit finds its keys by their roles and units. So a new bit rate or CPU time n
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
 from math import inf
 from typing import Any, Final, NamedTuple
@@ -79,7 +79,7 @@ RELAYING: Final = Limit(
     {"dissemination": "unicast"},
 )
 PACING: Final = Limit("pacing", "pacing", "the wait between blocks", "no pacing", ("Pacing",), {"parameters": 0})
-FAULTS: Final = Limit("faults", "faults", "the network's lasting faults", "none of them", (), {})
+FAULTS: Final = Limit("faults", "faults", "the lasting faults", "no lasting fault", (), {})
 """Has no keys. It competes with the others, so that a small limit is not blamed for the time of a fault."""
 LIMITS: Final = {
     each.name: each for each in (FAULTS, LOSS, UPLINKS, LINK_RATES, PROCESSORS, SLOW_START, RELAYING, PACING)
@@ -121,6 +121,11 @@ def _values_in(value: object, path: KeyPath = ()) -> Iterator[tuple[KeyPath, obj
             yield from _values_in(table, (*path, index))
     else:
         yield path, value
+
+
+def without_faults(numbers: Iterable[int]) -> Changes:
+    """Return the changes that make faults hit nobody. All faults keep their numbers, which seed their draws."""
+    return {("fault", number, key): value for number in numbers for key, value in (("count", 0), ("share", None))}
 
 
 def with_changes(scenario: Scenario, changes: Changes) -> Scenario:

@@ -47,6 +47,7 @@ from quorbit.virtual.reruns.cross_check_plan import (
     restarts_often,
     spent_events,
 )
+from quorbit.virtual.reruns.fault_reruns import measure_fault_costs
 from quorbit.virtual.reruns.first_blocks import FirstBlocks, block_times_ns, find_long_faults, held_steady, rerun_blocks
 from quorbit.virtual.reruns.limit_search import search_limit
 from quorbit.virtual.reruns.sample_blocks import sample_stale_rates
@@ -99,7 +100,13 @@ class _Sample(NamedTuple):
 
 
 def with_cross_check(result: Result, *, forced: bool) -> Result:
-    """Return `result` with the effects of its simplifications, and with its limit. `forced` ignores the cost."""
+    """Return `result` with the effects of its simplifications and faults, and its limit. `forced` ignores the cost."""
+    checked = _with_limit_and_models(result, forced=forced)
+    costs = measure_fault_costs(checked, forced=forced)
+    return checked if costs is None else msgspec.structs.replace(checked, fault_costs=costs)
+
+
+def _with_limit_and_models(result: Result, *, forced: bool) -> Result:
     plan, often = _plan_for(result, forced=forced, may_be_slow_start=True)
     shared = SharedReruns(plan)
     limit = search_limit(result, forced=forced, on_rerun=shared.offer)

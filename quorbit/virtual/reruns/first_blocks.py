@@ -52,20 +52,25 @@ class FirstBlocks(NamedTuple):
         return result_of(self.machine, replace(self.report, warm_up_s=warm_up_s))
 
 
-@isolated_run()
 def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: float = inf) -> FirstBlocks:
-    """Run a world's scenario until `enough(block_log)`, for `most_events`, or to its end.
+    """Run a world's scenario until `enough(block_log)`, for `most_events`, or to its end."""
+
+    def is_over(machine: Machine) -> bool:
+        return machine.clock.scheduled > most_events or enough(machine.watch.block_log)
+
+    return FirstBlocks(*rerun_until(world, is_over))
+
+
+@isolated_run()
+def rerun_until(world: World, is_over: Callable[[Machine], bool]) -> tuple[Machine, EngineReport]:
+    """Run a world's scenario until `is_over(machine)`, or to its end.
 
     Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.
     """
     if len(world.hosts) >= COLLECT_FROM:
         gc.collect()
     machine = assemble(find_leaders(world))
-
-    def is_over() -> bool:
-        return machine.clock.scheduled > most_events or enough(machine.watch.block_log)
-
-    return FirstBlocks(machine, run_events(machine, None, is_over, HANDLER_TIMEOUT_S, None, EVENTS_PER_CHECK))
+    return machine, run_events(machine, None, lambda: is_over(machine), HANDLER_TIMEOUT_S, None, EVENTS_PER_CHECK)
 
 
 def held_steady(scenario: Scenario, duration_s: float, lasting: Collection[int]) -> Scenario:

@@ -14,7 +14,7 @@ from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario.assumptions import limits
 from quorbit.scenario.assumptions.alternatives import has_connections
-from quorbit.scenario.assumptions.limits import Changes, find_lifts, list_values
+from quorbit.scenario.assumptions.limits import Changes, find_lifts, list_values, without_faults
 from quorbit.virtual.reruns.first_blocks import find_long_faults
 from quorbit.world.run_settings import scenario_pace
 
@@ -78,12 +78,8 @@ def find_lasting_faults(result: Result) -> list[int]:
 
 
 def _lift_lasting_faults(result: Result) -> Changes:
-    changes: Changes = {}
-    for number in find_lasting_faults(result):
-        fault = result.scenario.fault[number]
-        if fault.kind in NETWORK_FAULTS and not fault.idle:
-            changes |= {("fault", number, "count"): 0, ("fault", number, "share"): None}
-    return changes
+    faults = {number: result.scenario.fault[number] for number in find_lasting_faults(result)}
+    return without_faults(number for number, fault in faults.items() if fault.kind in NETWORK_FAULTS and not fault.idle)
 
 
 def _suspicions(

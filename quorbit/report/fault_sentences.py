@@ -1,0 +1,126 @@
+"""The lines of an answer on what each fault has cost."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
+
+from quorbit.report.line import Claim, Line, Subject
+from quorbit.report.number_format import counted, format_percent, format_rate, name_targets, time_text
+from quorbit.result.compared_figures import GOES_ON, PASSES_CHECKS, SAFE, STARTED
+from quorbit.result.fault_findings import Change, Cost, can_rerun_faults, findings_of
+from quorbit.result.outcome import UNSAFE
+from quorbit.scenario.fault_kinds import FAULTS
+
+if TYPE_CHECKING:
+    from quorbit.result.model import FaultReport, Result
+
+MOST_COSTS: Final = 5
+"""Number of costs that get a line of their own."""
+MOST_NAMED: Final = 4
+"""Number of faults that one line names."""
+_FLAGS: Final = {
+    SAFE: ("safety would fail", "safety would hold"),
+    GOES_ON: ("the chain would not go on", "the chain would go on"),
+    STARTED: ("no block would become final", "blocks would become final"),
+    PASSES_CHECKS: ("a check would fail", "no check would fail"),
+}
+"""The words for the values 0 and 1."""
+
+
+def name_fault(result: Result, number: int) -> str:
+    """Return a noun phrase such as "the crash of replica 2". A fault's number tells equal ones apart."""
+    name = _name(result.faults[number])
+    return f"{name} (fault.{number})" if sum(_name(each) == name for each in result.active_faults) > 1 else name
+
+
+def name_victims(fault: FaultReport) -> str:
+    return "all replicas" if list(fault.target) == ["all"] else name_targets(fault.target)
+
+
+def _name(fault: FaultReport) -> str:
+    if fault.behaviour is not None:
+        return f'the attack "{fault.behaviour}" by {name_victims(fault)}'
+    kind = FAULTS[fault.kind]
+    if kind.stops_nodes or kind.isolates() or kind.harms == "places":
+        return f"the {fault.kind} of {name_victims(fault)}"
+    return f'the fault "{fault.kind}" on {name_victims(fault)}'
+
+
+def _name_faults(result: Result, numbers: Sequence[int], conjunction: str) -> str:
+    names = [name_fault(result, number) for number in numbers[:MOST_NAMED]]
+    if unnamed := numbers[MOST_NAMED:]:
+        names.append(counted(len(unnamed), "more fault"))
+    return f"{', '.join(names[:-1])} {conjunction} {names[-1]}" if names[1:] else names[0]
+
+
+def describe_costs(result: Result) -> Iterator[Line]:
+    """Yield a line for each fault that changed a figure, and for those that only do so together; the gravest first."""
+    costs = list(findings_of(result).costs)
+    joint = {number for cost in costs if cost.faults[1:] for number in cost.faults}
+    # A small effect of one such fault would hide that it matters more.
+    costs = [cost for cost in costs if cost.faults[1:] or cost.faults[0] not in joint or _gravity(cost)[0]]
+    costs.sort(key=_gravity, reverse=True)
+    for cost in costs[:MOST_COSTS]:
+        changes = _choose_changes(cost.changes)
+        faults = _name_faults(result, cost.faults, "and") + (" together" if cost.faults[1:] else "")
+        harms = changes[0].harm > 0
+        conjunction = ", and " if (changes[-1].harm > 0) == harms else ", but "
+        effects = conjunction.join(map(_describe_change, changes))
+        claim = Claim(frozenset(cost.faults), "blames" if harms else "names", changes[0].figure.key)
+        yield Line(f"Without {faults}, {effects}.", claim=claim)
+    if others := sorted({number for cost in costs[MOST_COSTS:] for number in cost.faults}):
+        faults = _name_faults(result, others, "and")
+        yield Line(f"The JSON's fault_costs has the smaller effects of {faults}.", claim=Claim(frozenset(others)))
+
+
+def _gravity(cost: Cost) -> tuple[bool, bool, float]:
+    return max((each.is_large and each.harm > 0, each.figure.unit == "flag", each.size) for each in cost.changes)
+
+
+def _choose_changes(changes: Sequence[Change]) -> list[Change]:
+    """Return the most important harm, followed by an improvement or by a larger harm. A small effect stands alone."""
+    major = [each for each in changes if not each.figure.is_minor] or changes
+    first = max(major, key=lambda each: (each.is_large, each.harm > 0))
+    if first.figure.unit == "flag" or not first.is_large:
+        return [first]
+    large = [each for each in major if each.is_large]
+    if first.harm > 0 and (gains := [each for each in large if each.harm < 0]):
+        return [first, gains[0]]
+    largest = max(large, key=lambda each: each.size)
+    return [first] if largest is first else [first, largest]
+
+
+def _describe_change(change: Change) -> str:
+    figure = change.figure
+    if figure.unit == "flag":
+        return _FLAGS[figure.key][round(change.without)]
+    without, own = (_format(value, figure.unit) for value in (change.without, figure.value))
+    return f"{figure.name} would be {without} instead of {own}"
+
+
+def _format(value: float, unit: str) -> str:
+    if unit == "ms":
+        return time_text(value)
+    if unit == "tx/s":
+        return f"{format_rate(value)} tx/s"
+    return format_percent(round(value, 4)) if unit == "share" else f"{value:,.0f}"
+
+
+def describe_other_faults(result: Result, named: Collection[Subject]) -> Iterator[Line]:
+    """Clear the faults that changed nothing, or name those that were not measured, unless they are `named` already."""
+    findings = findings_of(result)
+    if harmless := [number for number in findings.harmless if number not in named]:
+        faults = _name_faults(result, harmless, "or")
+        yield Line(f"Without {faults}, {_describe_no_change(result)}.", claim=Claim(frozenset(harmless), "clears"))
+    if unmeasured := [number for number in findings.unmeasured if number not in named]:
+        has_failed = any(not each.figures for each in result.fault_costs or ())
+        option = "--cross-check" if can_rerun_faults(result) and not has_failed else ""
+        text = f"The cost of {_name_faults(result, unmeasured, 'and')} was not measured."
+        yield Line(text, option=option, claim=Claim(frozenset(unmeasured)))
+
+
+def _describe_no_change(result: Result) -> str:
+    if result.outcome.kind == UNSAFE or result.outcome.is_interrupted:
+        return "the chain would fare no better"
+    return f"{'times' if result.consensus.reversals is None else 'stale blocks'} and throughput would be about the same"

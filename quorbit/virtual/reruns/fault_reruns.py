@@ -1,0 +1,89 @@
+"""Repeats a whole run without some of its faults, within a budget.
+
+Costs are counted in events, so that the answer is the same on every machine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import redirect_stdout
+from io import StringIO
+from math import inf
+from typing import TYPE_CHECKING, Final
+
+from quorbit.diagnosis.fault_cost import FaultCost
+from quorbit.network.arrays import SECOND_NS
+from quorbit.node.external.command import command_of
+from quorbit.result.build_result import build_result
+from quorbit.result.compared_figures import list_figures
+from quorbit.result.fault_findings import Faults, can_rerun_faults, judge_faults, list_acting_faults
+from quorbit.scenario.assumptions.limits import with_changes, without_faults
+from quorbit.scenario.name_lookup import Places
+from quorbit.virtual.reruns.first_blocks import rerun_until
+from quorbit.world.build import World, build_world
+
+if TYPE_CHECKING:
+    from quorbit.result.model import Result
+    from quorbit.virtual.assemble import Machine
+
+BUDGET: Final = 400_000
+"""The events that all reruns together may cost: about ten CPU seconds."""
+
+# Costs, as multiples of an event that the clock schedules. They fit the examples within a factor of about two.
+_DELIVERY: Final = 0.3
+_PROGRAM_DELIVERY: Final = 10.0
+_SIGNED_MESSAGE: Final = 7.5
+_SATELLITE_UPDATE: Final = 0.2
+_RESULT: Final = 2_500.0
+
+
+def measure_fault_costs(result: Result, *, forced: bool) -> list[FaultCost] | None:
+    """Return the reruns that fit into the budget; None if there are none. `forced` ignores the budget."""
+    if not list_acting_faults(result) or not can_rerun_faults(result):
+        return None
+    reruns = _FaultReruns(result, inf if forced else BUDGET)
+    judge_faults(result, reruns.figures_without)
+    return [FaultCost(without=list(faults), figures=figures) for faults, figures in reruns.made.items()] or None
+
+
+class _FaultReruns:
+    def __init__(self, result: Result, budget: float) -> None:
+        scenario, engine = result.scenario, result.engine
+        self._scenario, self._left = scenario, budget
+        self._satellites = sum(map(Places(scenario).satellites, scenario.shell))
+        self._delivery = _DELIVERY if command_of(scenario.consensus.protocol) is None else _PROGRAM_DELIVERY
+        self._expected = self._cost(engine.deliveries, engine.signatures_verified, engine.virtual_s)
+        self._world: World | None = None
+        self.made: dict[Faults, Mapping[str, float]] = {}
+        """The figures of each rerun that was not given up; empty if it failed."""
+
+    def figures_without(self, faults: Faults) -> Mapping[str, float] | None:
+        if faults not in self.made and self._expected <= self._left:
+            try:
+                with redirect_stdout(StringIO()):  # the run itself has shown what a protocol prints
+                    self._rerun(faults)
+            except Exception:  # whatever it is, it must not cost the user a finished run
+                self.made[faults] = {}
+        return self.made.get(faults)
+
+    def _rerun(self, faults: Faults) -> None:
+        scenario = with_changes(self._scenario, without_faults(faults))
+        self._world = build_world(scenario, before=self._world, to_run=False, warn=False)
+        machine, report = rerun_until(self._world, lambda machine: self._spent(machine) > self._left)
+        self._expected = self._spent(machine)
+        self._left -= self._expected
+        if not report.partial:
+            rerun = build_result(machine.setup, machine.watch, machine.mempool, report)
+            self.made[faults] = {each.key: each.value for each in list_figures(rerun)}
+        elif self._left >= 0:  # its memory has reached the limit
+            self.made[faults] = {}
+
+    def _spent(self, machine: Machine) -> float:
+        clock = machine.clock
+        return clock.scheduled + self._cost(clock.delivered, machine.notary.verifications, clock.now_ns / SECOND_NS)
+
+    def _cost(self, deliveries: int, signed_messages: int, virtual_s: float) -> float:
+        """Return the part of a run's cost that its result also shows."""
+        updates = min(virtual_s / self._scenario.network.update_interval_s, signed_messages)  # idle routes cost nothing
+        messages = self._delivery * deliveries + _SIGNED_MESSAGE * signed_messages
+        return _RESULT + messages + _SATELLITE_UPDATE * self._satellites * updates
