@@ -21,10 +21,11 @@ VERSIONS = [file.parent.name for file in find("surface.txt")]
 EARLIER = VERSIONS[VERSIONS.index("1.1.0") : -1]
 ETHEREUM = "ethereum --set committee.producers.count=4 duration_s=250 consensus.parameters.slots_per_epoch=4"
 SWEEP = "--vary consensus.delta_ms=4000,5000 --repeat 1 --workers 1"
+CRASH = '{kind="crash",target="replica/1",window_s=[1]}'
 COMMANDS = {
     "run_of_preset": f"run {ETHEREUM}",
     "run_on_satellites": "run smoke --cross-check",
-    "run_with_fault": 'run smoke --cross-check --set duration_s=2 fault=[{kind="crash",target="replica/1",window_s=[1]}]',
+    "run_with_fault": f"run smoke --cross-check --set duration_s=2 fault=[{CRASH}]",
     "run_in_blocks": "run smoke --set duration_blocks=2 duration_s=9 consensus.first_leader=0",
     "study_of_windows": f"sweep smoke {SWEEP} --over leader --set duration_blocks=2 at_s=100",
     "study_of_preset": f"sweep {ETHEREUM} {SWEEP}",

@@ -23,6 +23,7 @@ from quorbit.report.run_tables import fork_rows
 from quorbit.report.stall_sentences import has_stalled
 from quorbit.report.summary import render_summary
 from quorbit.result.model import LatenessPercentiles
+from quorbit.virtual.reruns.cross_check import with_cross_check
 from tests.few_satellites import HOUR_MS, five_satellites
 from tests.laboratory import constant, run_matrix
 from tests.report.finality import gain_without, shown_parts
@@ -215,11 +216,11 @@ def test_a_stall_has_the_causes_of_its_own_time(faults, cause):
         (crash(range(4), 2, 8), r"The chain stalled for 6\.\d+ s, from \S+ s on: replicas 0-3 were down\.\n"),
         (
             {"kind": "partition", "target": "replica/3", "window_s": [2, 8]},
-            r".*\n- From 2 s to 8 s, a partition cut off replica 3, and \d+ blocks of that time went stale\.",
+            r".*\n- Without the partition of replica 3, the stale rate would be 1\.\d+ % instead of 14\.1 %",
         ),
         (
             {"kind": "partition", "target": "replica/3", "window_s": [2, 3], "every_s": 4},
-            r".*\n- In 3 periods from 2 s on, a partition cut off replica 3\.",
+            r".*\n- Without the partition of replica 3, the stale rate would be 1\.\d+ % instead of ",
         ),
     ],
     ids=["crash", "partition", "recurring"],
@@ -227,7 +228,7 @@ def test_a_stall_has_the_causes_of_its_own_time(faults, cause):
 def test_the_answer_of_miners_tells_of_their_faults(fault, told):
     consensus = {"parameters": {"block_interval_s": 0.1, "confirmations": 30 if fault["kind"] == "partition" else 2}}
     result = run_matrix("longest_chain", constant(4, 1), 12.0, fault=[fault], consensus=consensus)
-    assert re.match(told, answer(result).text, re.DOTALL)
+    assert re.match(told, with_cross_check(result, forced=False).answer, re.DOTALL)
 
 
 def test_the_fault_that_began_with_a_stall_is_named_first():
@@ -347,8 +348,9 @@ def test_nothing_was_final() -> None:
 def test_a_fault_that_stops_nobody_is_no_pause() -> None:
     """Blocks come every 30 ms, with one replica of four cut off as without."""
     away = {"kind": "partition", "target": "replica/3", "window_s": [0.5, 0.7]}
-    text = answer(run_matrix("pbft", constant(4, 10), 0.72, fault=[away], consensus={"delta_ms": 500})).text
-    assert text.endswith("- The faults did not interrupt the commits of new blocks.")
+    result = run_matrix("pbft", constant(4, 10), 0.72, fault=[away], consensus={"delta_ms": 500})
+    assert not has_stalled(result)
+    assert answer(result).details == ("The cost of the partition of replica 3 was not measured.",)
 
 
 def test_a_fault_that_lasts_for_most_of_a_run_is_a_pause() -> None:
@@ -366,7 +368,7 @@ def test_who_never_committed_anything_is_named() -> None:
     away = {"kind": "partition", "target": "replica/3", "window_s": [0]}
     text = answer(run_matrix("pbft", constant(4, 10), 1, fault=[away], consensus={"delta_ms": 500})).text
     assert text.startswith("Median finality is 30 ms")
-    assert text.endswith(" Replica 3 committed nothing.")
+    assert "\n- Replica 3 committed nothing.\n" in text
 
 
 @pytest.mark.parametrize(

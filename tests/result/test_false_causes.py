@@ -7,6 +7,7 @@ from quorbit.network.delivery.faults import NETWORK_FAULTS, Duplicate, Slow
 from quorbit.report.answer import answer
 from quorbit.report.stall_sentences import describe_timeouts, has_many_timeouts
 from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.virtual.reruns.cross_check import with_cross_check
 from quorbit.virtual.reruns.sample_checks import drops_samples
 from tests.laboratory import ZERO_LOAD
 from tests.report.test_answer import crash
@@ -50,7 +51,10 @@ def test_a_delay_of_miners_is_judged_like_that_of_voters(delay_ms, is_named):
     miners = {"protocol": "longest_chain", "parameters": {"block_interval_s": 1}}
     result = run(crash([3], 5, 15, kind="slow", delay_ms=delay_ms), consensus=miners, duration_s=30)
     assert result.faults[0].effect.count
-    assert ('"slow" hit replica 3' in answer(result).text) == is_named
+    found = answer(with_cross_check(result, forced=False))
+    assert [each.claim.stance for each in found.others if 0 in each.claim.subjects] == [
+        "blames" if is_named else "clears"
+    ]
 
 
 def over(kind="tcp", **network):

@@ -133,7 +133,7 @@ def test_too_few_leaders_in_a_row_are_named_only_where_they_stop_the_chain(proto
     result = run(protocol, 2, fault("crash", 0, 3))
     assert (result.outcome.kind == "stopped") == (protocol == "hotstuff")
     if protocol == "hotstuff":
-        assert answer(result).text == (
+        assert answer(result).text.startswith(
             "The chain never started: the protocol needs 4 live leaders in a row, and the rotation has at most 3.\n"
             '- Remedy: set consensus.leaders = "recent_voters".'
         )

@@ -266,7 +266,7 @@ def test_a_repeating_fault_that_most_blocks_meet_is_the_limit():
     fault = 'fault=[{kind="slow",target="all",delay_ms=200,window_s=[8,17.8],every_s=10}]'
     settings = ("duration_s=60", "workload.block_bytes=1000", fault)
     assert_named("faults", *settings)
-    assert "did not interrupt" not in answer(checked(*settings)).text
+    assert [each.claim.stance for each in answer(checked(*settings)).others if each.claim.subjects] == ["blames"]
 
 
 @slow
@@ -282,7 +282,11 @@ def test_a_repeating_fault_that_most_blocks_meet_is_the_limit():
 def test_a_harmless_fault_is_not_blamed_for_an_overload(protocol, fault):
     settings = (*OVERLOAD, f"consensus.protocol={protocol}", f'fault=[{{target="replica/1",{fault}}}]')
     assert_named("uplinks", *settings)
-    assert "replica 1" not in answer(checked(*settings)).text
+    found = answer(checked(*settings))
+    claims = [each.claim for each in (found.first, *found.others) if 0 in each.claim.subjects]
+    blamed_for = {each.metric for each in claims if each.stance == "blames"}
+    assert claims
+    assert blamed_for <= ({"running.finality_ms.p50"} if "delay_ms=30" in fault else set())
 
 
 @slow

@@ -60,5 +60,5 @@ def test_a_lone_dish_goes_through_a_satellite_even_to_the_next_host():
 def test_a_site_needs_some_link_and_hosts_on_fibre_exclude_routing_over_contacts():
     with pytest.raises(ScenarioError, match="without any link"):
         make_scenario(GROUND | {"ground_station": [{"name": "Paris", "fibre": False, "fibre_only": True}]})
-    with pytest.raises(ScenarioError, match="connections wait for the next contact"):
+    with pytest.raises(ScenarioError, match="routes over contacts cannot keep such hosts off"):
         make_scenario(GROUND | SKY, set={"network.store_and_forward": True})

@@ -1,0 +1,185 @@
+"""What each fault has cost a run: the reruns that measure it, and the lines of the answer that rest on them."""
+
+from __future__ import annotations
+
+import json
+import re
+from functools import cache
+
+import pytest
+from msgspec.structs import replace
+
+from quorbit import Result, make_scenario, simulate
+from quorbit.report.answer import answer
+from quorbit.result.fault_findings import findings_of
+from quorbit.virtual.reruns import fault_reruns
+from quorbit.virtual.reruns.cross_check import with_cross_check
+
+FIBRE = {"committee": [{"on": "terrestrial"}], "network": {}}
+SLOW = {"kind": "slow", "target": "replica/0", "delay_ms": 150}
+HARMLESS = {"kind": "duplicate", "target": "replica/3", "rate": 0.3}
+
+
+def scenario_with(*faults, protocol="jolteon", **tables):
+    scenario = {
+        "duration_s": 4,
+        "consensus": {"protocol": protocol, "delta_ms": 200},
+        "committee": [{"on": "laboratory", "count": 4}],
+        "network": {"model": "fixed", "delay_ms": 50},
+        "workload": {"transactions_per_s": 100},
+        "compute": {"signatures": "modelled"},
+        "fault": list(faults),
+    }
+    return make_scenario(scenario | tables)
+
+
+def checked(*faults, **tables):
+    return with_cross_check(simulate(scenario_with(*faults, **tables)), forced=False)
+
+
+@cache
+def slow_and_harmless():
+    run = simulate(scenario_with(SLOW, HARMLESS))
+    return run, with_cross_check(run, forced=False)
+
+
+def lines_on(result, number):
+    found = answer(result)
+    return [line for line in (found.first, *found.others) if number in line.claim.subjects]
+
+
+def stances(result, number):
+    return [line.claim.stance for line in lines_on(result, number)]
+
+
+def test_a_cost_is_the_figure_of_the_run_without_that_fault():
+    run, result = slow_and_harmless()
+    without = simulate(scenario_with(SLOW | {"count": 0}, HARMLESS))
+    own_ms, other_ms = (each.running.finality_ms.p50 for each in (run, without))
+    assert own_ms > 1.5 * other_ms
+    (line,) = lines_on(result, 0)
+    assert line.text.startswith(
+        f'Without the fault "slow" on replica 0, median finality would be {other_ms:.0f} ms instead of {own_ms:.0f} ms'
+    )
+    assert (stances(result, 0), stances(result, 1)) == (["blames"], ["clears"])
+
+
+def test_the_reruns_add_only_numbers_to_a_result_and_these_are_stored(tmp_path):
+    run, result = slow_and_harmless()
+    assert (run.fault_costs, result.digest) == (None, run.digest)
+    stored = json.loads(json.dumps(result.to_dict()))["fault_costs"]
+    assert [each["without"] for each in stored] == [[0], [1], [0, 1]]
+    assert {type(value) for each in stored for value in each["figures"].values()} <= {int, float}
+    result.write(tmp_path / "run")
+    assert Result.read(tmp_path / "run").answer == result.answer
+
+
+def test_without_reruns_the_faults_are_named_and_none_is_cleared():
+    run, _ = slow_and_harmless()
+    (line,) = lines_on(run, 1)
+    assert (line.claim.subjects, line.claim.stance, line.option) == ({0, 1}, "names", "--cross-check")
+
+
+def test_a_run_makes_no_rerun_for_faults_unless_one_acted(monkeypatch):
+    monkeypatch.setattr(fault_reruns, "_FaultReruns", None)
+    assert checked().fault_costs is None
+    assert checked(SLOW | {"count": 0}).fault_costs is None
+
+
+def test_a_budget_for_one_rerun_clears_no_fault_and_the_option_lifts_it(monkeypatch):
+    run = simulate(scenario_with(HARMLESS, SLOW))
+    monkeypatch.setattr(fault_reruns, "BUDGET", 1.9 * fault_reruns._FaultReruns(run, 0)._expected)
+    result = with_cross_check(run, forced=False)
+    assert [each.without for each in result.fault_costs] == [[0]]
+    assert findings_of(result).unmeasured == (0, 1)
+    assert findings_of(with_cross_check(run, forced=True)).harmless == (0,)
+
+
+def test_a_failed_rerun_loses_no_run(monkeypatch):
+    run, _ = slow_and_harmless()
+    monkeypatch.setattr(fault_reruns, "rerun_until", lambda *_: 1 / 0)
+    result = with_cross_check(run, forced=False)
+    (line,) = lines_on(result, 1)
+    assert (result.digest, line.claim.stance, line.option) == (run.digest, "names", "")
+
+
+def test_a_run_that_was_stopped_early_is_not_repeated():
+    run, _ = slow_and_harmless()
+    assert fault_reruns.measure_fault_costs(replace(run, partial=True), forced=True) is None
+
+
+def test_faults_that_each_stop_the_chain_are_blamed_together():
+    crash = {"kind": "crash", "target": ["replica/0", "replica/1"], "window_s": [1]}
+    partition = {"kind": "partition", "target": ["replica/2", "replica/0"], "window_s": [1]}
+    result = checked(crash, HARMLESS, partition, protocol="pbft", duration_s=8)
+    assert [cost.faults for cost in findings_of(result).costs] == [(0, 2)]
+    assert "together, the chain would go on." in result.answer
+    assert stances(result, 1) == ["clears"]
+
+
+def test_a_fault_that_changes_nothing_is_no_cause_of_a_stall():
+    loss = {"kind": "loss", "target": "replica/3", "rate": 0.02}
+    silent = {"kind": "byzantine", "behaviour": "silent_leader", "target": "replica/3", "window_s": [2, 3]}
+    run = simulate(scenario_with(loss, silent, protocol="simplex", duration_s=6))
+    assert "blames" in stances(run, 0)
+    result = with_cross_check(run, forced=False)
+    assert (stances(result, 0), set(stances(result, 1))) == (["clears"], {"blames"})
+
+
+def test_an_attack_on_the_leader_is_measured_although_a_trial_chose_its_target():
+    result = checked({"kind": "byzantine", "target": "leader", "behaviour": "withhold_block"}, protocol="raft")
+    assert "median finality would be 151 ms instead of 1,251 ms" in lines_on(result, 0)[-1].text
+
+
+@pytest.mark.validate
+def test_a_crash_that_helps_gets_both_figures_and_the_far_leaders_pace_is_no_stall():
+    result = checked(
+        {"kind": "crash", "target": "leader", "window_s": [2]},
+        ground_stations=["Sydney", "Frankfurt", "London", "Paris", "Madrid"],
+        consensus={"protocol": "pbft", "delta_ms": 150, "parameters": {"block_interval_ms": 50}},
+        duration_s=12,
+        **FIBRE,
+    )
+    assert answer(result).headline.startswith("The chain stalled for 1.25 s, from 2.1 s on")
+    assert "but median finality would be 156 ms instead of 34 ms" in result.answer
+
+
+@pytest.mark.validate
+def test_the_outage_of_one_client_shows_in_the_tail():
+    """The station has no replica, yet its fault can be given a count of 0, as the rerun does."""
+    cities = ["London", "Nairobi", "Tokyo"]
+    result = checked(
+        {"kind": "outage", "target": "gs/Nairobi", "window_s": [2, 5]},
+        protocol="pbft",
+        duration_s=8,
+        shell=[{"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 55}],
+        committee=[{"on": "orbit", "count": 4}],
+        network={"transport": {"kind": "tcp", "restart_after_idle": False}},
+        workload={},
+        ground_stations=cities,
+        client=[{"at": f"gs/{city}", "transactions_per_s": 20} for city in cities],
+    )
+    (line,) = lines_on(result, 0)
+    assert line.claim.stance == "blames"
+    assert re.search(r"the 99th percentile of transaction latency would be \d+ ms instead of 3,\d+ ms", line.text)
+
+
+@pytest.mark.validate
+def test_stale_blocks_are_not_blamed_on_the_crash_of_a_host_that_does_not_mine():
+    result = checked(
+        {"kind": "crash", "target": "committee/observer", "window_s": [30, 60]},
+        duration_s=100,
+        consensus={"protocol": "longest_chain", "delta_ms": 1000, "parameters": {"block_interval_s": 1}},
+        network={"model": "fixed", "delay_ms": 300},
+        committee=[{"on": "laboratory", "count": 6}, {"on": "laboratory", "count": 1, "weight": 0, "name": "observer"}],
+    )
+    assert result.consensus.stale_rate.count > 5
+    assert stances(result, 0) == ["clears"]
+
+
+def test_an_unsafe_run_says_which_attack_broke_safety():
+    attack = {"kind": "byzantine", "behaviour": "equivocate", "target": "leader"}
+    result = checked(attack, HARMLESS, protocol="raft", duration_s=2)
+    assert result.outcome.kind == "unsafe"
+    assert lines_on(result, 0)[-1].text.endswith(", safety would hold.")
+    assert stances(result, 1) == ["clears"]
