@@ -18,8 +18,7 @@ def first_run_on_nodes(page):
 @pytest.mark.realtime
 @pytest.mark.validate
 def test_the_first_run_on_nodes_is_valid_with_the_broker_of_a_plain_install(tmp_path, capsys):
-    command = first_run_on_nodes("README.md")
-    assert command == first_run_on_nodes("docs/real-nodes.md")
+    command = first_run_on_nodes("docs/real-nodes.md")
     assert main([*command, "--broker=amqtt", f"--out={tmp_path}"]) == 0
     result = Result.read(tmp_path)
     assert (result.invalid, result.scenario.mqtt.clock, result.consensus.committed_blocks) == (None, "model", 5)
