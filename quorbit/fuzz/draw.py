@@ -320,7 +320,19 @@ def draw_changing_peers(protocol: str, seed: int, number: int) -> Tables:
     replace_ms = round(tables["consensus"]["delta_ms"] * rng.uniform(*REPLACEMENT), 3)
     gossip = Gossip.draw(rng) | {"peers": peers, "replace_ms": replace_ms}
     delays = {key: value / (hops * Gossip.delays) for key, value in tables["network"].items() if key.endswith("_ms")}
-    return tables | {"network": tables["network"] | delays | {"dissemination": Gossip.name, Gossip.name: gossip}}
+    tables["network"] = tables["network"] | delays | {"dissemination": Gossip.name, Gossip.name: gossip}
+    return _with_late_crash(rng, tables) if load_protocol(protocol).facts.reverts else tables
+
+
+def _with_late_crash(rng: random.Random, tables: Tables) -> Tables:
+    """Crash an honest miner once blocks exist. The other faults end so early that new peers rarely have a tip."""
+    interval_s = tables["consensus"]["parameters"]["block_interval_s"]
+    begin_s = interval_s * rng.uniform(1, 3)
+    window_s = [round(begin_s, 3), round(begin_s + interval_s * rng.uniform(0.1, 2), 3)]
+    miner = rng.choice(sorted(set(range(committee_size(tables))) - faulty_replicas(tables)))
+    crash = {"kind": "crash", "target": [f"replica/{miner}"], "window_s": window_s}
+    healed = {"progress_after_s": window_s[1]} if "progress_after_s" in tables["expect"] else {}
+    return tables | {"fault": [*tables["fault"], crash], "expect": tables["expect"] | healed}
 
 
 def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:

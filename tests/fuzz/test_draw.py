@@ -175,5 +175,5 @@ def test_changing_peers_expose_a_mistake_that_fixed_ones_do_not() -> None:
     numbers = range(3, 60, CHANGING_PEERS)
     changing = [draw_for_campaign("longest_chain", 1, number) for number in numbers]
     assert not any(attempt(tables).failed for tables in changing)
-    assert any(attempt(tables, TakesTipsForBlocks).failed for tables in changing)
+    assert sum(bool(attempt(tables, TakesTipsForBlocks).failed) for tables in changing) > len(changing) / 2
     assert not any(attempt(draw("longest_chain", 1, number, 0), TakesTipsForBlocks).failed for number in numbers)
