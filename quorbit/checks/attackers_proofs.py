@@ -7,6 +7,7 @@ honest voter has committed the block. The checks and the metrics must know the c
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Sequence
 
 from quorbit.checks.chain_of_epochs import OneChain
 from quorbit.consensus.epochs.messages import Attestation, extend_digest
@@ -29,8 +30,17 @@ def can_attackers_prove(membership: Membership, committee: Committee, honest: fr
 class AttackersProofs(Observer):
     """An observer that adds a block and its ancestors to `chain`, once Byzantine voters have attested it enough."""
 
-    def __init__(self, membership: Membership, committee: Committee, honest: frozenset[int], chain: OneChain) -> None:
+    def __init__(
+        self,
+        membership: Membership,
+        committee: Committee,
+        honest: frozenset[int],
+        chain: OneChain,
+        others: Sequence[Observer],
+    ) -> None:
+        """Create the observer. The `others` count the chain's positions too, and get such blocks as commits."""
         self._membership, self._committee, self._honest, self._chain = membership, committee, honest, chain
+        self._others = others
         self._digests: dict[BlockId, bytes] = {GENESIS.id: b""}
         """For each proposed block, the digest of the chain that would end with it."""
         self._blocks: dict[bytes, Block] = {}
@@ -55,6 +65,8 @@ class AttackersProofs(Observer):
         if self._committee.votes(signers) > self._committee.f:
             for each in self._branch_to(block):
                 self._chain.extend(now_ns, sender, each)
+                for other in self._others:
+                    other.committed(now_ns, sender, each)
 
     def _parent_of(self, block: Block) -> BlockId:
         """Return the block before `block` in the whole chain. For an epoch's first, it is the previous epoch's last."""

@@ -122,7 +122,10 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         stranded = StrandedTransactions(membership, mempool, honest, setup.submissions.patience_ns)
     chain = OneChain(membership, mempool, stranded)
     router = EpochRouter(setup, chain, watch.recorder, mempool, notary, make_checks)
-    has_such_proofs = can_attackers_prove(membership, setup.committee, honest)
+    proofs = None
+    if can_attackers_prove(membership, setup.committee, honest):
+        roots = [check for check in watch.checks if isinstance(check, StateRoots)]
+        proofs = AttackersProofs(membership, setup.committee, honest, chain, roots)
     return replace(
         watch,
         checks=[*router.checks, chain, EpochVoters(membership, setup.committee, honest, chain), *watch.checks],
@@ -130,7 +133,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         handovers=None if membership.length_ns is None else HandoverRecord(membership, rules.lead_ns),
         followers=FollowerRecord(membership) if membership.followers else None,
         stranded=stranded,
-        attackers_proofs=AttackersProofs(membership, setup.committee, honest, chain) if has_such_proofs else None,
+        attackers_proofs=proofs,
     )
 
 

@@ -328,6 +328,13 @@ def test_a_raft_leader_whose_attack_does_nothing_changes_neither_checks_nor_metr
     assert attacked.consensus.committed_blocks == honest.consensus.committed_blocks
 
 
+def test_a_state_from_voters_that_are_all_byzantine_is_at_its_position_in_the_chain(tmp_path):
+    fault = {"kind": "byzantine", "behaviour": f"{__name__}:Idle", "target": [f"replica/{host}" for host in OLD]}
+    keys = {"consensus.protocol": "raft", "application.name": "ledger", "duration_s": 2, "fault": [fault]}
+    client = {"client": [{"at": "lab/0", "transactions_per_s": 20}]}
+    assert run(tmp_path, [OLD, NEW], keys | client | PACED, state_bytes=None).epochs.handovers == 2
+
+
 def test_an_attacker_that_proves_its_own_blocks_must_still_continue_the_transactions(tmp_path, monkeypatch):
     monkeypatch.setattr(assembly, "stamped", lambda payloads, epoch, anchor=None: stamped(payloads, epoch))
     monkeypatch.setattr(assembly, "anchored", lambda valid, epoch, anchor: valid)
