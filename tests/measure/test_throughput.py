@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Any
 
 import numpy as np
@@ -142,6 +143,20 @@ def test_the_capacity_of_miners_is_what_their_chain_carries(case):
     below, above = ([of_six_miners(share * capacity, seed, *conditions) for seed in range(5)] for share in (0.8, 1.25))
     assert [each.stable for each in above] == [False] * 5
     assert sum(each.stable is False for each in below) <= (case == "crashes")  # there the t-test errs once
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("slot_ms", "delay_ms", "capacity"), [(100, 5000, 0.71), (10_000, 50, 1 - 1 / math.e)])
+def test_the_capacity_of_miners_with_slots_is_what_their_chain_carries(slot_ms, delay_ms, capacity):
+    """The first capacity is that of 1,500 blocks. In the second case, a slot without a leader adds no block."""
+    tables = {
+        "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 10, "slot_ms": slot_ms}},
+        "committee": [{"on": "laboratory", "count": 10}],
+        "network": {"model": "fixed", "delay_ms": delay_ms},
+    }
+    below, above = ([mine(share * capacity, seed, **tables) for seed in range(4)] for share in (0.8, 1.25))
+    assert [each.workload.stable for each in above] == [False] * 4
+    assert [each.workload.stable for each in below].count(False) == 0
 
 
 def test_the_excess_of_a_load_is_over_what_the_running_miners_carry():
