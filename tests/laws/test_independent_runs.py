@@ -61,6 +61,14 @@ class Knowing(Late):
         assert isinstance(self.inner.mark, law_memory.Mark)
         return super().edit_message(outgoing)
 
+class Importing(Late):
+    def edit_message(self, outgoing):
+        __import__("law_" + "protocol")
+        return super().edit_message(outgoing)
+
+def seen(result):
+    return len(Late.seen)
+
 class Edited(Late):
     def edit_message(self, outgoing):
         Path(__file__).write_text("half edited")
@@ -155,6 +163,11 @@ def test_a_metric_sees_the_modules_of_its_own_run(folder):
     for run in runs:
         result = run_alone(folder, [PROTOCOL], run["fault.0.delay_ms"])
         assert run["law_memory:marks"] == sys.modules["law_memory"].marks(result) > 0
+
+
+def test_an_import_during_a_run_is_no_edit_of_its_metric(folder):
+    runs = sweep(["fault.0.behaviour=law_attacks:Importing"], "--workers=1", "--metric=law_attacks:seen")
+    assert min(run["law_attacks:seen"] for run in runs) > 5
 
 
 def test_the_trial_that_finds_a_leader_leaves_nothing_to_its_run(folder):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import secrets
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from hashlib import blake2b
 from numbers import Real
@@ -14,7 +14,7 @@ from types import MappingProxyType
 
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS
 from quorbit.node.protocol_registry import check_one_version, import_class
-from quorbit.node.protocol_source import is_ours, is_recorded, loaded_source
+from quorbit.node.protocol_source import Source, is_ours, is_recorded, loaded_source
 from quorbit.result.model import Result
 from quorbit.study.metrics.direction import split_direction
 from quorbit.study.metrics.metric import is_function
@@ -34,6 +34,8 @@ class MetricFunction:
     folder: Path | None = None
     held: ResultFunction | None = None
     """The function itself, if its source is unknown. Otherwise each process imports it."""
+    modules: tuple[str, ...] = ()
+    """The modules that `code` covers. A run may import further ones, which is no edit."""
 
     @classmethod
     def load(cls, name: str, folder: Path | None) -> MetricFunction:
@@ -48,12 +50,11 @@ class MetricFunction:
             return cls(name, "built in", folder)
         if unknown or (source := loaded_source(module)) is None:
             return cls(name, secrets.token_hex(16), held=found)
-        contents = sorted((each, content) for each, (_, content) in source.files.items())
-        return cls(name, blake2b(repr(contents).encode(), digest_size=16).hexdigest(), folder)
+        return cls(name, _hash_of(source, source.files), folder, modules=tuple(source.files))
 
     def __call__(self, result: Result) -> float | None:
         """Return the function's value. Raises ValueError with a sentence for the user if there is something wrong."""
-        if self.held is None and MetricFunction.load(self.name, self.folder).code != self.code:
+        if self.held is None and self._was_edited():
             raise ValueError(f"metric {self.name!r} was edited after it was loaded; start again")
         function = self.held or _import(self.name, self.folder)
         try:
@@ -63,6 +64,15 @@ class MetricFunction:
         if value is not None and not isinstance(value, Real):
             raise ValueError(f"metric {self.name!r} returned a {type(value).__name__}; return a number or None")
         return float(value) if value is not None and math.isfinite(value) else None
+
+    def _was_edited(self) -> bool:
+        now, source = MetricFunction.load(self.name, self.folder), loaded_source(self.name.partition(":")[0])
+        return self.code != (now.code if now.held or source is None else _hash_of(source, self.modules))
+
+
+def _hash_of(source: Source, modules: Collection[str]) -> str:
+    contents = sorted((each, content) for each, (_, content) in source.files.items() if each in modules)
+    return blake2b(repr(contents).encode(), digest_size=16).hexdigest()
 
 
 def _import(name: str, folder: Path | None) -> object:
