@@ -90,8 +90,7 @@ class _Checked(Byzantine):
         held = list(effects)
         if (fault := self.__fault_in(held)) is not None:
             raise ValueError(f"later() was given {fault}")
-        self.__count_stray_timers(held)
-        return super().later(delay_ns, held)
+        return super().later(delay_ns, self.__without_stray_timers(held))
 
     def __handle(self, method: str, handler: Callable[..., object], now_ns: int, *event: object) -> list[Effect]:
         """Pass an event to the attack. Return its effects after the bypassing ones, on which they may depend."""
@@ -117,21 +116,22 @@ class _Checked(Byzantine):
             )
         effects, original = list(returned), unchanged()
         known = set(map(id, original or ()))
-        added = [each for each in effects if id(each) not in known]
-        if (fault := self.__fault_in(added)) is not None:
+        if (fault := self.__fault_in(each for each in effects if id(each) not in known)) is not None:
             raise self.__breach(method, f"returned {fault}")
-        self.__count_stray_timers(added)
-        acting = [each for each in effects if id(each) in known or not self.__is_stray_timer(each)]
-        if acting != original and counts[fault_number] == counted:  # or the fault would seem to have changed nothing
+        effects = self.__without_stray_timers(effects, known)
+        if effects != original and counts[fault_number] == counted:  # or the fault would seem to have changed nothing
             self.count_deviation()
         return effects
 
-    def __count_stray_timers(self, effects: Iterable[Effect]) -> None:
-        if count := sum(map(self.__is_stray_timer, effects)):
+    def __without_stray_timers(self, effects: list[Effect], known: Set[int] = frozenset()) -> list[Effect]:
+        """Count and drop the attack's own timers. `known` has the identities of the effects that it did not make."""
+        kept = [each for each in effects if id(each) in known or not self.__is_stray_timer(each)]
+        if count := len(effects) - len(kept):
             self._part.misbehaviours[stray_timers_key(self._adversary.number)] += count
+        return kept
 
     def __is_stray_timer(self, effect: Effect) -> bool:
-        """Return True for a timer of the attack's own. It goes to the honest replica, which does not know it."""
+        """Return True for a timer of the attack's own. It would reach the honest replica, which may mistake it."""
         if not isinstance(effect, SetTimer) or effect.timer in self.__honest_timers:
             return False
         takes_timers = type(self).__bases__[-1].fire is not Byzantine.fire  # type: ignore[attr-defined]

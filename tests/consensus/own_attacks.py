@@ -60,6 +60,11 @@ class OwnTimerLater(Byzantine):
         return [outgoing, self.later(1, [SetTimer("begin", 50_000_000)])]
 
 
+class PublishesByTimer(Byzantine):
+    def edit_message(self, outgoing):
+        return [outgoing, SetTimer("publish", 1)]
+
+
 class TakesOwnTimer(OwnTimer):
     def fire(self, timer, now_ns):
         return [] if timer == "begin" else super().fire(timer, now_ns)

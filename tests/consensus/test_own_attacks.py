@@ -118,6 +118,12 @@ def test_only_a_timer_that_nobody_knows_gets_the_warning(name, warnings):
     assert len(timer_warnings(result)) == warnings
 
 
+def test_an_attacks_own_timer_does_not_reach_a_protocol_that_knows_its_name():
+    result = simulate(scenario_with(attack("own_attacks:PublishesByTimer"), place="miners"))
+    assert result.ok
+    assert len(timer_warnings(result)) == 1
+
+
 def known_to(name, monkeypatch, load):
     """Return what the instances of an attack know; `load` makes its scenario from the behaviour."""
     scenario, known = load(f"own_attacks:{name}"), set()
