@@ -9,6 +9,7 @@ import msgspec
 Index = Annotated[int, msgspec.Meta(ge=0, lt=1 << 40)]
 Span = tuple[Index, Index, Index]
 """A mempool queue, the index of the first transaction of a batch, and the index after its last."""
+_ANNOUNCEMENT, _REQUEST = 1, 2
 
 
 class BatchParcel(msgspec.Struct, frozen=True, array_like=True, tag=0):
@@ -39,7 +40,7 @@ class GossipCopy(msgspec.Struct, frozen=True, array_like=True, tag=1):
     @property
     def is_full(self) -> bool:
         """False for an announcement or a request."""
-        return self.step not in (1, 2)
+        return self.step not in (_ANNOUNCEMENT, _REQUEST)
 
 
 class GossipReceipt(msgspec.Struct, frozen=True, array_like=True, tag=2):
