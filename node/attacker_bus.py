@@ -6,7 +6,7 @@ apart, and passes on every new block.
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from quorbit.consensus.groups import Within
@@ -19,6 +19,7 @@ from quorbit.node.keys import fingerprint
 from quorbit.node.wire import Envelope, encode
 
 if TYPE_CHECKING:
+    from quorbit.consensus.byzantine import Adversary
     from quorbit.node.host import Host
     from quorbit.node.run_config import RunConfig
 
@@ -33,7 +34,7 @@ def attach_host(host: Host, bus: Bus[Envelope], dissemination: Dissemination | N
     scheduled = config.scheduled
     is_gossiped = not config.committee.planes and (scheduled is None or host.me not in scheduled.replicas)
     if isinstance(dissemination, Gossip) and is_gossiped and host.me in config.faulty:
-        host.attach(AttackerBus(bus, dissemination, config.faulty))
+        host.attach(AttackerBus(bus, dissemination, config.adversaries))
     else:
         host.attach(bus, bus)
 
@@ -41,8 +42,8 @@ def attach_host(host: Host, bus: Bus[Envelope], dissemination: Dissemination | N
 class AttackerBus:
     """The bus of one Byzantine host under gossip. All copies of one of its proposals are one rumour."""
 
-    def __init__(self, bus: Bus[Envelope], gossip: Gossip, faulty: Set[int]) -> None:
-        self._bus, self._gossip, self._faulty = bus, gossip, faulty
+    def __init__(self, bus: Bus[Envelope], gossip: Gossip, adversaries: Sequence[Adversary]) -> None:
+        self._bus, self._gossip, self._adversaries = bus, gossip, adversaries
         self._rumours: Cache[bytes, Rumour | None] = Cache(limit=_REMEMBERED)
         """By the proposal's fingerprint; None if it was broadcast, so that gossip has spread it already."""
 
@@ -52,13 +53,18 @@ class AttackerBus:
         return self._bus.broadcast(source, size_bytes, parcel, now_ns)
 
     def send(self, source: int, target: int, size_bytes: int, parcel: Envelope, now_ns: int) -> IntArray:
-        # Another Byzantine replica keeps a secret.
-        name = None if target in self._faulty else _proposal_name(parcel)
+        name = _proposal_name(parcel)
+        if name is not None and self._keeps_secrets(target, now_ns):
+            name = None
         if name is not None and name not in self._rumours:
             self._rumours.put(name, self._gossip.begin(source, parcel, size_bytes))
         if name is None or (rumour := self._rumours[name]) is None:
             return self._bus.send(source, target, size_bytes, parcel, now_ns)
         return self._gossip.hand(source, target, rumour.with_parcel(parcel), now_ns)
+
+    def _keeps_secrets(self, replica: int, now_ns: int) -> bool:
+        """Attackers with different faults may collude too. Outside its fault's window, a replica acts honestly."""
+        return any(each.active(now_ns) and replica in each.replicas for each in self._adversaries)
 
 
 def _proposal_name(envelope: Envelope) -> bytes | None:

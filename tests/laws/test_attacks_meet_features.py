@@ -262,6 +262,14 @@ def test_only_an_honest_replica_under_gossip_passes_a_proposal_on(settings, keys
     assert delays_of_proposals(attacked(base, ONLY_TO_VICTIMS, victims="replica/2", **keys)) == [{2: 1}]
 
 
+def test_a_replica_whose_own_attack_comes_later_passes_a_proposal_on():
+    base = case_of("pbft", EQUAL_DELAYS | gossip() | {"committee.0.count": 7, "duration_s": 0.5}, {})
+    first = {"kind": "byzantine", "behaviour": ONLY_TO_VICTIMS, "target": "replica/0", "victims": "replica/2"}
+    later = {"kind": "byzantine", "behaviour": "replay", "target": "replica/2", "window_s": [0.49]}
+    case = attacked(base, ONLY_TO_VICTIMS).changed({"fault": [first, later]})
+    assert delays_of_proposals(case)[0].keys() == set(range(1, 7))
+
+
 @pytest.mark.validate
 def test_a_proposal_with_a_wrong_signature_is_not_passed_on():
     case = attacked(case_of("pbft", EQUAL_DELAYS | gossip() | {"duration_s": 0.5}, {}), "wrong_signature")
