@@ -89,6 +89,12 @@ def test_the_wait_under_an_overload_has_a_direction_but_no_size(metric):
     assert rise.sentence == f"Mean transaction latency rises as the committee size grows from 2 to 3: {ENDLESS}."
 
 
+def test_a_doubtful_end_does_not_cut_the_steady_rise_of_a_leading_metric():
+    last = [replace(row, numbers=row.numbers | {"workload.final": 540}) for row in point(2472)]
+    study, _ = study_of(point(263), point(406), point(947), last, metric=FINALITY)
+    assert parts_of(study, WAIT) == [(1, 4, "higher")]
+
+
 def crashes(metric=FINALITY, *, stall_of_two=STEADY):
     points = point(295, stall_ms=0), point(668, stall_ms=1600), point(877, stall_of_two, stall_ms=2019)
     return study_of(*points, point(296, stall_ms=22_000, trouble="stopped"), metric=metric)[0].for_people()

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from quorbit.study.design.factors import PROTOCOL, Design
@@ -50,8 +51,10 @@ def write_side_findings(main: Comparison, pairs: Sequence[Pair], *, is_exact: bo
                 trade_offs.append(judged)
         told = {pair.factor for pair in leading}
         trade_offs = [pair for pair in trade_offs if pair.factor not in told]
-        found.leading.extend(write_contrasts(Writer(side), _one_for_each_curve(side, leading), Role.LEADING))
-        found.trade_offs.extend(write_contrasts(Writer(side), _one_for_each_curve(side, trade_offs), Role.TRADE_OFF))
+        judge = partial(_judge_again, side, claims=SIDE_CLAIMS * len(pairs), is_exact=is_exact)
+        leading, trade_offs = (_one_for_each_curve(side, parts, judge) for parts in (leading, trade_offs))
+        found.leading.extend(write_contrasts(Writer(side), leading, Role.LEADING))
+        found.trade_offs.extend(write_contrasts(Writer(side), trade_offs, Role.TRADE_OFF))
     return found
 
 
@@ -67,15 +70,26 @@ def _find_differences(side: Comparison, pairs: Sequence[Pair], *, is_exact: bool
     return [pair for pair in judged if pair is not None]
 
 
-def _one_for_each_curve(side: Comparison, pairs: Sequence[Pair]) -> list[Pair]:
-    """Keep only the largest part of each curve. One with a size comes before any without."""
+def _one_for_each_curve(side: Comparison, pairs: Sequence[Pair], judge: Callable[[Pair], Pair | None]) -> list[Pair]:
+    """Keep only the largest rise or fall of each curve. One with a size comes before any without."""
     design = side.design
     kept = [pair for pair in pairs if not design.factors[pair.factor].numeric]
     for factor in sorted({pair.factor for pair in pairs if design.factors[pair.factor].numeric}):
         for curve in design.groups(factor):
             if parts := [pair for pair in pairs if pair.factor == factor and pair.variant in curve]:
-                kept.append(max(parts, key=lambda pair: (not pair.is_endless, distance(side, pair))))
+                largest = max(parts, key=lambda pair: (not pair.is_endless, distance(side, pair)))
+                kept.append(judge(_extend(largest, parts)) or largest)
     return kept
+
+
+def _extend(part: Pair, parts: Sequence[Pair]) -> Pair:
+    """Return `part` with the ends of the adjacent parts of the same form, which only a doubtful value has divided."""
+    for other in (each for each in parts if each.form == part.form):
+        if other.variant == part.reference:
+            part = part._replace(reference=other.reference)
+        elif other.reference == part.variant:
+            part = part._replace(variant=other.variant)
+    return part
 
 
 def _have_one_protocol(design: Design, pair: Pair) -> bool:
