@@ -56,11 +56,7 @@ def _name_faults(result: Result, numbers: Sequence[int], conjunction: str) -> st
 
 def describe_costs(result: Result) -> Iterator[Line]:
     """Yield a line for each fault that changed a figure, and for those that only do so together; the gravest first."""
-    costs = list(findings_of(result).costs)
-    joint = {number for cost in costs if cost.faults[1:] for number in cost.faults}
-    # A small effect of one such fault would hide that it matters more.
-    costs = [cost for cost in costs if cost.faults[1:] or cost.faults[0] not in joint or _gravity(cost)[0]]
-    costs.sort(key=_gravity, reverse=True)
+    costs = sorted(_choose_costs(findings_of(result).costs), key=_gravity, reverse=True)
     for cost in costs[:MOST_COSTS]:
         changes = _choose_changes(cost.changes)
         faults = _name_faults(result, cost.faults, "and") + (" together" if cost.faults[1:] else "")
@@ -74,8 +70,18 @@ def describe_costs(result: Result) -> Iterator[Line]:
         yield Line(f"The JSON's fault_costs has the smaller effects of {faults}.", claim=Claim(frozenset(others)))
 
 
-def _gravity(cost: Cost) -> tuple[bool, bool, float]:
-    return max((each.is_large and each.harm > 0, each.figure.unit == "flag", each.size) for each in cost.changes)
+def _choose_costs(costs: Sequence[Cost]) -> list[Cost]:
+    """Leave out a joint cost that adds little, or else the small costs of its faults, which would understate them."""
+    singles = [cost for cost in costs if not cost.faults[1:]]
+    joint = next((cost for cost in costs if cost.faults[1:]), None)
+    harmful = {cost.faults[0] for cost in singles if cost.is_harmful}
+    if joint is None or (harmful.issuperset(joint.faults) and not joint.worsens(_FLAGS)):
+        return singles
+    return [*(cost for cost in singles if cost.is_harmful or cost.faults[0] not in joint.faults), joint]
+
+
+def _gravity(cost: Cost) -> tuple[bool, bool, bool, float]:
+    return cost.is_harmful, cost.worsens(_FLAGS), not cost.faults[1:], max(each.size for each in cost.changes)
 
 
 def _choose_changes(changes: Sequence[Change]) -> list[Change]:
@@ -113,14 +119,22 @@ def describe_other_faults(result: Result, named: Collection[Subject]) -> Iterato
     if harmless := [number for number in findings.harmless if number not in named]:
         faults = _name_faults(result, harmless, "or")
         yield Line(f"Without {faults}, {_describe_no_change(result)}.", claim=Claim(frozenset(harmless), "clears"))
+    if unclear := [number for number in findings.unclear if number not in named]:
+        faults = _name_faults(result, unclear, "or")
+        text = f"Removing {faults} changes no more than other random losses would."
+        yield Line(text, claim=Claim(frozenset(unclear)))
     if unmeasured := [number for number in findings.unmeasured if number not in named]:
         has_failed = any(not each.figures for each in result.fault_costs or ())
         option = "--cross-check" if can_rerun_faults(result) and not has_failed else ""
-        text = f"The cost of {_name_faults(result, unmeasured, 'and')} was not measured."
+        faults = _name_faults(result, unmeasured, "and")
+        text = (
+            f"The costs of {faults} were not measured." if unmeasured[1:] else f"The cost of {faults} was not measured."
+        )
         yield Line(text, option=option, claim=Claim(frozenset(unmeasured)))
 
 
 def _describe_no_change(result: Result) -> str:
     if result.outcome.kind == UNSAFE or result.outcome.is_interrupted:
         return "the chain would fare no better"
-    return f"{'times' if result.consensus.reversals is None else 'stale blocks'} and throughput would be about the same"
+    figures = "times" if result.consensus.reversals is None else "stale blocks"
+    return f"the chain's {figures} and throughput would be about the same"

@@ -173,8 +173,7 @@ def _describe_disturbances(result: Result, suspects: Sequence[FaultReport], span
     yield from _describe_faults(result, faults[:MOST_FAULTS])
     if unnamed := faults[MOST_FAULTS:]:
         yield Clause(f"{counted(len(unnamed), 'more fault')} struck")
-    is_measured = bool(suspects and result.fault_costs) and not findings_of(result).unmeasured
-    if has_harmful_loss(result, *span) and not is_measured:
+    if has_harmful_loss(result, *span):
         sent = "messages" if result.scenario.network.transport.kind == "none" else "packets"
         yield Clause(f"the network lost {format_percent(result.scenario.network.loss)} of its {sent}")
 

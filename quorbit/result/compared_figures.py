@@ -107,7 +107,8 @@ def _pace(result: Result) -> Iterator[Figure]:
 def _propagation(result: Result) -> Iterator[Figure]:
     """Yield the mean delay, from which a stale rate follows even if stale blocks are too rare to count."""
     if (mean_ms := result.propagation.mean_weighted_ms) is not None:
-        yield Figure("propagation.mean_weighted_ms", "the mean propagation time", mean_ms, "ms", SMALL_RATIO)
+        name = "the mean propagation time"
+        yield Figure("propagation.mean_weighted_ms", name, mean_ms, "ms", SMALL_RATIO, is_minor=True)
 
 
 def _tails(result: Result) -> Iterator[Figure]:
@@ -128,7 +129,7 @@ def _client(key: str, client: ClientMetrics) -> Iterator[Figure]:
     who = f"client {client.client} at {client.at}"
     if client.final_share is not None:
         name, noise = f"the share of final transactions of {who}", FEWEST_EVENTS / client.submitted
-        yield Figure(f"{key}.final_share", name, client.final_share, "share", noise=noise, higher_is_better=True)
+        yield Figure(f"{key}.final_share", name, client.final_share, "share", SMALL_RATIO, noise, True)
     if (times := client.latency_ms) is not None:
         for of, which in _PERCENTILES.items():
             name, noise = f"{which} latency for {who}", 2 * times.p50 / sqrt(times.count)
@@ -149,6 +150,8 @@ def _host_groups(result: Result) -> Iterator[Figure]:
     if result.followers is not None:
         name = "median finality at the followers"
         yield from _time("followers.finality_ms", name, result.followers.finality_ms, ratio=NOTABLE_RATIO)
+        if (behind := result.followers.most_behind) is not None:
+            yield _count("followers.most_behind", "the number of blocks that the last follower lacks", behind)
 
 
 def _minor_figures(result: Result) -> Iterator[Figure]:

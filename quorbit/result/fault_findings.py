@@ -3,6 +3,9 @@
 The same procedure asks for the reruns and later reads the stored ones, so the two cannot disagree. It removes each
 fault alone, and then all together, because faults can hide each other. If that gains what no single removal explains,
 it puts each fault back in turn, to find those that matter.
+
+Under random loss, any removal also changes which messages are lost. So a change must then exceed those between reruns
+that keep all faults, and only draw their losses anew.
 """
 
 from __future__ import annotations
@@ -12,14 +15,19 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.diagnosis.cross_check import NOTABLE_RATIO
 from quorbit.result.compared_figures import SMALL_RATIO, Figure, list_figures
+from quorbit.scenario.fault_kinds import FAULTS
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 EXPLAINED: Final = 0.5
 """Single removals explain a joint gain if their gains add up to this share of it."""
+DRAWS: Final = 4
+"""Number of reruns with other random losses."""
+MOST_MARGIN: Final = 2.0
+"""A value is no chance if it is as far outside of the draws' range as that is wide, or by this factor."""
 NEGLIGIBLE: Final = 0.1
-"""A fault that makes less than this share of a joint harm is not named for it."""
+"""A fault whose own harm is small is not named for a joint one of which it makes less than this share."""
 
 Faults = tuple[int, ...]
 """Numbers of faults, ascending."""
@@ -65,20 +73,31 @@ class Cost(NamedTuple):
     def worsens(self, keys: Collection[str]) -> bool:
         return any(each.harm > 0 and each.figure.key in keys for each in self.changes)
 
+    @property
+    def is_harmful(self) -> bool:
+        return any(each.harm > 0 and each.is_large for each in self.changes)
+
 
 class FaultFindings(NamedTuple):
-    """Each fault that acted is in a cost, harmless or unmeasured."""
+    """Each fault that acted is in a cost, harmless, unmeasured or unclear."""
 
     costs: Sequence[Cost]
     harmless: Faults
     unmeasured: Faults
+    unclear: Faults = ()
+    """Faults whose effects may all be the chance of random losses."""
 
     def innocent_of(self, keys: Collection[str]) -> set[int]:
-        """Return the faults that made none of these figures worse. None is while an unmeasured one may hide that."""
+        """Return the faults that are no main cause of harm in these figures; none while any is unmeasured."""
         if self.unmeasured:
             return set()
-        measured = {*self.harmless, *(number for cost in self.costs for number in cost.faults)}
-        return measured.difference(*(cost.faults for cost in self.costs if cost.worsens(keys)))
+        measured = {*self.harmless, *self.unclear, *(number for cost in self.costs for number in cost.faults)}
+        singles = [cost for cost in self.costs if not cost.faults[1:]]
+        for cost in self.costs:
+            harms = (each for each in cost.changes if each.harm > 0 and each.figure.key in keys)
+            if any(cost in singles or not _is_explained(each, singles) for each in harms):
+                measured.difference_update(cost.faults)
+        return measured
 
 
 def list_acting_faults(result: Result) -> Faults:
@@ -96,7 +115,35 @@ def can_rerun_faults(result: Result) -> bool:
 def findings_of(result: Result) -> FaultFindings:
     """Return what a result's stored reruns show."""
     stored = {tuple(each.without): each.figures for each in result.fault_costs or ()}
-    return judge_faults(result, stored.get) if stored else FaultFindings([], (), list_acting_faults(result))
+    if not stored:
+        return FaultFindings([], (), list_acting_faults(result))
+    draws = [each.figures for each in result.fault_costs or () if each.figures and not each.without]
+    findings = judge_faults(result, stored.get)
+    return _beyond_chance(result, findings, draws) if len(draws) == DRAWS else findings
+
+
+def may_be_chance(result: Result, cost: Cost) -> bool:
+    """Return True if the rerun behind `cost` still lost messages at random."""
+    others = (result.scenario.fault[number] for number in list_acting_faults(result) if number not in cost.faults)
+    return result.scenario.network.loss > 0 or any(FAULTS[each.kind].loses and "rate" in each.values for each in others)
+
+
+def _beyond_chance(result: Result, findings: FaultFindings, draws: Sequence[Mapping[str, float]]) -> FaultFindings:
+    costs = []
+    for cost in findings.costs:
+        changes = [each for each in cost.changes if not may_be_chance(result, cost) or _stands_out(each, draws)]
+        if changes:
+            costs.append(Cost(cost.faults, changes))
+    before, after = ({number for cost in each for number in cost.faults} for each in (findings.costs, costs))
+    return findings._replace(costs=costs, unclear=tuple(sorted(before - after)))
+
+
+def _stands_out(change: Change, draws: Sequence[Mapping[str, float]]) -> bool:
+    key = change.figure.key
+    values = [change.figure.value, *(each[key] for each in draws if key in each)]
+    low, high = min(values), max(values)
+    margin = high / low if high < MOST_MARGIN * low else MOST_MARGIN
+    return not low / margin <= change.without <= high * margin
 
 
 def judge_faults(result: Result, figures_without: FiguresWithout) -> FaultFindings:
@@ -104,7 +151,7 @@ def judge_faults(result: Result, figures_without: FiguresWithout) -> FaultFindin
     acting, figures = list_acting_faults(result), list_figures(result)
     reruns = {number: rerun for number in acting if (rerun := figures_without((number,)))}
     costs = [Cost((number,), changes) for number, rerun in reruns.items() if (changes := _compare(figures, rerun))]
-    joint = _find_joint_cost(acting, figures, costs, figures_without) if len(reruns) == len(acting) else None
+    joint = _find_joint_cost(result, figures, costs, figures_without) if len(reruns) == len(acting) else None
     if joint is not None and joint.changes:
         costs.append(joint)
     others = tuple(number for number in acting if not any(number in cost.faults for cost in costs))
@@ -117,13 +164,15 @@ def _compare(figures: Sequence[Figure], rerun: Mapping[str, float]) -> list[Chan
 
 
 def _find_joint_cost(
-    faults: Faults, figures: Sequence[Figure], singles: Sequence[Cost], figures_without: FiguresWithout
+    result: Result, figures: Sequence[Figure], singles: Sequence[Cost], figures_without: FiguresWithout
 ) -> Cost | None:
     """Return the harm that only several removals together undo, which may be none. None if a rerun is missing."""
+    faults = list_acting_faults(result)
     if not (rerun := figures_without(faults)):
         return None
-    harms = [each for each in _compare(figures, rerun) if each.harm > 0 and each.exceeds(NOTABLE_RATIO)]
-    hidden = [each for each in harms if _add_up(each.figure, singles) < EXPLAINED * each.harm]
+    hidden = [each for each in _compare(figures, rerun) if _is_notable(_remainder(each, singles))]
+    if result.scenario.network.loss:  # a small remainder may be chance
+        hidden = [each for each in hidden if not _is_explained(each, singles)]
     needed = faults
     for number in faults:
         if not hidden or len(needed) < 2:
@@ -136,8 +185,20 @@ def _find_joint_cost(
     return Cost(needed, hidden if needed[1:] else [])
 
 
-def _add_up(figure: Figure, costs: Sequence[Cost]) -> float:
-    return sum(max(0.0, each.harm) for cost in costs for each in cost.changes if each.figure.key == figure.key)
+def _remainder(joint: Change, singles: Sequence[Cost]) -> Change:
+    """Return what is left of a joint change after the gains of all single removals."""
+    figure = joint.figure
+    gain = sum(max(0.0, each.harm) for cost in singles for each in cost.changes if each.figure.key == figure.key)
+    value = figure.value + gain if figure.higher_is_better else figure.value - gain
+    return Change(figure._replace(value=value), joint.without)
+
+
+def _is_explained(joint: Change, singles: Sequence[Cost]) -> bool:
+    return _remainder(joint, singles).harm <= EXPLAINED * joint.harm
+
+
+def _is_notable(change: Change) -> bool:
+    return change.harm > change.figure.noise and change.exceeds(NOTABLE_RATIO)
 
 
 def _undoes(gain: Change, rerun: Mapping[str, float]) -> bool:
@@ -145,4 +206,4 @@ def _undoes(gain: Change, rerun: Mapping[str, float]) -> bool:
     if gain.figure.key not in rerun:
         return True
     put_back = Change(gain.figure._replace(value=rerun[gain.figure.key]), gain.without)
-    return put_back.exceeds(SMALL_RATIO) and put_back.harm > NEGLIGIBLE * gain.harm
+    return _is_notable(put_back) or (put_back.exceeds(SMALL_RATIO) and put_back.harm > NEGLIGIBLE * gain.harm)

@@ -117,13 +117,48 @@ def test_faults_that_each_stop_the_chain_are_blamed_together():
     assert stances(result, 1) == ["clears"]
 
 
-def test_a_fault_that_changes_nothing_is_no_cause_of_a_stall():
+def test_faults_that_must_go_together_get_no_remedy_for_one_of_them():
+    crash = {"kind": "crash", "target": ["replica/0", "replica/1"], "window_s": [1]}
+    partition = {"kind": "partition", "target": ["replica/2", "replica/0"], "window_s": [1]}
+    assert "Remedy" in checked(crash, protocol="pbft").answer
+    assert "Remedy" not in checked(crash, partition, protocol="pbft").answer
+
+
+@pytest.mark.validate
+def test_a_stall_is_not_cleared_beside_a_far_longer_one():
+    partition = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [1, 11]}
+    crash = {"kind": "crash", "target": "leader", "window_s": [50, 51]}
+    consensus = {"protocol": "pbft", "delta_ms": 200, "parameters": {"block_interval_ms": 200}}
+    result = checked(partition, crash, consensus=consensus, duration_s=60)
+    assert [cost.faults for cost in findings_of(result).costs] == [(0,), (0, 1)]
+    assert stances(result, 1) == ["blames"]
+
+
+@pytest.mark.validate
+def test_under_random_loss_chance_is_no_cost_but_a_crash_is():
+    """Any removal changes which messages are lost, and so the stalls."""
+    lossy = {"protocol": "hotstuff", "network": {"model": "fixed", "delay_ms": 30, "loss": 0.03}, "duration_s": 8}
+    results = [checked(HARMLESS, seed=seed, **lossy) for seed in range(1, 7)]
+    assert sum(bool(findings_of(each).costs) for each in results) <= 1
+    unclear = [each for each in results if findings_of(each).unclear]
+    assert len(unclear) >= 3
+    assert {tuple(stances(each, 0)) for each in unclear} == {("names",)}
+    crash = {"kind": "crash", "target": ["replica/0", "replica/1"], "window_s": [1, 7]}
+    assert findings_of(checked(crash, **lossy | {"duration_s": 12})).costs[0].is_harmful
+
+
+def test_a_follower_that_is_cut_off_is_not_cleared():
+    result = checked({"kind": "partition", "target": "lab/5"}, follower=[{"on": "laboratory", "count": 3}])
+    assert [line.claim.metric for line in lines_on(result, 0)] == ["followers.most_behind"]
+
+
+def test_a_fault_whose_removal_leaves_a_stall_as_it_is_is_not_its_cause():
     loss = {"kind": "loss", "target": "replica/3", "rate": 0.02}
     silent = {"kind": "byzantine", "behaviour": "silent_leader", "target": "replica/3", "window_s": [2, 3]}
     run = simulate(scenario_with(loss, silent, protocol="simplex", duration_s=6))
-    assert "blames" in stances(run, 0)
+    assert answer(run).first.claim.subjects == {0, 1}
     result = with_cross_check(run, forced=False)
-    assert (stances(result, 0), set(stances(result, 1))) == (["clears"], {"blames"})
+    assert answer(result).first.claim.subjects == {1}
 
 
 def test_an_attack_on_the_leader_is_measured_although_a_trial_chose_its_target():

@@ -1,10 +1,12 @@
 """A sentence names a cause only if it is large enough for the effect. Each run has something tiny or harmless."""
 
 import pytest
+from msgspec.structs import replace
 
 from quorbit import make_scenario, simulate
 from quorbit.network.delivery.faults import NETWORK_FAULTS, Duplicate, Slow
 from quorbit.report.answer import answer
+from quorbit.report.line import SHORT_TIMEOUT
 from quorbit.report.stall_sentences import describe_timeouts, has_many_timeouts
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.virtual.reruns.cross_check import with_cross_check
@@ -115,7 +117,9 @@ def test_a_follower_that_was_always_away_is_not_blamed_for_a_burst(tmp_path, kin
 def test_a_fault_is_blamed_for_many_timeouts_only_if_it_met_them(window_s, is_named):
     result = run(crash([3], *window_s), consensus={"protocol": "pbft", "timeout_ms": 30}, duration_s=3, n=7)
     assert has_many_timeouts(result)
-    assert ("replica 3 was down" in describe_timeouts(result).text) == is_named
+    assert describe_timeouts(result).claim.subjects == {SHORT_TIMEOUT}  # it is measured, and replaces the guesses
+    unmeasured = replace(result, outcome=replace(result.outcome, needed_timeout_ms=None))
+    assert ("replica 3 was down" in describe_timeouts(unmeasured).text) == is_named
 
 
 @pytest.mark.parametrize(("begin_s", "is_named"), [(1, False), (0.5, True)])

@@ -16,7 +16,14 @@ from quorbit.network.arrays import SECOND_NS
 from quorbit.node.external.command import command_of
 from quorbit.result.build_result import build_result
 from quorbit.result.compared_figures import list_figures
-from quorbit.result.fault_findings import Faults, can_rerun_faults, judge_faults, list_acting_faults
+from quorbit.result.fault_findings import (
+    DRAWS,
+    Faults,
+    can_rerun_faults,
+    judge_faults,
+    list_acting_faults,
+    may_be_chance,
+)
 from quorbit.scenario.assumptions.limits import with_changes, without_faults
 from quorbit.scenario.name_lookup import Places
 from quorbit.virtual.reruns.first_blocks import rerun_until
@@ -42,8 +49,11 @@ def measure_fault_costs(result: Result, *, forced: bool) -> list[FaultCost] | No
     if not list_acting_faults(result) or not can_rerun_faults(result):
         return None
     reruns = _FaultReruns(result, inf if forced else BUDGET)
-    judge_faults(result, reruns.figures_without)
-    return [FaultCost(without=list(faults), figures=figures) for faults, figures in reruns.made.items()] or None
+    findings = judge_faults(result, reruns.figures_without)
+    if any(may_be_chance(result, cost) for cost in findings.costs):
+        for draw in range(1, DRAWS + 1):
+            reruns.figures_without((), draw)
+    return [FaultCost(without=list(faults), figures=figures) for (faults, _), figures in reruns.made.items()] or None
 
 
 class _FaultReruns:
@@ -54,29 +64,31 @@ class _FaultReruns:
         self._delivery = _DELIVERY if command_of(scenario.consensus.protocol) is None else _PROGRAM_DELIVERY
         self._expected = self._cost(engine.deliveries, engine.signatures_verified, engine.virtual_s)
         self._world: World | None = None
-        self.made: dict[Faults, Mapping[str, float]] = {}
-        """The figures of each rerun that was not given up; empty if it failed."""
+        self.made: dict[tuple[Faults, int], Mapping[str, float]] = {}
+        """The figures of each rerun that was not given up, by its faults and its draw; empty if it failed."""
 
-    def figures_without(self, faults: Faults) -> Mapping[str, float] | None:
-        if faults not in self.made and self._expected <= self._left:
+    def figures_without(self, faults: Faults, draw: int = 0) -> Mapping[str, float] | None:
+        if (faults, draw) not in self.made and self._expected <= self._left:
             try:
                 with redirect_stdout(StringIO()):  # the run itself has shown what a protocol prints
-                    self._rerun(faults)
+                    figures = self._rerun(faults, draw)
             except Exception:  # whatever it is, it must not cost the user a finished run
-                self.made[faults] = {}
-        return self.made.get(faults)
+                figures = {}
+            if figures is not None:
+                self.made[faults, draw] = figures
+        return self.made.get((faults, draw))
 
-    def _rerun(self, faults: Faults) -> None:
+    def _rerun(self, faults: Faults, draw: int) -> Mapping[str, float] | None:
+        """Return None if the budget ran out, and no figures if the memory reached its limit."""
         scenario = with_changes(self._scenario, without_faults(faults))
         self._world = build_world(scenario, before=self._world, to_run=False, warn=False)
-        machine, report = rerun_until(self._world, lambda machine: self._spent(machine) > self._left)
+        machine, report = rerun_until(self._world, lambda machine: self._spent(machine) > self._left, draw)
         self._expected = self._spent(machine)
         self._left -= self._expected
-        if not report.partial:
-            rerun = build_result(machine.setup, machine.watch, machine.mempool, report)
-            self.made[faults] = {each.key: each.value for each in list_figures(rerun)}
-        elif self._left >= 0:  # its memory has reached the limit
-            self.made[faults] = {}
+        if report.partial:
+            return None if self._left < 0 else {}
+        rerun = build_result(machine.setup, machine.watch, machine.mempool, report)
+        return {each.key: each.value for each in list_figures(rerun)}
 
     def _spent(self, machine: Machine) -> float:
         clock = machine.clock

@@ -62,14 +62,14 @@ def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: 
 
 
 @isolated_run()
-def rerun_until(world: World, is_over: Callable[[Machine], bool]) -> tuple[Machine, EngineReport]:
-    """Run a world's scenario until `is_over(machine)`, or to its end.
+def rerun_until(world: World, is_over: Callable[[Machine], bool], draw: int = 0) -> tuple[Machine, EngineReport]:
+    """Run a world's scenario until `is_over(machine)`, or to its end. `draw` is that of `assemble`.
 
     Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.
     """
     if len(world.hosts) >= COLLECT_FROM:
         gc.collect()
-    machine = assemble(find_leaders(world))
+    machine = assemble(find_leaders(world), draw=draw)
     return machine, run_events(machine, None, lambda: is_over(machine), HANDLER_TIMEOUT_S, None, EVENTS_PER_CHECK)
 
 
