@@ -16,6 +16,7 @@ from quorbit.node.cpu import Work
 from quorbit.report.answer import answer
 from quorbit.report.exports.czml import czml_packets
 from quorbit.report.figures.latency_curves import finality_curves
+from quorbit.virtual.reruns.cross_check import with_cross_check
 from quorbit.world.build import build_world, world_for
 
 SHORT = {"network.reconfiguration_interval_s": 2, "network.isl_acquisition_s": 1}
@@ -205,7 +206,8 @@ def test_a_stall_in_the_lead_in_is_not_the_windows():
     fault = {"kind": "crash", "target": ["replica/0", "replica/1"], "window_s": [2, 8], "every_s": 900}
     result = simulate(make_scenario(LABORATORY | {"fault": [fault], "at_s": 14}))
     assert result.consensus.longest_pause_ms < 500
-    assert answer(result).details == ("The faults did not interrupt the commits of new blocks.",)
+    assert answer(result).details == ("The cost of the crash of replicas 0 and 1 was not measured.",)
+    assert [each.claim.stance for each in answer(with_cross_check(result, forced=False)).others] == ["clears"]
 
 
 @pytest.mark.validate
