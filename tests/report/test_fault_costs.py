@@ -10,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorbit import Result, make_scenario, simulate
+from quorbit.node.trace_observers import Observer
 from quorbit.report.answer import answer
 from quorbit.result.fault_findings import findings_of
 from quorbit.virtual.reruns import fault_reruns
@@ -103,6 +104,19 @@ def test_a_failed_rerun_loses_no_run(monkeypatch):
     assert (result.digest, line.claim.stance, line.option) == (run.digest, "names", "")
 
 
+def test_a_users_observer_does_not_see_the_reruns():
+    class Commits(Observer):
+        count = 0
+
+        def committed(self, now_ns, replica, block):
+            self.count += 1
+
+    alone, beside_reruns, scenario = Commits(), Commits(), scenario_with(SLOW, duration_s=1)
+    simulate(scenario, observers=[alone])
+    assert simulate(scenario, observers=[beside_reruns], cross_check=True).fault_costs
+    assert beside_reruns.count == alone.count > 0
+
+
 def test_a_run_that_was_stopped_early_is_not_repeated():
     run, _ = slow_and_harmless()
     assert fault_reruns.measure_fault_costs(replace(run, partial=True), forced=True) is None
@@ -152,6 +166,7 @@ def test_a_follower_that_is_cut_off_is_not_cleared():
     assert [line.claim.metric for line in lines_on(result, 0)] == ["followers.most_behind"]
 
 
+@pytest.mark.validate
 def test_a_fault_whose_removal_leaves_a_stall_as_it_is_is_not_its_cause():
     loss = {"kind": "loss", "target": "replica/3", "rate": 0.02}
     silent = {"kind": "byzantine", "behaviour": "silent_leader", "target": "replica/3", "window_s": [2, 3]}
