@@ -1,4 +1,4 @@
-"""Estimates how fast a mined chain grows, which limits its throughput. The luck of the miners is left out."""
+"""Estimates how fast a mined chain grows, which limits its throughput. Random block times are averaged out."""
 
 from __future__ import annotations
 

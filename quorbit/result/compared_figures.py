@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 SMALL_RATIO: Final = 1.05
 """The smallest change that counts in a figure of the whole run. Tails and parts of a run vary more."""
 FEWEST_EVENTS: Final = 1.5
-"""One stale block, timeout or vote more is no effect."""
+"""A count must change by more than this, so that one extra stale block, timeout or vote is ignored."""
 SAFE, STARTED, GOES_ON, PASSES_CHECKS = "safe", "started", "goes_on", "passes_checks"
 LONGEST_PAUSE, STALLED, TIMEOUTS = "consensus.longest_pause_ms", "stalled_ms", "consensus.view_changes"
 THROUGHPUT: Final = "running.transactions_per_s"

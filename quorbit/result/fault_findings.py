@@ -25,7 +25,7 @@ EXPLAINED: Final = 0.5
 DRAWS: Final = 4
 """Number of reruns with other random losses."""
 MOST_MARGIN: Final = 2.0
-"""A value is no chance if it is as far outside of the draws' range as that is wide, or by this factor."""
+"""A value must lie outside of the draws' range by the ratio of its ends, or by this factor if that is less."""
 NEGLIGIBLE: Final = 0.1
 """A fault whose own harm is small is not named for a joint one of which it makes less than this share."""
 
@@ -85,13 +85,13 @@ class FaultFindings(NamedTuple):
     harmless: Faults
     unmeasured: Faults
     unclear: Faults = ()
-    """Faults whose effects may all be the chance of random losses."""
+    """Faults whose effects may all come from other random losses."""
 
     def innocent_of(self, keys: Collection[str]) -> set[int]:
-        """Return the faults that are no main cause of harm in these figures; none while any is unmeasured."""
+        """Return the faults that did not cause the main harm in these figures; none while any is unmeasured."""
         if self.unmeasured:
             return set()
-        measured = {*self.harmless, *self.unclear, *(number for cost in self.costs for number in cost.faults)}
+        measured = {*self.harmless, *self.unclear, *_faults_of(self.costs)}
         singles = [cost for cost in self.costs if not cost.faults[1:]]
         for cost in self.costs:
             harms = (each for each in cost.changes if each.harm > 0 and each.figure.key in keys)
@@ -119,23 +119,29 @@ def findings_of(result: Result) -> FaultFindings:
         return FaultFindings([], (), list_acting_faults(result))
     draws = [each.figures for each in result.fault_costs or () if each.figures and not each.without]
     findings = judge_faults(result, stored.get)
-    return _beyond_chance(result, findings, draws) if len(draws) == DRAWS else findings
+    return _without_random_changes(result, findings, draws) if len(draws) == DRAWS else findings
 
 
-def may_be_chance(result: Result, cost: Cost) -> bool:
+def may_be_random(result: Result, cost: Cost) -> bool:
     """Return True if the rerun behind `cost` still lost messages at random."""
     others = (result.scenario.fault[number] for number in list_acting_faults(result) if number not in cost.faults)
     return result.scenario.network.loss > 0 or any(FAULTS[each.kind].loses and "rate" in each.values for each in others)
 
 
-def _beyond_chance(result: Result, findings: FaultFindings, draws: Sequence[Mapping[str, float]]) -> FaultFindings:
+def _without_random_changes(
+    result: Result, findings: FaultFindings, draws: Sequence[Mapping[str, float]]
+) -> FaultFindings:
     costs = []
     for cost in findings.costs:
-        changes = [each for each in cost.changes if not may_be_chance(result, cost) or _stands_out(each, draws)]
+        changes = [each for each in cost.changes if not may_be_random(result, cost) or _stands_out(each, draws)]
         if changes:
             costs.append(Cost(cost.faults, changes))
-    before, after = ({number for cost in each for number in cost.faults} for each in (findings.costs, costs))
-    return findings._replace(costs=costs, unclear=tuple(sorted(before - after)))
+    unclear = _faults_of(findings.costs) - _faults_of(costs)
+    return findings._replace(costs=costs, unclear=tuple(sorted(unclear)))
+
+
+def _faults_of(costs: Sequence[Cost]) -> set[int]:
+    return {number for cost in costs for number in cost.faults}
 
 
 def _stands_out(change: Change, draws: Sequence[Mapping[str, float]]) -> bool:
@@ -154,7 +160,7 @@ def judge_faults(result: Result, figures_without: FiguresWithout) -> FaultFindin
     joint = _find_joint_cost(result, figures, costs, figures_without) if len(reruns) == len(acting) else None
     if joint is not None and joint.changes:
         costs.append(joint)
-    others = tuple(number for number in acting if not any(number in cost.faults for cost in costs))
+    others = tuple(sorted(set(acting) - _faults_of(costs)))
     return FaultFindings(costs, (), others) if joint is None else FaultFindings(costs, others, ())
 
 
@@ -171,7 +177,7 @@ def _find_joint_cost(
     if not (rerun := figures_without(faults)):
         return None
     hidden = [each for each in _compare(figures, rerun) if _is_notable(_remainder(each, singles))]
-    if result.scenario.network.loss:  # a small remainder may be chance
+    if result.scenario.network.loss:  # a small remainder may be random
         hidden = [each for each in hidden if not _is_explained(each, singles)]
     needed = faults
     for number in faults:

@@ -149,7 +149,7 @@ def test_a_stall_is_not_cleared_beside_a_far_longer_one():
 
 
 @pytest.mark.validate
-def test_under_random_loss_chance_is_no_cost_but_a_crash_is():
+def test_under_random_loss_a_crash_has_a_cost_and_a_harmless_fault_has_none():
     """Any removal changes which messages are lost, and so the stalls."""
     lossy = {"protocol": "hotstuff", "network": {"model": "fixed", "delay_ms": 30, "loss": 0.03}, "duration_s": 8}
     results = [checked(HARMLESS, seed=seed, **lossy) for seed in range(1, 7)]

@@ -35,7 +35,7 @@ class MetricFunction:
     held: ResultFunction | None = None
     """The function itself, if its source is unknown. Otherwise each process imports it."""
     modules: tuple[str, ...] = ()
-    """The modules that `code` covers. A run may import further ones, which is no edit."""
+    """The modules that `code` covers. Those that a run imports later are left out, or they would look edited."""
 
     @classmethod
     def load(cls, name: str, folder: Path | None) -> MetricFunction:

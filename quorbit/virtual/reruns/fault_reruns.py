@@ -22,7 +22,7 @@ from quorbit.result.fault_findings import (
     can_rerun_faults,
     judge_faults,
     list_acting_faults,
-    may_be_chance,
+    may_be_random,
 )
 from quorbit.scenario.assumptions.limits import with_changes, without_faults
 from quorbit.scenario.name_lookup import Places
@@ -50,7 +50,7 @@ def measure_fault_costs(result: Result, *, forced: bool) -> list[FaultCost] | No
         return None
     reruns = _FaultReruns(result, inf if forced else BUDGET)
     findings = judge_faults(result, reruns.figures_without)
-    if any(may_be_chance(result, cost) for cost in findings.costs):
+    if any(may_be_random(result, cost) for cost in findings.costs):
         for draw in range(1, DRAWS + 1):
             reruns.figures_without((), draw)
     return [FaultCost(without=list(faults), figures=figures) for (faults, _), figures in reruns.made.items()] or None
