@@ -2,7 +2,6 @@
 
 import json
 import re
-import sys
 from datetime import UTC, datetime
 
 import pytest
@@ -286,16 +285,6 @@ def test_an_odd_character_in_toml_is_named(write, line, named):
         load_scenario(write(f"# a comment\n{line}\n"))
 
 
-@pytest.fixture
-def default_recursion_limit():
-    """A run with many adversaries raises the limit of its process, after which deeper patterns compile."""
-    before = sys.getrecursionlimit()
-    sys.setrecursionlimit(1000)
-    yield
-    sys.setrecursionlimit(before)
-
-
-@pytest.mark.usefixtures("default_recursion_limit")
 @pytest.mark.parametrize("pattern", ["a{99999999999}", "(" * 1500 + ")" * 1500, "(?a)(?u)a"], ids=range(3))
 def test_any_pattern_that_does_not_compile_is_a_mistake(pattern):
     with pytest.raises(ScenarioError, match="is not a regular expression"):
