@@ -57,7 +57,7 @@ class PacketCounters:
         self._packets[pair] += packets
         self._bytes[pair] += size_bytes
         self._delay_ns[pair] += packets * delay_ns
-        step = late_ns // STEP_NS
+        step = max(0, late_ns) // STEP_NS  # a restart of the time delivers the packets in flight early
         self._lateness[step if step < _CLASSES else -1] += packets
         if late_ns > self.latest_ns:
             self.latest_ns = late_ns

@@ -56,6 +56,14 @@ def test_lateness_is_over_packets_and_missed_ones_are_later_than_all_others() ->
     assert account.of_pair(1, 0) is None
 
 
+@pytest.mark.parametrize("early_ms", [0.001, 150, 270, 1300, 600_000])
+def test_an_early_packet_is_not_late(early_ms: float) -> None:
+    account = PacketCounters(2)
+    account.arrive(0, 1, 1, 100, 5_000_000, -round(early_ms * 1e6))
+    account.arrive(0, 1, 1, 100, 5_000_000, 500 * STEP_NS)
+    assert [account.lateness_ns(share) for share in (0.5, 1.0)] == [STEP_NS, 500 * STEP_NS]
+
+
 def test_three_late_packets_say_nothing_about_a_machine() -> None:
     account = PacketCounters(2)
     account.arrive(0, 1, 40, 4000, 5_000_000, 0)
