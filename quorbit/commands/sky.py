@@ -195,7 +195,7 @@ def _show_network(
     """
     from quorbit.analysis.network_statistics import span_s, survey
     from quorbit.analysis.station_coverage import watched_s, why_uncounted
-    from quorbit.commands.sky_exports import DELAY_COLUMNS, delay_rows, write_delays, write_links
+    from quorbit.commands.sky_exports import delay_rows, write_delays, write_links
     from quorbit.world.build import build_world
     from quorbit.world.contact_waits import describe_disconnected_replicas, longest_wait_s
 
@@ -220,22 +220,21 @@ def _show_network(
             found["between"] = _histories(routed, until_s, line)
             if world.over(routed).network.contacts is not None:
                 found["longest_wait_s"] = longest_wait_s(world.over(routed), line.begin)
-        if between or as_json or delays is not None:
-            rows = list(delay_rows(routed, line.each(at_s, "finding delays"))) if routed.endpoints else []
-            found["delays"] = [dict(zip(DELAY_COLUMNS, row, strict=True)) for row in rows]
-            if delays is not None:
-                write_delays(delays, rows)
+        has_rows = routed.endpoints and (between or as_json or delays is not None)
+        rows = list(delay_rows(routed, line.each(at_s, "finding delays"))) if has_rows else []
+        if delays is not None:
+            write_delays(delays, rows)
     warn(world.warnings)
     if "contacts" in found and found["contacts"]["longest_wait_s"] is None:
         warn([describe_disconnected_replicas(world)])
     if "stations" in found and (why := why_uncounted(world, watched_s(world, at_s))) is not None:
         warn([why])
     if as_json:
-        print_json(found)
+        print_json(found | {"delays": [row.exported() for row in rows]})
     else:
         from quorbit.commands.sky_tables import route_tables, sky_tables
 
-        print_table(route_tables(found) if between else sky_tables(found))
+        print_table(route_tables(found, rows) if between else sky_tables(found))
 
 
 def _names_in_file(world: "World") -> dict[str, str]:

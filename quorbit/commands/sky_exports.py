@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, permutations
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple
 
 import typer
 
@@ -18,15 +18,25 @@ if TYPE_CHECKING:
     from quorbit.scenario import Scenario
     from quorbit.world.build import World
 
-DelayRow: TypeAlias = tuple[str, str, float, float | None, int, str]
-DELAY_COLUMNS: Final = ("source", "target", "at_s", "one_way_ms", "hops", "path")
+
+class DelayRow(NamedTuple):
+    """The delay and the route from one endpoint to another, at one time."""
+
+    source: str
+    target: str
+    at_s: float
+    one_way_ms: float | None
+    """The delay, with nanosecond precision, or None if the pair has no route."""
+    hops: int
+    path: tuple[str, ...]
+
+    def exported(self) -> dict[str, object]:
+        """Return the row for CSV and JSON, whose path is one text."""
+        return self._asdict() | {"path": " ".join(self.path)}
 
 
 def delay_rows(delays: DelayMap, at_s: Iterable[float]) -> Iterator[DelayRow]:
-    """Yield (source, target, time, delay in ms, hops, route) for each time and each ordered pair of endpoints.
-
-    The delay keeps nanosecond precision. It is None if the pair has no route.
-    """
+    """Yield a row for each time and each ordered pair of endpoints."""
     replica_at = {endpoint: replica for replica, endpoint in enumerate(delays.endpoints)}
     for instant_s in at_s:
         snapshot = delays.at(round(instant_s * 1e9))
@@ -34,7 +44,7 @@ def delay_rows(delays: DelayMap, at_s: Iterable[float]) -> Iterator[DelayRow]:
             delay_ns = int(snapshot.delay_ns[source, target])
             delay_ms = None if delay_ns == UNREACHABLE else delay_ns / 1e6
             route = snapshot.routes.path(source, target) if snapshot.routes is not None else ()
-            yield source_name, target_name, instant_s, delay_ms, int(snapshot.hops[source, target]), " ".join(route)
+            yield DelayRow(source_name, target_name, instant_s, delay_ms, int(snapshot.hops[source, target]), route)
 
 
 def write_delays(file: Path, rows: Iterable[DelayRow]) -> None:
@@ -44,7 +54,7 @@ def write_delays(file: Path, rows: Iterable[DelayRow]) -> None:
         atomic_file(file) as unfinished,
         unfinished.open("w", newline="", encoding="utf-8") as stream,
     ):
-        write_csv(stream, chain([DELAY_COLUMNS], rows))
+        write_csv(stream, chain([DelayRow._fields], ([*row.exported().values()] for row in rows)))
 
 
 def write_links(file: Path, world: "World", at_s: float) -> None:

@@ -7,6 +7,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from quorbit.commands.sky_exports import DelayRow
 from quorbit.report.number_format import NAMED, counted, format_percent
 from quorbit.scenario.quantities import in_short
 from quorbit.time_units import format_duration
@@ -96,11 +97,11 @@ def _stations_table(rows: Sequence[Mapping[str, Any]]) -> Table:
     return _rows_table(title, shown)
 
 
-def route_tables(found: Mapping[str, Any]) -> Group:
+def route_tables(found: Mapping[str, Any], delays: Sequence[DelayRow]) -> Group:
     """Build a table of the route over time for each pair of endpoints in `quorbit sky --between`."""
     routes: dict[str, list[dict[str, object]]] = {}
-    for delay in found["delays"]:
-        routes.setdefault(f"{delay['source']} to {delay['target']}", []).append(_route_row(delay))
+    for delay in delays:
+        routes.setdefault(f"{delay.source} to {delay.target}", []).append(_route_row(delay))
     parts: list[RenderableType] = []
     for history in found["between"]:
         title = f"{history['source']} to {history['target']}"
@@ -112,15 +113,15 @@ def route_tables(found: Mapping[str, Any]) -> Group:
     return Group(*parts, Text(f"Messages that wait for contacts {there}."))
 
 
-def _route_row(delay: Mapping[str, Any]) -> dict[str, object]:
-    return {key: delay[key] for key in ("at_s", "one_way_ms", "hops")} | {"through": _through(delay)}
+def _route_row(delay: DelayRow) -> dict[str, object]:
+    return {"at_s": delay.at_s, "one_way_ms": delay.one_way_ms, "hops": delay.hops, "through": _through(delay)}
 
 
-def _through(delay: Mapping[str, Any]) -> str:
+def _through(delay: DelayRow) -> str:
     """Format the first and last intermediate node of a route, or "no route"."""
-    if delay["one_way_ms"] is None:
+    if delay.one_way_ms is None:
         return "no route"
-    between = [place.removeprefix("sat/") for place in delay["path"].split()[1:-1]]
+    between = [place.removeprefix("sat/") for place in delay.path[1:-1]]
     return " … ".join(dict.fromkeys((between[0], between[-1]))) if between else ""
 
 

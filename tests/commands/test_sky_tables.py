@@ -51,6 +51,19 @@ def test_the_way_between_two_places_is_a_table_of_exactly_those(
     assert sentence.endswith("handovers.")
 
 
+def test_a_route_between_names_of_several_words_passes_through_satellites(
+    cities: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    Path(cities).write_text(CITIES.replace("quito[b]", "San Francisco de Quito").replace("tokyo", "Tokyo Bay"))
+    command = ["sky", cities, "--at", "0", "--between", "San Francisco de Quito", "Tokyo Bay"]
+    assert main([*command, "--json"]) == 0
+    path = json.loads(capsys.readouterr().out)["delays"][0]["path"]
+    first, *_, last = path.removeprefix("gs/San Francisco de Quito ").removesuffix(" gs/Tokyo Bay").split()
+    assert main(command) == 0
+    row = capsys.readouterr().out.splitlines()[2]
+    assert row.split()[3:] == [first.removeprefix("sat/"), "…", last.removeprefix("sat/")]
+
+
 @pytest.mark.parametrize(
     ("names", "why"),
     [
