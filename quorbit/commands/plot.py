@@ -34,6 +34,18 @@ WIDTHS_MM: Final = {"column": 88.9, "page": 181.9}
 """Widths of one column and of the page in IEEE publications. Other publishers differ by a few millimetres."""
 NARROWEST_MM, WIDEST_MM = 60.0, 1_000.0
 FORMATS: Final = (".pdf", ".svg", ".png")
+_USUAL_FIGURE: Final = "blocks"
+"""The figure that --out gets if none is named. Every run with a block has it."""
+Words = Annotated[
+    list[str] | None,
+    typer.Argument(
+        metavar="[RUN …] [FIGURE]",
+        help="A run's folder, by default runs/latest, and a figure's name. Omit the name to list the figures,"
+        f" or with --out to draw `{_USUAL_FIGURE}`."
+        " Several runs, or a study's variants, share one figure of finality or propagation.",
+        autocompletion=complete_run,
+    ),
+]
 ValueName = Annotated[
     str | None,
     typer.Option("--name", metavar="NAME", help="With the figure `values`: a name, or its part before a slash."),
@@ -42,15 +54,7 @@ ValueName = Annotated[
 
 @report_user_errors
 def plot(
-    words: Annotated[
-        list[str] | None,
-        typer.Argument(
-            metavar="[RUN …] [FIGURE]",
-            help="A run's folder, by default runs/latest, and a figure's name. Omit the name to list the figures."
-            " Several runs, or a study's variants, share one figure of finality or propagation.",
-            autocompletion=complete_run,
-        ),
-    ] = None,
+    words: Words = None,
     out: Annotated[
         Path | None,
         typer.Option("-o", "--out", metavar="FILE", help="File to write: .pdf, .svg or .png. [default: FIGURE.pdf]"),
@@ -93,8 +97,9 @@ def plot(
         return _draw_study(select_in_study(folder, study, metric, x), out, width_mm, x_scale, y_scale)
     if any((metric, x, x_scale, y_scale)):
         raise typer.BadParameter("--metric, --x, --x-scale and --y-scale go with the folder of a study, and no FIGURE")
-    if name is None:
+    if name is None and out is None:
         return _list_figures(read_run(run))
+    name = name or _USUAL_FIGURE
     _check_options_of(name, block, value_name)
     file, width_in = out or Path(f"{name}.pdf"), (width_mm or WIDTHS_MM["column"]) / INCH_MM
     if study is not None:

@@ -32,6 +32,14 @@ def test_without_a_figure_those_of_the_run_are_listed(capsys: pytest.CaptureFixt
 
 
 @pytest.mark.validate
+def test_a_file_without_a_figure_gets_the_latency_over_time(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["plot", "runs/latest", "-o", "unnamed.svg"]) == 0
+    assert capsys.readouterr().out == "unnamed.svg\n"
+    assert main(["plot", "blocks", "-o", "named.svg"]) == 0
+    assert Path("unnamed.svg").read_bytes() == Path("named.svg").read_bytes()
+
+
+@pytest.mark.validate
 def test_a_pdf_is_as_wide_as_a_column(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["plot", "finality"]) == 0
     assert capsys.readouterr().out == "finality.pdf\n"
@@ -62,6 +70,7 @@ def test_other_formats_and_a_block(name: str, begins: bytes) -> None:
         (["finality", "--width", "wide"], "--width: wide: must be column, page, or 60 to 1000 (mm)"),
         (["finality", "-o", "a.gif"], "--out: a.gif: must end in .pdf, .svg, .png"),
         (["finality", "--block", "3"], "--block: goes with the figure messages"),
+        (["--block", "3", "-o", "a.svg"], "--block: goes with the figure messages"),
         (["messages", "--block", "x"], "--block: x: no block has this height or hash prefix"),
         (["finality", "-o", "no/a.pdf"], "--out: no/a.pdf: cannot be written: No such file"),
     ],
