@@ -75,24 +75,68 @@ def test_a_booking_keeps_its_nanoseconds(tmp_path):
 @pytest.mark.parametrize(
     "times", [("46095.375", "46095.3750231481"), ("46095.375023", "46095.875046", "46103.500069", "46120.250093")]
 )
-def test_day_numbers_are_refused(delays, trace_ns, tmp_path, times):
-    refusal = r":2: .* a spreadsheet's day numbers; format them as 2026-03-20 00:04:13"
-    with pytest.raises(TableError, match=refusal):
-        delays(*times)
-    with pytest.raises(TableError, match=refusal):
-        trace_ns(*times, column="at_s")
+def test_day_numbers_get_one_warning(delays, trace_ns, times):
+    (warning,) = delays(*times).warnings
+    assert "or write dates such as 2026-03-20 00:04:13" in warning
     with pytest.raises(TableError, match=r":2: .* must be a date or a Unix time"):
         trace_ns(*times)
 
 
-def test_long_passes_in_day_numbers_are_refused(tmp_path):
+@pytest.mark.parametrize(
+    ("times", "until"),
+    [
+        (("5123.4", "5125.4", "5127.4"), "85.4 min"),  # an uptime
+        (("36000", "36010"), "10 h"),  # seconds of the day
+        (("36000000.1 ms", "36000050.1 ms"), "10 h"),
+        (("1970-01-01 10:00:00", "1970-01-01 10:00:10"), "10 h"),
+        (("100015", "100025"), "27.8 h"),  # hours, minutes and seconds without colons
+        (("2461120.5", "2461120.6"), "28.5 days"),  # Julian dates
+        (tuple(map(str, range(60, 200, 2))), "62 s"),  # a short uptime before a long measurement
+    ],
+)
+def test_a_list_of_delays_on_another_clock_gets_one_warning(delays, times, until):
+    (warning,) = delays(*reversed(times)).warnings
+    assert f"so no delay changes in the first {until};" in warning
+
+
+def test_the_warning_of_another_clock_changes_no_time_and_its_advice_ends_it(delays):
+    late, advised = delays("5123.4", "5125.4"), delays("0", "5125.4")
+    assert changes_ns(late) == changes_ns(advised) == [5_125_400_000_000]
+    assert not advised.warnings
+
+
+@pytest.mark.parametrize(
+    "times",
+    [
+        ("36000",),
+        ("1", "2"),
+        ("60", "120", "180"),
+        ("1.02", "2.01", "3"),
+        tuple(map(str, range(10, 100))),
+        ("1773478800", "1773478801"),
+        ("2026-03-14 09:00:00", "2026-03-14 09:00:02"),
+    ],
+)
+def test_a_list_of_delays_that_begins_at_the_start_gets_no_warning(delays, times):
+    assert not delays(*times).warnings
+
+
+def test_two_spellings_of_one_time_get_no_warning(tmp_path):
+    (tmp_path / "delays.csv").write_text("source,target,at_s,rtt_ms\na,b,50,10\nb,a,50.0,10\n")
+    assert not read_delays(tmp_path / "delays.csv").warnings
+
+
+def test_long_passes_in_day_numbers_get_a_warning(tmp_path):
     (tmp_path / "passes.csv").write_text("station,satellite,start,end\na,00/01,46101.0048611111,46101.1715393519\n")
-    with pytest.raises(TableError, match=r":2: .* a spreadsheet's day numbers"):
-        read_bookings(tmp_path / "passes.csv")
+    assert ":2: its times are read as seconds; if they are" in read_bookings(tmp_path / "passes.csv").warnings[0]
+
+
+def test_a_trace_in_day_numbers_gets_a_warning(tmp_path):
+    (tmp_path / "trace.csv").write_text("at_s\n46095.375\n46095.3750231481\n")
+    assert "day numbers" in read_transactions(tmp_path / "trace.csv", 250).warnings[0]
 
 
 def test_a_pass_of_whole_hours_in_day_numbers_gets_a_warning(tmp_path):
-    """As seconds, it lasts one tick of a clock of 6 Hz."""
     (tmp_path / "passes.csv").write_text("station,satellite,start,end\na,00/01,46101.0048611111,46101.1715277778\n")
     assert "day numbers" in read_bookings(tmp_path / "passes.csv").warnings[0]
 
@@ -113,11 +157,9 @@ def test_seconds_from_a_regular_clock_are_not_refused(trace_ns, rate_hz):
         assert trace_ns(*times, column="at_s") == [round(float(time) * 1e9) for time in times]
 
 
-def test_the_advice_helps_seconds_that_are_refused_as_day_numbers(delays, trace_ns, tmp_path):
-    times = [f"{36_000 + tick / 1200:.9f}" for tick in (0, 1201)]
-    with pytest.raises(TableError, match=r'or write seconds with a unit, as "43200\.5 s"'):
-        delays(*times)
-    start, end = (f"{time} s" for time in times)
+@pytest.mark.parametrize("unit", ["", " s"])
+def test_seconds_with_the_decimals_of_day_numbers_are_read(delays, trace_ns, tmp_path, unit):
+    start, end = (f"{36_000 + tick / 1200:.9f}{unit}" for tick in (0, 1201))
     assert changes_ns(delays(start, end)) == [36_001_000_833_333]
     assert trace_ns(start, end, column="at_s") == [36_000_000_000_000, 36_001_000_833_333]
     (tmp_path / "passes.csv").write_text(f"station,satellite,start,end\na,00/01,{start},{end}\n")
@@ -125,17 +167,15 @@ def test_the_advice_helps_seconds_that_are_refused_as_day_numbers(delays, trace_
 
 
 def test_day_numbers_at_full_hours_get_a_warning(delays):
-    assert "day numbers" in delays("46095.0416666667", "46125.0833333333").warnings[0]
+    assert "write dates" in delays("46095.0416666667", "46125.0833333333").warnings[0]
 
 
 def test_seconds_that_could_be_day_numbers_are_read_with_a_warning(delays):
     matrix = delays("36000", "36000.5")
     assert changes_ns(matrix) == [36_000_500_000_000]
-    assert "day numbers" in matrix.warnings[0]
+    assert "write dates" in matrix.warnings[0]
     assert changes_ns(delays("36000.123456", "36000.173457")) == [36_000_173_457_000]
-    assert not delays("36000000.1 ms", "36000050.1 ms").warnings
     assert not delays("0", "36000.00001").warnings
-    assert not delays("36000", "39600").warnings
 
 
 def test_a_late_burst_of_transactions_is_no_day_number(trace_ns):

@@ -145,7 +145,7 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
         size_bytes.append(count)
     if not at_ns:
         raise TableError(path, header.line, "has no rows under its header")
-    times.check_day_numbers(header.line + 1)
+    times.warn_of_day_numbers(header.line + 1)
     times_ns = np.frombuffer(at_ns, np.int64)
     if times.absolute:
         if _DAY.fullmatch(written) and not (times_ns % _DAY_NS).any():

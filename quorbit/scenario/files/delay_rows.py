@@ -10,12 +10,13 @@ from itertools import chain
 from operator import itemgetter
 from typing import Final, TypeAlias
 
-from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.tables.table_columns import MILLISECONDS, SECONDS, Column, Header, Layout, name_key
 from quorbit.network.tables.table_files import SOURCE, TARGET, TableError, TableFile, is_error
 from quorbit.scenario.files.time_windows import TimeReader
 from quorbit.scenario.place_names import first_spellings
 from quorbit.scenario.quantities import MAX_TIME_S
+from quorbit.time_units import format_duration
 
 _SPREADS: Final = {"std": None, "p90": math.log(10), "p95": math.log(20), "p99": math.log(100)}
 """Supported columns for the spread of delays. Each percentile maps to its value in an exponential distribution with
@@ -57,6 +58,8 @@ NS_PER_MS = 1_000_000
 MAX_DELAY_MS: Final = MAX_TIME_S * 1000
 _SECOND_DAY_NS: Final = 86_400 * 10**9
 """Dates before this, on 1 January 1970, are seconds from the start that a program has formatted as dates."""
+_LATE_STEPS: Final = 10
+"""A list that begins after more than so many of its own mean steps probably does not count from the run's start."""
 
 _TYPO_SIMILARITY, _TYPO_MIN_LENGTH = 0.8, 5
 """Minimum similarity and minimum length at which a location's name is suspected to be a typo of another name."""
@@ -292,14 +295,29 @@ def _parse_times_ns(table: TableFile, first_lines: Mapping[str, int]) -> dict[st
         times_ns[cell], is_absolute = times.read_any_time(line, "at_s", cell)
         if is_absolute:
             absolute_lines.append(line)
-    times.check_day_numbers(min(first_lines.values()))
     all_absolute = len(absolute_lines) == len(times_ns)
     if absolute_lines and not all_absolute:  # not refused, because a huge number of seconds may mean "never"
         text = "has a date or a Unix time among seconds from the start, which therefore counts as seconds since 1970"
         table.warnings.append(f"{table.file}:{absolute_lines[0]}: {text}")
     first_ns = min(times_ns.values())
     origin_ns = first_ns if all_absolute and first_ns >= _SECOND_DAY_NS else 0
+    if not origin_ns:
+        table.warnings += _late_start_warning(table, sorted(set(times_ns.values())))
     return {cell: 0 if time_ns == first_ns else time_ns - origin_ns for cell, time_ns in times_ns.items()}
+
+
+def _late_start_warning(table: TableFile, times_ns: Sequence[int]) -> Iterator[str]:
+    """Warn if ascending seconds from the start begin so late that they seem to be on another clock, such as an uptime.
+
+    That is so if the earliest time exceeds their whole span, or `_LATE_STEPS` of their steps.
+    """
+    span_ns, steps = times_ns[-1] - times_ns[0], len(times_ns) - 1
+    if steps and times_ns[0] > span_ns * min(1, _LATE_STEPS / steps):
+        until = format_duration(times_ns[1] / SECOND_NS)
+        yield (
+            f"{table.file}: its times count from the start of the run, so no delay changes in the first {until};"
+            " let them begin at 0, or write dates such as 2026-03-20 00:04:13"
+        )
 
 
 def parse_delay_ns(table: TableFile, line: int, cell: str, scale: float) -> int:

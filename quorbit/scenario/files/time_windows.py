@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from itertools import islice, pairwise
@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
 from quorbit.network.arrays import SECOND_NS
-from quorbit.network.space.constants import DAY_S
 from quorbit.network.tables.table_columns import SECONDS, Column, Header
 from quorbit.network.tables.table_files import TableError, TableFile
 from quorbit.network.tables.text_files import name_among
@@ -77,10 +76,6 @@ _SPREADSHEET_DAYS: Final = (30_000, 80_000)
 """Range of the day numbers by which spreadsheets store the dates from 1982 to 2119."""
 _LONGEST_GAP_DAYS: Final = 7
 """Times that lie further apart are not suspected of being day numbers."""
-_COINCIDENCE: Final = 1e-3
-"""The highest probability with which random seconds may be refused as day numbers."""
-_HIGHEST_RATE_HZ: Final = 1000
-"""The fastest clock that may explain the decimals of day numbers, as ticks of 1/30 or 1/64 s do."""
 _FORMAT_AS_DATES: Final = "format them as 2026-03-20 00:04:13"
 
 
@@ -163,28 +158,6 @@ def _may_be_day_number(time_ns: int) -> bool:
     return low * SECOND_NS < time_ns < high * SECOND_NS
 
 
-def _have_decimals_of_days(times_ns: Collection[int]) -> bool:
-    """Return True if the numbers would all be whole seconds if they counted days, and have too many decimals for
-    that to be a coincidence."""
-    divisor_ns = math.gcd(*times_ns)
-    if divisor_ns % 10_000 == 0:  # five decimals prove nothing: six in seven such numbers fit a whole second
-        return False
-    last_decimal_ns = max(10**power for power in range(4) if divisor_ns % 10**power == 0)
-    tolerance_ns = last_decimal_ns / 2 + 1
-    step_ns = SECOND_NS / DAY_S
-    fractions_ns = {time_ns % SECOND_NS for time_ns in times_ns}
-    probability = (2 * tolerance_ns / step_ns) ** len(fractions_ns)
-    errors_ns = (math.remainder(fraction_ns, step_ns) for fraction_ns in fractions_ns)
-    return probability < _COINCIDENCE and all(abs(error_ns) <= tolerance_ns for error_ns in errors_ns)
-
-
-def _clock_rate_hz(times_ns: Collection[int]) -> int:
-    """Return the rate of the slowest clock that ticks at all these times. They must be multiples of 1/86,400 s."""
-    day_s = round(DAY_S)
-    ticks = [round(time_ns * day_s / SECOND_NS) for time_ns in times_ns]
-    return day_s // math.gcd(day_s, *(tick - ticks[0] for tick in ticks))
-
-
 def _parse_month(text: str) -> int:
     """Parse a month's number, English name or abbreviated name into its number. Raises ValueError."""
     return int(text) if text.isdecimal() else [name[: len(text)] for name in _MONTHS].index(text.lower()) + 1
@@ -240,24 +213,12 @@ class TimeReader:
             self._day_numbers_ns = None
         return time_ns, absolute
 
-    def check_day_numbers(self, line: int) -> None:
-        """Raise TableError if the times so far look like dates that a spreadsheet exported as numbers of days.
-
-        If they may just as well be seconds, the table only gets a warning.
-        """
-        if not self._day_numbers_ns:
-            return
-        has_decimals = _have_decimals_of_days(self._day_numbers_ns)
-        if has_decimals and _clock_rate_hz(self._day_numbers_ns) > _HIGHEST_RATE_HZ:
-            raise self._day_numbers_error(line, f'{_FORMAT_AS_DATES}, or write seconds with a unit, as "43200.5 s"')
-        gaps_ns = [later - earlier for earlier, later in pairwise(sorted(self._day_numbers_ns))]
-        if has_decimals or (gaps_ns and max(gaps_ns) <= _LONGEST_GAP_DAYS * SECOND_NS):
+    def warn_of_day_numbers(self, line: int) -> None:
+        """Warn if the times so far look like dates that a spreadsheet exported as numbers of days."""
+        gaps_ns = [later - earlier for earlier, later in pairwise(sorted(self._day_numbers_ns or ()))]
+        if gaps_ns and max(gaps_ns) <= _LONGEST_GAP_DAYS * SECOND_NS:
             text = f"its times are read as seconds; if they are a spreadsheet's day numbers, {_FORMAT_AS_DATES}"
             self._table.warnings.append(f"{self._table.file}:{line}: {text}")
-
-    def _day_numbers_error(self, line: int, remedy: str) -> TableError:
-        text = f"has times that look like a spreadsheet's day numbers; {remedy}"
-        return TableError(self._table.file, line, text)
 
     def _parse(self, line: int, name: str, cell: str) -> tuple[int, bool]:
         if cell.isdecimal() and len(cell) <= 7:  # a shortcut for long plans, whose times are whole seconds
@@ -321,8 +282,9 @@ class WindowReader(TimeReader):
     def check_seconds(self, windows: Sequence[Window]) -> None:
         """Check a file's windows, at least one, for day numbers. As seconds, they would also be absurdly short."""
         if all(_may_be_day_number(each.begin_ns) and each.end_ns - each.begin_ns < 1e8 for each in windows):
-            raise self._day_numbers_error(windows[0].line, _FORMAT_AS_DATES)
-        self.check_day_numbers(windows[0].line)
+            text = f"has times that look like a spreadsheet's day numbers; {_FORMAT_AS_DATES}"
+            raise TableError(self._table.file, windows[0].line, text)
+        self.warn_of_day_numbers(windows[0].line)
 
     def _time_ns(self, line: int, place: int, cell: str) -> int:
         if cell not in self._parsed:
