@@ -26,7 +26,7 @@ from quorbit.study.metrics.defaults import FINALITY
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.checked_runs import check_variants
 from quorbit.study.runs.row import Row, run_jobs
-from quorbit.virtual.reruns import cross_check, cross_check_plan, lifted_reruns, search_budget
+from quorbit.virtual.reruns import cross_check, cross_check_plan, first_blocks, lifted_reruns, search_budget
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from quorbit.virtual.reruns.cross_check_plan import restarts_often
 from quorbit.virtual.reruns.shared_reruns import with_estimate_of
@@ -544,6 +544,7 @@ MINED_IN_TURNS = ("consensus.protocol=longest_chain", "consensus.parameters.bloc
         pytest.param([], id="finality"),
         pytest.param(WITH_CLIENT, id="a client"),
         pytest.param(MINED_IN_TURNS, id="miners"),
+        pytest.param(["duration_s=4"], id="few blocks"),
     ],
 )
 def test_the_cross_check_takes_over_the_reruns_of_the_search(settings, rerun_counts):
@@ -558,10 +559,38 @@ def test_the_cross_check_takes_over_the_reruns_of_the_search(settings, rerun_cou
     assert (tuned.mean_delay_ratio or 1) == pytest.approx(alone.mean_delay_ratio or 1, rel=0.1)
 
 
+@pytest.fixture
+def shortest_search(monkeypatch):
+    """Give the search's reruns two blocks, as among a thousand miners."""
+    monkeypatch.setattr(search_budget, "MOST_ROUNDS", search_budget.FEWEST_MINED)
+    monkeypatch.setattr(first_blocks, "EVENTS_PER_CHECK", 1)
+
+
+def test_two_blocks_of_the_search_serve_also_if_it_names_another_limit(shortest_search, rerun_counts):
+    relayed = "network.dissemination=gossip", "network.gossip={peers=3,push=0,lazy=3}", "committee.0.count=30"
+    run = simulate(make_scenario(TURNS, [*MINED_IN_TURNS, *relayed, "workload.block_bytes=80000"]))
+    result = with_cross_check(run, forced=False)
+    assert (result.limit.names, rerun_counts()[1], kinds(result)) == (("relaying",), 0, ["slow_start"])
+    plan = cross_check_plan.plan_cross_check(run.scenario, dict(flat_numbers(run.to_dict())), math.inf)
+    alone = cross_check.run_cross_check(run.scenario, plan).tuned
+    assert result.cross_check.tuned.block.ratio == pytest.approx(alone.block.ratio, rel=0.1)
+
+
+def test_two_blocks_of_the_search_do_not_rule_out_slow_start(shortest_search, rerun_counts):
+    result = checked(TURNS, *MINED_IN_TURNS, "committee.0.uplink_mbps=3")
+    assert ("slow_start" in result.limit.tried_ms, rerun_counts()[1]) == (True, 2)
+
+
+def test_a_host_group_without_a_count_has_all_satellites_as_hosts():
+    scenario = make_scenario(MINERS | {"committee": [{"on": "s1"}]}, TCP)
+    restarts = [{"consensus.proposed_blocks": 10, "network.transport.restarted_messages": n} for n in (118, 120)]
+    assert [restarts_often(scenario, numbers) for numbers in restarts] == [False, True]
+
+
 @pytest.mark.parametrize(
     "settings",
     [
-        pytest.param(["duration_s=4"], id="few blocks"),
+        pytest.param([*WITH_CLIENT, "duration_s=8"], id="few blocks for a client"),
         pytest.param(["fault.0={kind='crash', target='replica/3', window_s=[0]}", "duration_s=60"], id="timeouts"),
     ],
 )

@@ -21,7 +21,6 @@ import numpy as np
 
 from quorbit.diagnosis.caveats import as_notes
 from quorbit.diagnosis.cross_check import MEAN_DELAY, NOTABLE_RATIO, CrossCheck, Rerun, ScaledLoss, ScaledTime
-from quorbit.diagnosis.limit_search import LimitSearch
 from quorbit.diagnosis.run_length import ENOUGH_BLOCKS, may_count_blocks
 from quorbit.diagnosis.timeout_advice import BlockTimes, has_short_timeouts
 from quorbit.measure.block_log import BlockLog
@@ -29,7 +28,6 @@ from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.result.build_result import block_metrics
 from quorbit.scenario import Scenario, ScenarioError
-from quorbit.scenario.assumptions.limits import SLOW_START
 from quorbit.scenario.assumptions.network import NO_RESTART, ONE_ANTENNA, TCP_AND_QUEUES, TUNED_TCP, full_model_settings
 from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.quantities import MAX_TIME_S
@@ -51,7 +49,7 @@ from quorbit.virtual.reruns.fault_reruns import measure_fault_costs
 from quorbit.virtual.reruns.first_blocks import FirstBlocks, block_times_ns, find_long_faults, held_steady, rerun_blocks
 from quorbit.virtual.reruns.limit_search import search_limit
 from quorbit.virtual.reruns.sample_blocks import sample_stale_rates
-from quorbit.virtual.reruns.shared_reruns import SharedReruns, with_estimate_of
+from quorbit.virtual.reruns.shared_reruns import SharedReruns, gains_without_slow_start, with_estimate_of
 from quorbit.world.build import World, build_world
 
 if TYPE_CHECKING:
@@ -112,7 +110,8 @@ def _with_limit_and_models(result: Result, *, forced: bool) -> Result:
     limit = search_limit(result, forced=forced, on_rerun=shared.offer)
     if limit is not None:
         result = msgspec.structs.replace(result, limit=limit)
-    if often and not shared.has_pair and _clears_slow_start(limit):  # it no longer deserves a suspect's budget
+    shared.keep_if_enough(limit)
+    if often and not shared.runs and gains_without_slow_start(limit) is False:  # it is no longer a suspect
         plan, often = _plan_for(result, forced=forced, may_be_slow_start=False)
     if plan is None:
         return result
@@ -121,14 +120,6 @@ def _with_limit_and_models(result: Result, *, forced: bool) -> Result:
     else:
         check = with_estimate_of(limit, _check_after_search(result.scenario, plan, shared), plan)
     return _with_caveats_of(msgspec.structs.replace(check, restarts_often=often), result)
-
-
-def _clears_slow_start(limit: LimitSearch | None) -> bool:
-    """Return True if the search for the limit has lifted slow start, and the blocks were not notably faster."""
-    tried_ms = {} if limit is None else limit.tried_ms
-    if not tried_ms.keys() >= {"none", SLOW_START.name}:
-        return False
-    return tried_ms["none"] <= NOTABLE_RATIO * tried_ms[SLOW_START.name]
 
 
 def _plan_for(result: Result, *, forced: bool, may_be_slow_start: bool) -> tuple[CrossCheckPlan | None, bool]:
@@ -147,7 +138,7 @@ def _plan_for(result: Result, *, forced: bool, may_be_slow_start: bool) -> tuple
 
 def _check_after_search(scenario: Scenario, plan: CrossCheckPlan, shared: SharedReruns) -> CrossCheck:
     """Make those of the planned reruns that the search for the limit has not made."""
-    tuned = _compare_shared(scenario, plan, shared) if shared.has_pair else None
+    tuned = _compare_shared(scenario, plan, shared) if shared.runs else None
     shared.runs.clear()
     if tuned is None:
         return run_cross_check(scenario, plan)

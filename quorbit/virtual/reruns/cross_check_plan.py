@@ -264,7 +264,7 @@ def _count_predicted_tables(scenario: Scenario, numbers: Mapping[str, float]) ->
 
 
 def _hosts(scenario: Scenario) -> int:
-    return sum(table.count or len(scenario.ground_station) for table in scenario.committee)
+    return Places(scenario).candidates
 
 
 def estimate_costs(scenario: Scenario, numbers: Mapping[str, float], *, suspect: bool) -> RerunCosts:
