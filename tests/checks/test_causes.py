@@ -389,6 +389,12 @@ def test_a_growing_backlog_is_blamed_on_the_load_only_if_that_is_its_cause(table
     assert f"{100 * pending:.3g} % were still pending when the run ended." in text or "no transaction" in text
 
 
+def test_a_stall_that_explains_a_backlog_says_when_it_was():
+    cuts = [fault("partition", ["replica/1", "replica/2"], *each) for each in ((0.05, 0.3), (0.65, 1))]
+    result, _ = run([client("lab/1", 300)], duration_s=1, fault=cuts)
+    assert " s in the second half of the run; " in result.warnings[-1]
+
+
 def test_transactions_under_way_at_the_end_of_a_healthy_run_are_no_alarm():
     short, _ = run([client("lab/1", 300)], duration_s=0.5)
     assert not short.warnings
