@@ -1,6 +1,6 @@
 """Generates `docs/reference/metrics.md` from the result structs."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from quorbit.measure.statistics import Rate, Summary
@@ -48,13 +48,31 @@ def metrics_markdown() -> str:
     """Generate the text of `docs/reference/metrics.md`."""
     parts = [definition for definition in definitions(Result) if is_expandable(definition.type)]
     names = tuple(f"{part.key}." for part in parts)
-    keys = [key for key in all_keys() if key.key not in {part.key for part in parts}]
+    keys = [key for key in _without_repeats(list(all_keys())) if key.key not in {part.key for part in parts}]
     sections = [_INTRODUCTION, _format_section("The run", "", [key for key in keys if not key.key.startswith(names)])]
     for part in parts:
         own = [key for key in keys if key.key.startswith(f"{part.key}.")]
         sections.append(_format_section(f"`{part.key}`", f"{part.meaning}\n\n", own))
     tables = [_format_columns(table) for table in definitions(Result, tables=True)]
     return "\n".join([*sections, _TABLES, *tables])
+
+
+def _without_repeats(keys: Sequence[Definition]) -> Iterator[Definition]:
+    """Yield the keys. An object whose own keys are exactly those of an earlier one names that one instead."""
+    first_with: dict[tuple[str, ...], str] = {}
+    folded: set[str] = set()
+    for key in keys:
+        if key.key in folded:
+            continue
+        inner = [each for each in keys if each.key.startswith((f"{key.key}.", f"{key.key}[]."))]
+        path = inner[0].key.rpartition(".")[0] if inner else key.key
+        rows = tuple(_format_row(each._replace(key=each.key.removeprefix(path))) for each in inner)
+        if rows and (first := first_with.setdefault(rows, path)) != path:
+            folded.update(each.key for each in inner)
+            subject = "It has" if path == key.key else "Each entry has"
+            yield key._replace(meaning=f"{key.meaning} {subject} the keys of `{first}`.")
+        else:
+            yield key
 
 
 def _format_columns(table: Definition) -> str:
@@ -65,11 +83,13 @@ def _format_columns(table: Definition) -> str:
 
 def _format_section(title: str, text: str, keys: Sequence[Definition]) -> str:
     lines = ["| key | type | unit | better | meaning | source |", "|---|---|---|---|---|---|"]
-    for key in keys:
-        better = key.better if key.type in (int, float, Summary, Rate) else ""
-        row = f"| `{key.key}` | {key.type_name} | {key.unit} | {better} | {key.meaning} | {_escape_cell(key.source)} |"
-        lines.append(row.replace("  ", " "))
-    return f"## {title}\n\n{text}" + "\n".join(lines) + "\n"
+    return f"## {title}\n\n{text}" + "\n".join([*lines, *map(_format_row, keys)]) + "\n"
+
+
+def _format_row(key: Definition) -> str:
+    better = key.better if key.type in (int, float, Summary, Rate) else ""
+    row = f"| `{key.key}` | {key.type_name} | {key.unit} | {better} | {key.meaning} | {_escape_cell(key.source)} |"
+    return row.replace("  ", " ")
 
 
 def _escape_cell(text: str) -> str:
