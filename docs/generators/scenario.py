@@ -100,10 +100,20 @@ def scenario_markdown() -> str:
     parts = [_INTRODUCTION, *_format_common_keys(schema), "## Top level\n", *_format_key_table(schema)]
     for title, *names in _SECTIONS:
         tables = [schema["$defs"][name] for name in names]
+        if names == ["Elements"]:
+            tables = [_without_walker_keys(tables[0], schema["$defs"]["WalkerDelta"])]
         parts.append("\n".join([f"## {title}\n", *_descriptions(tables), "", *_format_key_table(*tables)]))
         if names == ["Consensus"]:
             parts.append(f"{_PARAMETERS}\n{parameters_markdown()}\n")
     return "\n".join([*parts, *_format_cities(), roles_markdown(), *_format_exclusions()])
+
+
+def _without_walker_keys(table: JsonSchema, walker: JsonSchema) -> JsonSchema:
+    """Return a shell's table without the keys that a Walker shell has too. Its description names those instead."""
+    own = {key: entry for key, entry in table["properties"].items() if entry != walker["properties"].get(key)}
+    shared = ", ".join(f"`{key}`" for key in table["properties"] if key not in own)
+    description = f"{table['description']}\n\nThese keys are as in a Walker shell: {shared}."
+    return {**table, "properties": own, "description": description}
 
 
 def _format_common_keys(schema: JsonSchema) -> Iterator[str]:
