@@ -54,7 +54,7 @@ def predict_losses(
     """Evaluate each sample block.
 
     `intermittent` marks the miners that are at times out of contact with the others. Their blocks must be evenly spaced
-    in time, and they must have so little power that they do not outgrow the others' chain.
+    in time, and they must have so little power that they do not outgrow the others' chain. Some may have no samples.
 
     `advance` is called often with the number of samples evaluated, and may raise an exception to stop the work.
     """
@@ -80,11 +80,15 @@ def predict_losses(
                 stale[sample] = _lose_by_draw(before_s, after_s, per_s, rules.slot_s)
     check = partial(advance, len(stale))
     stale, forks_per_stale_block = _with_frequent_races(stale, samples, known_s, ~held_up, rules, check)
-    for miner in np.flatnonzero(intermittent):
+    for miner in _intermittent_senders(samples, intermittent):
         own = samples.miner == miner
         lost = np.median(delay_s[own][:, ~intermittent], axis=1) >= NEVER_S
         stale[own] += (1 - stale[own]) * _still_behind(samples.sent_s[own], lost, rules)
     return Losses(stale, held_up, forks_per_stale_block)
+
+
+def _intermittent_senders(samples: Samples, intermittent: BoolArray) -> IntArray:
+    return np.unique(samples.miner[intermittent[samples.miner]])
 
 
 def _with_frequent_races(
@@ -178,6 +182,7 @@ def _separate_waits(samples: Samples, intermittent: BoolArray) -> tuple[BoolArra
         late = delay_s[:, miner] > limit_s
         prompt = ~late & (samples.miner != miner)
         delay_s[late, miner] = np.median(delay_s[prompt, miner]) if prompt.any() else usual_s
+    for miner in _intermittent_senders(samples, intermittent):
         own = np.flatnonzero(samples.miner == miner)
         unaware_s[own] = _time_without_contact_s(samples.sent_s[own], np.where(held_up[own], taken_s[own], 0.0))
     return held_up, unaware_s, delay_s

@@ -1,6 +1,7 @@
 """Each table's predicted stale rate, against what long runs count."""
 
 import math
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -9,6 +10,7 @@ from quorbit import make_scenario, simulate
 from quorbit.bounds.simulated_races import MiningRules
 from quorbit.bounds.stale_races import Samples, predict_losses
 from quorbit.report.answer import answer
+from quorbit.virtual.reruns import sample_blocks
 from tests.cases import sample
 from tests.laboratory import ZERO_LOAD
 from tests.simulation import test_busy_miners as busy
@@ -233,3 +235,55 @@ def test_a_long_run_counts_what_is_predicted_for_a_satellite_that_is_often_out_o
     mine = result.consensus.by_committee["mine"]
     assert 0.3 < mine.out_of_contact < 0.8
     assert_counted_as_predicted(result, slack=0.03)
+
+
+def with_repeated_outage(monkeypatch, *groups):
+    """Cut off a sixth of the miners for a minute in five. Return the run, and its sent and forecast samples."""
+    cities = {"on": "terrestrial", "cities": {"Frankfurt": 5, "Tokyo": 1}}
+    tables = {
+        "duration_blocks": 20,
+        "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 60}},
+        "committee": [cities | {"name": f"g{number}", "count": count} for number, count in enumerate(groups)],
+        "network": {"transport": {"kind": "tcp"}},
+        "fault": [{"kind": "outage", "target": "city/Tokyo", "window_s": [100, 160], "every_s": 300}],
+        **ZERO_LOAD,
+    }
+    spy = Mock(wraps=sample_blocks._send_samples)
+    with monkeypatch.context() as patch:
+        patch.setattr(sample_blocks, "_send_samples", spy)
+        result = simulate(make_scenario(tables))
+    _, setup, planned, *_ = spy.call_args.args
+    return result, len(planned), sample_blocks.count_planned(setup, by_group=True)
+
+
+@pytest.mark.validate
+def test_the_samples_of_a_repeated_outage_do_not_grow_with_the_miners(monkeypatch):
+    _, few, _ = with_repeated_outage(monkeypatch, 36)
+    result, many, forecast = with_repeated_outage(monkeypatch, 120)
+    assert few == many == 32 + 6 * 33
+    assert forecast == pytest.approx(many, rel=0.2)
+    monkeypatch.setattr(sample_blocks, "MOST_SENDERS", 120)
+    from_all, sent, _ = with_repeated_outage(monkeypatch, 120)
+    assert sent == 32 + 20 * 32
+    assert result.consensus.stale_rate.estimated == pytest.approx(from_all.consensus.stale_rate.estimated, rel=0.1)
+
+
+@pytest.mark.validate
+def test_host_groups_that_one_outage_hits_share_its_samples(monkeypatch):
+    result, sent, _ = with_repeated_outage(monkeypatch, *[18] * 5)
+    assert sent == 5 * 32 + 200
+    assert all(each.out_of_contact for each in result.consensus.by_committee.values())
+
+
+def test_the_senders_range_over_all_kinds_of_gaps_and_stand_for_all_power():
+    """Every second miner is nearly always cut off, so that evenly spaced numbers would all be of one kind."""
+    times_out = np.array([1, 30, 2, 31, 3, 32] * 4 + [5, 0])
+    gaps, power = np.arange(32)[:, None] < times_out, np.array([1.0] * 24 + [7.0, 50.0])
+    senders = dict(sample_blocks._choose_senders(power, np.array([0] * 24 + [1, 1]), gaps))
+    assert senders.pop(24) == 7
+    assert (sorted(times_out[list(senders)]), set(senders.values())) == ([1, 2, 3, 30, 31, 32], {4})
+
+
+def test_a_large_miner_that_loses_contact_stands_for_its_own_power():
+    power, gaps = np.array([1.0] * 10 + [20.0]), np.ones((1, 11), dtype=np.bool_)
+    assert dict(sample_blocks._choose_senders(power, np.zeros(11, dtype=int), gaps)) == {2: 5, 7: 5, 10: 20}

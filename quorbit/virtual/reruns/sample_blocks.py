@@ -59,7 +59,9 @@ WIDER_SPACING: Final = 10
 SAMPLED_SHARE: Final = 0.9
 """The part of the simulation in which samples are sent. The rest lets the last ones arrive."""
 INTERMITTENT_SAMPLES: Final = 200
-"""Number of sample blocks that the miners which lose contact share. Each of them gets at least `SAMPLES`."""
+"""Number of sample blocks that the miners which lose contact share. Each that sends any gets at least `SAMPLES`."""
+MOST_SENDERS: Final = INTERMITTENT_SAMPLES // SAMPLES
+"""At most this many of a stratum's miners that lose contact send samples, and stand for the others."""
 INTERMITTENT_S: Final = 86_400.0
 """The time over which such miners are sampled, since their passes differ over a day."""
 MOST_INTERMITTENT_POWER: Final = 0.25
@@ -127,10 +129,11 @@ def _take_samples(
     mines = rules.power > 0
     needed_s = count * _round_s(result, rules, strata)
     world = _sampled_world(setup.world, needed_s)
-    intermittent = _find_intermittent(world, rules.power, monitor)
-    if intermittent.any():
+    gaps = _find_gaps(world, rules.power, monitor)
+    if gaps.any():
         world = _sampled_world(setup.world, INTERMITTENT_S, INTERMITTENT_S)
-        intermittent |= _find_intermittent(world, rules.power, monitor)
+        gaps = np.vstack([gaps, _find_gaps(world, rules.power, monitor)])
+    intermittent = np.any(gaps, axis=0)
     if setup.scenario.client and not intermittent.any():
         world = _world_with_clients(setup.world, result, needed_s)
     if rules.power[intermittent].sum() > MOST_INTERMITTENT_POWER:
@@ -138,7 +141,7 @@ def _take_samples(
 
     def send(world: World) -> Samples:
         world = _with_whole_periods(world, count)
-        planned = _schedule_samples(world, rules, strata, intermittent, count)
+        planned = _schedule_samples(world, rules, strata, gaps, count)
         return _send_samples(world, setup, planned, _mean_payload(result), mines, intermittent, monitor)
 
     samples = send(world)
@@ -174,13 +177,13 @@ def _with_wider_spacing(world: World) -> World:
 
 
 def _schedule_samples(
-    world: World, rules: MiningRules, strata: IntArray, intermittent: BoolArray, count: int
+    world: World, rules: MiningRules, strata: IntArray, gaps: BoolArray, count: int
 ) -> list[_Planned]:
     span_ns = duration_ns = world.network.duration_ns
     periods_ns = whole_periods_ns(world.scenario, (1 - SAMPLED_SHARE) * world.scenario.duration_s)
     if periods_ns and _is_timed(world):  # such a world cannot be lengthened to whole periods
         span_ns = min(duration_ns, round(periods_ns / SAMPLED_SHARE))
-    planned = sorted(_plan_samples(rules.power, strata, intermittent, span_ns, count))
+    planned = sorted(_plan_samples(rules.power, strata, gaps, span_ns, count))
     # Without this shift, all runs of a study would meet a brief fault, or all would miss it.
     shift_s = python_random(rules.seed, "sample blocks").random() * _fault_period_s(world) / count
     begin_ns = round(SAMPLED_SHARE * (duration_ns - span_ns) + shift_s * SECOND_NS)
@@ -201,7 +204,7 @@ def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, fl
     world = _sampled_world(setup.world, duration_s, duration_s)
     strata, mines = stratify_miners(setup, by_group=True), rules.power > 0
     per_stratum = math.ceil(count * len(np.unique(groups[mines])) / len(np.unique(strata[mines])))
-    planned = sorted(_plan_samples(rules.power, strata, intermittent, world.network.duration_ns, per_stratum))
+    planned = sorted(_plan_samples(rules.power, strata, intermittent[None], world.network.duration_ns, per_stratum))
     samples = _send_samples(world, setup, planned, _mean_payload(result), mines, intermittent, UNMONITORED)
     if are_lost(samples, mines):
         return {}
@@ -210,11 +213,13 @@ def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, fl
 
 
 def count_planned(setup: Setup, *, by_group: bool) -> int:
-    """Return the number of sample blocks, without those of miners that lose contact."""
+    """Estimate the number of sample blocks. Of the gaps in contact, only outages of miners are known before a run."""
     if why_no_races(setup.scenario, setup.protocol) or drops_samples(setup.scenario):
         return 0
     strata = stratify_miners(setup, by_group=by_group)[np.array(setup.committee.weights) > 0]
-    return _count_per_stratum(setup, by_group=by_group) * len(np.unique(strata))
+    outages = (fault for fault in setup.world.faults if not fault.idle and FAULTS[fault.kind].harms == "places")
+    has_gaps = any(setup.world.target(fault.targets).replicas for fault in outages)
+    return _count_per_stratum(setup, by_group=by_group) * len(np.unique(strata)) + has_gaps * INTERMITTENT_SAMPLES
 
 
 def _count_per_stratum(setup: Setup, *, by_group: bool) -> int:
@@ -311,27 +316,54 @@ def _times_ns(count: int, duration_ns: int, phase: float) -> list[int]:
     return [round((part + phase) * SAMPLED_SHARE * duration_ns / count) for part in range(count)]
 
 
-def _find_intermittent(world: World, power: FloatArray, monitor: SampleMonitor) -> BoolArray:
+def _find_gaps(world: World, power: FloatArray, monitor: SampleMonitor) -> BoolArray:
+    """Mark the miners that are out of contact at some evenly spaced times, indexed [time, miner]."""
     times_ns = _times_ns(SAMPLES, world.network.duration_ns, 0.25)
-    return find_cut_off_miners(world, power, monitor.checking(times_ns))
+    return np.array([find_cut_off_miners(world, power, [at_ns]) for at_ns in monitor.checking(times_ns)])
 
 
 def _plan_samples(
-    power: FloatArray, strata: IntArray, intermittent: BoolArray, duration_ns: int, per_stratum: int
+    power: FloatArray, strata: IntArray, gaps: BoolArray, duration_ns: int, per_stratum: int
 ) -> Iterator[_Planned]:
-    """Yield the sample blocks of each stratum, from its miners by their power, and of each intermittent one."""
-    steady = np.where(intermittent, 0.0, power)
+    """Yield the sample blocks of each stratum, from its miners by their power, and from some that have `gaps`."""
+    steady = np.where(gaps.any(axis=0), 0.0, power)
     mining = np.unique(strata[steady > 0]).tolist()
     for number, stratum in enumerate(mining):
-        ends = np.cumsum(np.where(strata == stratum, steady, 0.0))
-        miners = np.searchsorted(ends, (np.arange(per_stratum) + 0.5) * ends[-1] / per_stratum).tolist()
+        miners, share = _pick_by_power(np.where(strata == stratum, steady, 0.0), per_stratum)
         times_ns = _times_ns(per_stratum, duration_ns, 0.25 + number / len(mining) / 2)
-        yield from (_Planned(*sample, ends[-1] / per_stratum) for sample in zip(times_ns, miners, strict=True))
-    lone = np.flatnonzero(intermittent).tolist()
-    for number, miner in enumerate(lone):
-        count = max(SAMPLES, INTERMITTENT_SAMPLES // len(lone))
-        times_ns = _times_ns(count, duration_ns, (number + 0.4) / len(lone))
-        yield from (_Planned(at_ns, miner, power[miner] / count) for at_ns in times_ns)
+        yield from (_Planned(*sample, share) for sample in zip(times_ns, miners.tolist(), strict=True))
+    senders = sorted(_choose_senders(power, strata, gaps))
+    for number, (miner, share) in enumerate(senders):
+        count = max(SAMPLES, INTERMITTENT_SAMPLES // len(senders))
+        times_ns = _times_ns(count, duration_ns, (number + 0.4) / len(senders))
+        yield from (_Planned(at_ns, miner, share / count) for at_ns in times_ns)
+
+
+def _choose_senders(power: FloatArray, strata: IntArray, gaps: BoolArray) -> Iterator[tuple[int, float]]:
+    """Yield a few of each stratum's miners that lose contact, each with the power that it stands for.
+
+    Each needs a whole series of samples, which shows how long its gaps are. The strata share `MOST_SENDERS`, but one
+    whose miners lose contact at different times may have that many alone.
+    """
+    intermittent = np.flatnonzero(gaps.any(axis=0))
+    # In this order, evenly spaced picks range from the miners that are rarely cut off to those that mostly are.
+    intermittent = intermittent[np.argsort(gaps[:, intermittent].sum(axis=0), kind="stable")]
+    affected = np.unique(strata[intermittent])
+    for stratum in affected:
+        miners = intermittent[strata[intermittent] == stratum]
+        kinds = np.unique(gaps[:, miners], axis=1).shape[1]
+        count = min(MOST_SENDERS, max(kinds, MOST_SENDERS // len(affected)))
+        shares = power[miners]
+        if len(miners) > count:
+            picks, share = _pick_by_power(shares, count)
+            shares = share * np.bincount(picks, minlength=len(miners))
+        yield from zip(miners[shares > 0].tolist(), shares[shares > 0].tolist(), strict=True)
+
+
+def _pick_by_power(power: FloatArray, count: int) -> tuple[IntArray, float]:
+    """Return `count` indices that are evenly spaced in the sum of `power`, and the power that each stands for."""
+    ends = np.cumsum(power)
+    return np.searchsorted(ends, (np.arange(count) + 0.5) * ends[-1] / count), ends[-1] / count
 
 
 def _in_slots(planned: Sequence[_Planned], rules: MiningRules) -> Iterator[_Planned]:

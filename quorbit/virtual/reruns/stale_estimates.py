@@ -57,7 +57,7 @@ def with_predicted_losses(result: Result, setup: Setup, monitor: SampleMonitor) 
 
 
 def count_samples(setup: Setup) -> int:
-    """Return the number of sample blocks that follow a run, without those of miners that lose contact."""
+    """Estimate the number of sample blocks that follow a run."""
     if _asks_for_prediction(setup):
         return count_planned(setup, by_group=True)
     if why_no_estimate(setup):
