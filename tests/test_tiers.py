@@ -19,6 +19,13 @@ MATRIX = """
 @pytest.mark.parametrize("letter", "abc")
 def test_it(letter, number): pass
 """
+ONE_OF_EACH = """
+def test_quick(): pass
+@pytest.mark.validate
+def test_slow(): pass
+@pytest.mark.realtime
+def test_real(): pass
+"""
 FOUR_CASES = """
 @pytest.mark.parametrize("number", range(4))
 def test_it(number, request):
@@ -56,6 +63,24 @@ def run_pytest(tmp_path, monkeypatch):
 def test_the_cases_that_ci_runs(marks, expected, run_pytest):
     done = run_pytest("\n".join(f"@pytest.mark.{each}" for each in marks) + MATRIX, "--co", "-m", "not full")
     assert [line[-4:-1] for line in done.stdout.splitlines() if "::" in line] == expected.split()
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ("", "quick"),
+        (".", "quick"),
+        ("test_own.py", "quick slow real"),
+        ("-k test_", "quick slow real"),
+        ("--lf", "quick slow real"),
+        ("-m validate", "slow"),
+    ],
+)
+@pytest.mark.ci_cases("-quick", "test_own.py-*", "-m *")
+def test_a_call_that_selects_nothing_runs_the_quick_tests_and_says_so(options, expected, run_pytest):
+    done = run_pytest(ONE_OF_EACH, "--co", *options.split())
+    assert [line.partition("::test_")[2] for line in done.stdout.splitlines() if "::" in line] == expected.split()
+    assert ("-m validate" in done.stdout) == (expected == "quick")
 
 
 @pytest.mark.parametrize(("ids", "message"), [("'d-*'", "has no case 'd-*'"), ("", "has no case in CI")])

@@ -5,11 +5,31 @@
 `ci_covers("protocol", "behaviour")`: CI runs as many slow cases as it needs to see each value of these arguments.
 
 Where a test has both of the last two, CI runs the cases of both. Quick cases always run in CI.
+
+All tiers together take hours, so a call that names at most folders, and selects in no other way, runs only quick cases.
 """
 
 from fnmatch import fnmatchcase
+from pathlib import Path
 
 import pytest
+
+QUICK = "not validate and not realtime"
+NARROWED = pytest.StashKey[bool]()
+
+
+def pytest_configure(config):
+    selects = config.option.markexpr or config.option.keyword or config.getoption("lf", False)
+    config.stash[NARROWED] = not selects and all(Path(argument).is_dir() for argument in config.args)
+    if config.stash[NARROWED]:
+        config.option.markexpr = QUICK
+
+
+def pytest_terminal_summary(terminalreporter, config):
+    if config.stash[NARROWED]:
+        terminalreporter.line(
+            "Only quick tests were selected. For others, name a file or add -k, -m realtime or -m validate (hours)."
+        )
 
 
 def is_slow(case):
