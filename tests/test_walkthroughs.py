@@ -42,6 +42,8 @@ PAGES = {
     "etcd_knee": ROOT / "docs/saturation.md",
 }
 """The page of each walkthrough."""
+SHOWS_ALL_WARNINGS = {"first_hour"}
+"""A newcomer cannot tell which warnings matter, so these get only those that the page explains."""
 REWRITE = bool(os.environ.get("QUORBIT_REWRITE"))
 COLUMNS = 100
 BLOCK = re.compile(r"^```(\w+) ?(\S*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
@@ -97,9 +99,9 @@ def edits(walkthrough: str, folder: Path) -> Iterator[re.Match[str]]:
         yield block
 
 
-def follow(walkthrough: str, folder: Path, run: Run) -> str:
-    """Do what a walkthrough says, and return it with today's output in its `text` blocks."""
-    parts, copied = [], 0
+def follow(walkthrough: str, folder: Path, run: Run) -> tuple[str, list[str]]:
+    """Do what a walkthrough says, and return it with today's output in its `text` blocks, and all warnings."""
+    parts, copied, warnings = [], 0, []
     for block in edits(walkthrough, folder):
         language, detail, text = block.groups()
         if language == "sh":
@@ -108,11 +110,12 @@ def follow(walkthrough: str, folder: Path, run: Run) -> str:
                 shortened = SHARE < 1 and "--sensitivity" in command  # CI checks only that such a long study runs
                 code, stdout, stderr = run(f"{command} --repeat 1" if shortened else command)
                 assert code == int(detail or 0), stdout + stderr
+                warnings += re.findall(r"^warning: .*", stderr, re.MULTILINE)
         elif language == "text" and not shortened:
             parts += [walkthrough[copied : block.start(3)], shown(stdout, stderr, detail)]
             copied = block.end(3)
     assert parts, "a walkthrough shows some output"
-    return "".join([*parts, walkthrough[copied:]])
+    return "".join([*parts, walkthrough[copied:]]), warnings
 
 
 def test_after_each_change_of_the_first_hour_the_scenario_loads(tmp_path: Path) -> None:
@@ -131,7 +134,7 @@ def test_after_each_change_of_the_first_hour_the_scenario_loads(tmp_path: Path) 
 @pytest.mark.ci_cases("first_hour", "own_scenario", "leader_crash")
 def test_the_commands_print_what_is_shown(name: str, tmp_path: Path, run: Run) -> None:
     walkthrough = read_walkthrough(name)
-    expected = follow(walkthrough, tmp_path, run)
+    expected, warnings = follow(walkthrough, tmp_path, run)
     pictures = [tmp_path / file for file in PICTURE.findall(walkthrough)]
     assert all(picture.stat().st_size > 1000 for picture in pictures)
     if REWRITE:
@@ -140,3 +143,5 @@ def test_the_commands_print_what_is_shown(name: str, tmp_path: Path, run: Run) -
         for picture in pictures:
             shutil.copy(picture, ROOT / "docs/pictures")
     assert read_walkthrough(name) == expected
+    if name in SHOWS_ALL_WARNINGS:
+        assert [each for each in warnings if textwrap.fill(each, COLUMNS) not in expected] == []
