@@ -93,6 +93,7 @@ OUTPUTS = [
     ("docs/faults.md", "crash", crash),
     ("docs/epochs.md", "handover", partial(row, "above_europe", "Handovers", duration_s=65)),
     ("docs/applications.md", "ledger", partial(row, "ledger", "Application")),
+    ("docs/groups.md", "tiers", partial(row, str(ROOT / "examples/groups/tiers.toml"), "Traffic")),
     ("docs/studies.md", "sweep", partial(output_of, SWEEP, 2)),
     ("docs/sky.md", "domains", partial(output_of, "sky smoke --domains", 1)),
     ("docs/few-satellites.md", "booked_passes", partial(output_of, "run booked_passes", 1)),
