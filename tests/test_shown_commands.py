@@ -1,16 +1,22 @@
-"""Every command that a page shows is one that `quorbit` understands, and names an example that there is."""
+"""Every command that a page shows is one that `quorbit` understands, and works after those that precede it there."""
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
+import shutil
+import subprocess
+import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 import typer
 
 from quorbit.cli import FILES, command, main, spread_options
+from quorbit.commands import run, study_runner
 from quorbit.example_menu import example_names, shipped_study
 
 ROOT = Path(__file__).parent.parent
@@ -50,6 +56,76 @@ def test_commands_are_understood(page: Path) -> None:
         assert not mistake(line), line
     for line in mentioned(page):
         assert re.match("$|Missing parameter|Option .* requires an argument", mistake(line)), line
+
+
+WALKTHROUGH = re.compile(r"^<!-- (\w+): kept true by tests/test_walkthroughs.py -->.*?^<!-- /\1 -->", re.S | re.M)
+READS = re.compile(r"quorbit (plot|report|trace|view|export|\w+ (runs|studies)/)")
+NEEDS_MORE = re.compile(r"quorbit (emulate|serve|node|transfer|balance|fuzz) |.*://")
+"""Commands that need a server, a cluster or another program, or that only take time. Their features' tests run them."""
+MINERS = "--set consensus.parameters.block_interval_s=0.5 committee.0.count=10 workload.block_bytes=1000"
+ASSUMED = {
+    "README.md": ["cp scenarios/small_pbft.toml small.toml"],
+    "docs/recipes.md": ["cp benchmarks/orbit_miners.toml ."],
+    "docs/results.md": ["quorbit run smoke --out runs/a", "quorbit run smoke --out runs/b", "quorbit run smoke"],
+    "docs/scenarios.md": ["quorbit scenarios --copy large_blocks"],
+    "docs/study-metrics.md": [
+        "cp examples/forking_attack/scenario.toml attack.toml",
+        "cp examples/forking_attack/forking.py .",
+    ],
+    "docs/traces.md": [f"quorbit run starlink_miners {MINERS}"],
+}
+"""What a page's sentences or its walkthrough have the reader do first."""
+
+
+class Accepted(BaseException):
+    """A command has accepted its input, and would now simulate."""
+
+
+def stop(*_):
+    raise Accepted
+
+
+def script(page: str) -> list[str]:
+    """The commands of a page that no walkthrough runs, in order."""
+    text = WALKTHROUGH.sub("", (ROOT / page).read_text(encoding="utf-8")).replace("\\\n", " ")
+    lines = re.findall(r"^(?:\$ )?((?:quorbit|cd) .*)$", "\n".join(BLOCK.findall(text)), re.MULTILINE)
+    return [line for line in lines if not NEEDS_MORE.match(line)]
+
+
+NEEDS_GO = "docs/any-language.md"
+SCRIPTED = [name for page in PAGES if script(name := page.relative_to(ROOT).as_posix()) and name != NEEDS_GO]
+SCRIPTED.append("examples/groups/README.md")
+LONG = {"docs/along-the-orbit.md", "docs/few-satellites.md", "docs/own-values.md"}
+
+
+def follow(page: str) -> None:
+    """Run a page's commands. A simulation that no later one reads ends once its files, keys and values are accepted."""
+    lines = [*ASSUMED.get(page, ()), *script(page)]
+    for number, line in enumerate(lines):
+        program, *words = (word for word in shlex.split(line, comments=True) if word != "--open")
+        if program != "quorbit":
+            {"cd": os.chdir, "cp": shutil.copy}[program](*words)
+            continue
+        if words[0] in ("sweep", "compare") and "--repeat" not in words:
+            words += ["--repeat", "1"]
+        with pytest.MonkeyPatch.context() as patch, suppress(Accepted):
+            if not any(map(READS.match, lines[number:])):
+                patch.setattr(run, "check_writable", stop)
+                patch.setattr(study_runner, "_choose_executor", stop)
+            assert main(words) == 0, line
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("page", SCRIPTED)
+@pytest.mark.ci_cases(*(page for page in SCRIPTED if page not in LONG))
+def test_commands_work_in_the_order_of_their_page(page: str, tmp_path: Path) -> None:
+    """A new process follows the page, because other tests have imported protocols of the same names."""
+    for folder in ("benchmarks", "examples", "scenarios"):
+        shutil.copytree(ROOT / folder, tmp_path / folder)
+    command = [sys.executable, "-c", f"from {__name__} import follow; follow({page!r})"]
+    environment = os.environ | {"PYTHONPATH": str(ROOT)}
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
 
 
 def test_the_help_begins_with_the_demo_and_a_run_on_nodes(capsys: pytest.CaptureFixture[str]) -> None:
