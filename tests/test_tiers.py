@@ -19,13 +19,8 @@ MATRIX = """
 @pytest.mark.parametrize("letter", "abc")
 def test_it(letter, number): pass
 """
-ONE_OF_EACH = """
-def test_quick(): pass
-@pytest.mark.validate
-def test_slow(): pass
-@pytest.mark.realtime
-def test_real(): pass
-"""
+MARKS = {"quick": "drawn", "slow": "validate", "real": "realtime"}
+ONE_OF_EACH = "".join(f"@pytest.mark.{mark}\ndef test_{name}(): pass\n" for name, mark in MARKS.items())
 FOUR_CASES = """
 @pytest.mark.parametrize("number", range(4))
 def test_it(number, request):
