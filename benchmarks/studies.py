@@ -50,6 +50,10 @@ ADVICE: Final = re.compile(r"(; try --set|; for whole runs, add --set|, so set n
 """The end of a footnote that advises another network model or duration. A published study should follow that advice."""
 TOO_COSTLY: Final = ("orbit_miner",)
 """The tables whose advice takes too long to follow. Their footnotes lose it, and their pages state the limit."""
+COUNTED_STALE: Final = re.compile(r"^Stale rate \(%\), by .*\n\n(\|.*\n)+\n", re.MULTILINE)
+"""The table of counted stale rates that a study of miners prints below its times."""
+TOO_FEW_BLOCKS: Final = ("peers",)
+"""The tables whose runs are too short for that count. They lose it, and their pages quote the estimate."""
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -67,7 +71,7 @@ def main(arguments: Sequence[str]) -> int:
     if unknown := set(asked.names) - commands.keys():
         parser.error(f"there is no table {min(unknown)}: use {', '.join(sorted(commands))}")
     stamps = json.loads(STAMPS.read_text(encoding="utf-8"))
-    chosen = {name: commands[name] for name in asked.names or sorted(commands)}
+    chosen = {name: prepared(commands[name]) for name in asked.names or sorted(commands)}
     if asked.probe:
         return probe(chosen, stamps)
     for name, command in chosen.items():
@@ -110,6 +114,14 @@ def find_charts(pages: str) -> dict[str, str]:
     }
 
 
+def prepared(command: str) -> str:
+    """Run the scripts that write a study's input, as in `python SCRIPT && quorbit sweep STUDY`, and return the rest."""
+    *scripts, rest = command.split(" && ")
+    for script in scripts:
+        subprocess.run([sys.executable, *script.split()[1:]], check=True, stdout=subprocess.DEVNULL)
+    return rest
+
+
 def stamps_of(command: str) -> dict[str, str]:
     """Return the stamp of each study that a table's command runs."""
     match command.split():
@@ -128,6 +140,8 @@ def write_table(name: str, table: str) -> None:
     """Put a table between its markers, on each page that has them."""
     if name in TOO_COSTLY:
         table = ADVICE.sub("", table)
+    if name in TOO_FEW_BLOCKS:
+        table = COUNTED_STALE.sub("", table)
     for file in PAGES:
         page = file.read_text(encoding="utf-8")
         rewritten = BLOCK.sub(lambda block: f"{block[1]}{table}{block[4]}" if block[2] == name else block[0], page)

@@ -74,6 +74,21 @@ def test_a_new_study_gets_its_table_and_reuses_its_first_repetition(checkout):
     assert stored_runs() == 6
 
 
+def test_a_script_writes_the_input_of_a_study_before_it_is_stamped(repeats):
+    Path("page.md").write_text(PAGE.format("").replace("by quorbit", "by python write.py && quorbit"))
+    Path("write.py").write_text(f"import pathlib; pathlib.Path('small.toml').write_text({STUDY!r})")
+    Path("small.toml").unlink()
+    assert not repeats()
+
+
+def test_a_study_with_too_few_blocks_loses_its_counted_stale_rates(checkout, monkeypatch):
+    times, counts = (f"{name}, by peers:\n\n| A |\n| --- |\n| 1 |\n\n" for name in ("Time (ms)", "Stale rate (%)"))
+    for names, kept in (((), times + counts), (("small",), times)):
+        monkeypatch.setattr(studies, "TOO_FEW_BLOCKS", names)
+        studies.write_table("small", f"{times}{counts}A note.\n")
+        assert Path("page.md").read_text() == PAGE.format(f"{kept}A note.\n")
+
+
 def test_edits_that_change_no_result_cost_one_repetition(repeats, monkeypatch):
     monkeypatch.setattr("quorbit.study.runs.run_key.source_digest", lambda: "edited")
     Path("small.toml").write_text(f"# A comment\n{STUDY}")
@@ -164,5 +179,6 @@ def test_each_table_and_chart_of_the_docs_has_its_stamps(monkeypatch):
     monkeypatch.setattr(studies, "stamp_of", lambda study, options: "")
     pages = "".join(file.read_text(encoding="utf-8") for file in studies.PAGES)
     commands = studies.find_charts(pages) | {block[2]: block[3] for block in studies.BLOCK.finditer(pages)}
+    commands = {name: command.split(" && ")[-1] for name, command in commands.items()}
     stamped = {name: set(stamps) for name, stamps in json.loads(studies.STAMPS.read_text()).items()}
     assert stamped == {name: set(studies.stamps_of(command)) for name, command in commands.items()}
