@@ -16,7 +16,8 @@ from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Outage, Snapshot
 from quorbit.network.routes.contacts import BEGIN, END, Contact, ContactPlan
 from quorbit.network.routes.mesh import LinkClass, Mesh
-from quorbit.network.routes.routing import Graph, ShortestPaths
+from quorbit.network.routes.routing import Graph
+from quorbit.network.routes.shortest_paths import ShortestPaths
 
 NEGLIGIBLE_DELAY_NS: Final = 50_000_000
 """Link delay up to which waits are computed without delays. A route of 20 such links stays within the second of margin

@@ -14,7 +14,8 @@ import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
 from quorbit.network.delay_map import MatrixDelays, Snapshot
-from quorbit.network.routes.routing import DirectPaths, Graph, ShortestPaths
+from quorbit.network.routes.routing import Graph
+from quorbit.network.routes.shortest_paths import DirectPaths, ShortestPaths
 
 
 class LinkClass(IntEnum):

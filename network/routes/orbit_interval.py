@@ -15,7 +15,8 @@ from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Jitter
 from quorbit.network.routes.mesh import Mesh
 from quorbit.network.routes.route_cache import ROUTE_CACHE
-from quorbit.network.routes.routing import Graph, RouteTrees, ShortestPaths
+from quorbit.network.routes.routing import Graph, RouteTrees
+from quorbit.network.routes.shortest_paths import ShortestPaths
 from quorbit.network.space.links import Links
 
 

@@ -18,7 +18,8 @@ from quorbit.network.delivery.forwarding import HopByHop
 from quorbit.network.delivery.in_flight import Link
 from quorbit.network.delivery.queued_links import Fabric
 from quorbit.network.routes.mesh import LinkClass, Mesh
-from quorbit.network.routes.routing import Graph, ShortestPaths
+from quorbit.network.routes.routing import Graph
+from quorbit.network.routes.shortest_paths import ShortestPaths
 from quorbit.network.spreading.dissemination import Medium
 
 END_NS = 10**15

@@ -10,7 +10,8 @@ from quorbit.network.delivery.direct_links import DirectLinks
 from quorbit.network.delivery.in_flight import Link
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.routes.mesh import PrivateLinks
-from quorbit.network.routes.routing import Graph, ShortestPaths
+from quorbit.network.routes.routing import Graph
+from quorbit.network.routes.shortest_paths import ShortestPaths
 
 MINERS = {
     "duration_blocks": 4,

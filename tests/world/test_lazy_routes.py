@@ -10,7 +10,8 @@ import pytest
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.routes.isl_cache import CACHED_STEPS
 from quorbit.network.routes.orbit_delays import LazyOrbitDelays, OrbitDelays
-from quorbit.network.routes.routing import Graph, ShortestPaths, find_routes
+from quorbit.network.routes.routing import Graph, find_routes
+from quorbit.network.routes.shortest_paths import ShortestPaths
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world import network_objects

@@ -14,7 +14,8 @@ import numpy.typing as npt
 from quorbit.network.arrays import FAR_NS, FloatArray, IntArray
 from quorbit.network.delivery.in_flight import Link
 from quorbit.network.delivery.wiring import Wiring
-from quorbit.network.routes.routing import Graph, ShortestPaths
+from quorbit.network.routes.routing import Graph
+from quorbit.network.routes.shortest_paths import ShortestPaths
 from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 
 _DELAY_CACHE_SIZE: Final = 8_000_000
