@@ -127,7 +127,7 @@ def _crossings_per_s(plan: OrbitDelays) -> float:
     assert isinstance(fabric.wiring, LinkTable)
     assert fabric.wiring.present  # nor is making the links
     for target in plan.receivers.tolist():
-        fabric.wiring.towards(target)
+        fabric.wiring.next_link(target, target)
     began_s = time.process_time()
     clock.run((_SECONDS + 1) * SECOND_NS, 10**9)
     taken_s = time.process_time() - began_s

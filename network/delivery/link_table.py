@@ -28,7 +28,6 @@ class LinkTable(Wiring):
         """The link number of each edge of the mesh."""
         self._edges: IntArray = np.zeros(0, np.int64)
         """The edge of each link number; `NOWHERE` for a link that does not exist now."""
-        self._towards: dict[int, Sequence[int]] = {}
         self.mesh = delays.mesh(0)
         self._update_links()
 
@@ -50,17 +49,8 @@ class LinkTable(Wiring):
     def leaving(self, node: int) -> NumberedMesh:
         return self._numbered
 
-    def towards(self, target: int) -> Sequence[int]:
-        """Return each node's next edge on the route to node `target`; `NOWHERE` for nodes without a route."""
-        edges = self._towards.get(target)
-        if edges is None:
-            # A memory view gives plain integers, and needs no copy.
-            edges = self._towards[target] = self.mesh.ways.towards(target).data
-        return edges
-
     def next_link(self, node: int, target: int) -> Link | None:
-        # Every hop comes through here, so the usual case makes no further call.
-        edge = (self._towards.get(target) or self.towards(target))[node]
+        edge = self.mesh.ways.by_target.edge(target, node)
         if edge == NOWHERE:
             return None
         return self._present.get(edge) or self._make_at(edge)
@@ -111,7 +101,6 @@ class LinkTable(Wiring):
             for link, jitter_ns in self._present_with(self.mesh.jitter_ns):
                 link.jitter_ns = jitter_ns
         self._forget_routes()
-        self._towards.clear()
         for name in ("present", "_numbered"):
             vars(self).pop(name, None)
 

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
@@ -33,6 +33,10 @@ STATES_AT_ONCE: Final = 200_000
 MOST_GATEWAY_STATES: Final = 4_000_000
 """Limit on the (gateway, node) pairs whose costs are kept during one search."""
 
+DENSE_FROM: Final = 16
+"""Number of edges per node from which most are fibres between hosts. A search then leaves out those of other hosts,
+because trying each of them for each target would take cubic time."""
+
 SCIPY_THRESHOLD: Final = 300_000
 """Number of (target, edge) pairs that a process searches with numpy before it switches to scipy's Dijkstra. Scipy saves
 1 µs per pair but takes 300 ms to import, a quarter of a short run."""
@@ -48,6 +52,35 @@ def _compiled_search_pays(pairs: int) -> bool:
     global _looked_at
     _looked_at += pairs
     return _looked_at > SCIPY_THRESHOLD
+
+
+class EdgesByNode:
+    """Numbers the edges at each node from 1, so that a byte can usually name one. That number is the edge's *port*."""
+
+    def __init__(self, node_of_edge: IntArray, nodes: int) -> None:
+        order, offsets = np.argsort(node_of_edge, kind="stable"), _csr_offsets(node_of_edge, nodes)
+        self.edges: IntArray = np.insert(order, offsets[:-1], NOWHERE)
+        self.first: IntArray = offsets[:-1] + np.arange(nodes)
+        """A node's edge at a port is `edges[first[node] + port]`. Port 0 gives `NOWHERE`."""
+        self._offsets = offsets
+        self.ports = np.zeros(len(order) + 1, np.min_scalar_type(np.diff(offsets).max(initial=0)))
+        """The port of each edge, and a last entry for `NOWHERE`."""
+        self.ports[order] = np.arange(1, len(order) + 1) - offsets[node_of_edge[order]]
+
+    def at(self, node: int) -> IntArray:
+        return self.edges[self._offsets[node] + node + 1 : self._offsets[node + 1] + node + 1]
+
+
+class Part(NamedTuple):
+    """The edges of a graph that one search can use, with their costs."""
+
+    graph: Graph
+    cost: FloatArray
+    numbers: IntArray | None = None
+    """Each edge's number in the whole graph; None if this is the whole graph."""
+
+    def in_whole(self, edges: IntArray) -> IntArray:
+        return edges if self.numbers is None else np.append(self.numbers, NOWHERE)[edges]
 
 
 class Graph:
@@ -71,6 +104,39 @@ class Graph:
         return self.tail * self.nodes + self.head
 
     @cached_property
+    def outgoing(self) -> EdgesByNode:
+        return EdgesByNode(self.tail, self.nodes)
+
+    @cached_property
+    def incoming(self) -> EdgesByNode:
+        return EdgesByNode(self.head, self.nodes)
+
+    def part_from(self, source: int, cost: FloatArray) -> Part:
+        """Return the edges that routes from `source` can use. None of them passes a node that only sends."""
+        if len(cost) < DENSE_FROM * self.nodes:
+            return Part(self, cost)
+        return self._part([self._from_relays, self.outgoing.at(source)], cost)
+
+    def part_to(self, targets: IntArray, cost: FloatArray) -> Part:
+        """Return the edges that routes to `targets` can use. None of them passes a node that only receives."""
+        if len(cost) < DENSE_FROM * self.nodes:
+            return Part(self, cost)
+        return self._part([self._to_relays, *map(self.incoming.at, targets.tolist())], cost)
+
+    def _part(self, edges: list[IntArray], cost: FloatArray) -> Part:
+        numbers = np.sort(np.concatenate(edges), kind="stable")
+        numbers = numbers[np.diff(numbers, prepend=NOWHERE) > 0]
+        return Part(Graph(self.nodes, self.tail[numbers], self.head[numbers]), cost[numbers], numbers)
+
+    @cached_property
+    def _from_relays(self) -> IntArray:
+        return np.flatnonzero(self.entered[self.tail])
+
+    @cached_property
+    def _to_relays(self) -> IntArray:
+        return np.flatnonzero(np.diff(self.first_edge)[self.head])
+
+    @cached_property
     def _back(self) -> tuple[IntArray, IntArray, IntArray]:
         """An index of each node's incoming edges, for searching backwards from a target.
 
@@ -78,7 +144,7 @@ class Graph:
         edges.
         """
         # The format is compressed sparse row. An edge is left out if no edge leads to its start node.
-        inner = np.flatnonzero(self.entered[self.tail])
+        inner = self._from_relays
         edge = inner[np.argsort(self.head[inner], kind="stable")]
         return edge, self.tail[edge], _csr_offsets(self.head[edge], self.nodes)
 
@@ -236,8 +302,11 @@ def find_routes(graph: Graph, delay_ns: IntArray, sources: IntArray, targets: In
     ends, row_of_target = np.unique(targets, return_inverse=True)
     rows_at_once = max(1, STATES_AT_ONCE // graph.nodes)
     search = _choose_search(graph, cost, ends)
-    batches = (ends[begin : begin + rows_at_once] for begin in range(0, len(ends), rows_at_once))
-    blocks = [_trace_paths(graph, cost, some, sources, search(some)) for some in batches]
+    blocks = []
+    for begin in range(0, len(ends), rows_at_once):
+        some = ends[begin : begin + rows_at_once]
+        part = graph.part_to(some, cost)
+        blocks.append(_trace_paths(part, some, sources, search(part, some)))
     # Each block numbers its states from 0. Merge them into one order, by remaining hops.
     before = np.cumsum([0] + [len(block.edge) for block in blocks])
     hops = np.concatenate([block.hops for block in blocks])
@@ -260,8 +329,8 @@ def find_routes(graph: Graph, delay_ns: IntArray, sources: IntArray, targets: In
     )
 
 
-def _choose_search(graph: Graph, cost: FloatArray, ends: IntArray) -> Callable[[IntArray], FloatArray]:
-    """Return a function that gives `Graph.costs_to` for any of `ends`.
+def _choose_search(graph: Graph, cost: FloatArray, ends: IntArray) -> Callable[[Part, IntArray], FloatArray]:
+    """Return a function that gives `Graph.costs_to` for some of `ends`, given the part of the graph that leads there.
 
     Hosts on fibre relay nothing, and satellites reach them through a few gateways. One search for each gateway then
     serves all of these hosts.
@@ -271,13 +340,14 @@ def _choose_search(graph: Graph, cost: FloatArray, ends: IntArray) -> Callable[[
     before = graph.tail[last_edges]
     roots = np.union1d(before[graph.entered[before]], ends[~is_leaf[ends]])
     if not 0 < 4 * len(roots) <= 3 * len(ends) or len(roots) * graph.nodes > MOST_GATEWAY_STATES:
-        return lambda some: graph.costs_to(some, cost)
-    to_roots = graph.costs_to(roots, cost)
+        return lambda part, some: part.graph.costs_to(some, part.cost)
+    inner = graph.part_to(roots, cost)
+    to_roots = inner.graph.costs_to(roots, inner.cost)
 
     def costs_to(end: int) -> FloatArray:
         if not is_leaf[end]:
             return np.asarray(to_roots[np.searchsorted(roots, end)])
-        edges = last_edges[graph.head[last_edges] == end]
+        edges = graph.incoming.at(end)
         relayed = edges[graph.entered[graph.tail[edges]]]
         via_roots = to_roots[np.searchsorted(roots, graph.tail[relayed])] + cost[relayed, None]
         best: FloatArray = via_roots.min(axis=0, initial=np.inf)
@@ -285,7 +355,7 @@ def _choose_search(graph: Graph, cost: FloatArray, ends: IntArray) -> Callable[[
         best[end] = 0.0
         return best
 
-    return lambda some: np.stack([costs_to(end) for end in some.tolist()])
+    return lambda _, some: np.stack([costs_to(end) for end in some.tolist()])
 
 
 @dataclass(frozen=True, eq=False)
@@ -301,8 +371,9 @@ class _Block:
     state: IntArray
 
 
-def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArray, costs_to: FloatArray) -> _Block:
-    """Compute the cheapest paths from `sources` to `ends`, given each edge's `cost`, as one tree per end."""
+def _trace_paths(part: Part, ends: IntArray, sources: IntArray, costs_to: FloatArray) -> _Block:
+    """Compute the cheapest paths from `sources` to `ends`, as one tree per end."""
+    graph, cost, _ = part
     # A code identifies a (node, target) pair by its index in the flattened `best`.
     costs = np.ascontiguousarray(costs_to.T)
     best, next_edge = costs.ravel(), next_edges(graph, cost, costs).ravel()
@@ -328,7 +399,7 @@ def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArr
         frontier = _number_new_states(following, state, count)
     # A cost modulo HOPS is the hop count.
     hops = (best[np.concatenate(codes)].astype(np.int64) % HOPS).astype(np.int16)
-    return _Block(np.concatenate(edges), state[np.concatenate(nexts)], hops, state[wanted])
+    return _Block(part.in_whole(np.concatenate(edges)), state[np.concatenate(nexts)], hops, state[wanted])
 
 
 def _number_new_states(codes: IntArray, state: IntArray, count: int) -> IntArray:

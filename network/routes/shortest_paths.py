@@ -2,35 +2,94 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import cached_property, partial
 
 import numpy as np
 
 from quorbit.network.arrays import NOWHERE, UNREACHABLE, FloatArray, IntArray, find_sorted
-from quorbit.network.routes.routing import HOPS, Graph, next_edges
+from quorbit.network.routes.routing import HOPS, EdgesByNode, Graph, next_edges
+
+
+class ForwardingTable(dict[int, memoryview]):
+    """Shortest-path trees by their roots. A tree has one byte per node: the port of the node's edge to the root.
+
+    All trees among 10,000 satellites thus take 100 MB, where `RouteTrees` and their matrices would take tens of GB.
+    """
+
+    # Memory views give plain integers, and several times as fast as arrays do.
+
+    def __init__(self, by_node: EdgesByNode, far_end: IntArray, search: Callable[[int], IntArray]) -> None:
+        """`far_end[edge]` is the end that is nearer to the root. `search` gives what `edges` returns."""
+        self._by_node, self._search = by_node, search
+        self._first, self._edges, self._far_end = by_node.first.data, by_node.edges.data, far_end.data
+
+    def __missing__(self, root: int) -> memoryview:
+        ports = self[root] = self._by_node.ports[self._search(root)].data
+        return ports
+
+    def edges(self, root: int) -> IntArray:
+        """Return each node's edge in the tree; `NOWHERE` for `root` and for nodes without a route."""
+        return self._by_node.edges.take(self._by_node.first + self[root])
+
+    def edge(self, root: int, node: int) -> int:
+        edge: int = self._edges[self._first[node] + self[root][node]]
+        return edge
+
+    def walk(self, root: int, node: int) -> list[int]:
+        """Return the edges between `node` and `root`, beginning at `node`; none if no route joins them."""
+        ports, first, edges, far_end = self[root], self._first, self._edges, self._far_end
+        found: list[int] = []
+        while port := ports[node]:
+            edge = edges[first[node] + port]
+            found.append(edge)
+            node = far_end[edge]
+        return found
 
 
 class ShortestPaths:
-    """Least-delay paths for hop-by-hop forwarding, computed on demand. They equal those of `find_routes`."""
+    """The least-delay paths through a graph."""
+
+    # The tables do not refer back to this object. The collector of cycles is off during a run, and they are large.
 
     def __init__(self, graph: Graph, delay_ns: IntArray) -> None:
         self.graph = graph
         self._cost = (delay_ns * HOPS + 1).astype(np.float64)
-        self._towards: dict[int, IntArray] = {}
-        self._trees: dict[int, IntArray] = {}
+
+    @cached_property
+    def by_target(self) -> ForwardingTable:
+        """The routes of `find_routes`, as each node's next edge. Forwarding hop by hop reads these."""
+        return ForwardingTable(self.graph.outgoing, self.graph.head, partial(_search_to, self.graph, self._cost))
+
+    @cached_property
+    def by_source(self) -> ForwardingTable:
+        """The same routes, as the edge by which they enter each node. One search gives all routes of a sender."""
+        return self._table_by_source(_first_path_wins)
+
+    @cached_property
+    def multicast(self) -> ForwardingTable:
+        """Like `by_source`, but ties go to the lowest-numbered predecessor."""
+        return self._table_by_source(_first_predecessor_wins)
+
+    def _table_by_source(self, choose: Callable[[Graph, FloatArray, IntArray], IntArray]) -> ForwardingTable:
+        search = partial(_search_from, self.graph, self._cost, choose)
+        return ForwardingTable(self.graph.incoming, self.graph.tail, search)
+
+    def towards(self, target: int) -> IntArray:
+        """Return each node's next edge towards `target`; `NOWHERE` for `target` and for nodes without a route."""
+        return self.by_target.edges(target)
+
+    def routes_from(self, source: int) -> IntArray:
+        """Return the edge by which the route from `source` enters each node; `NOWHERE` for `source` or without one."""
+        return self.by_source.edges(source)
+
+    def tree(self, source: int) -> IntArray:
+        """Return what `routes_from` does, with the ties of `multicast`."""
+        return self.multicast.edges(source)
 
     def detour_ns(self, sources: IntArray, targets: IntArray) -> int | None:
         """Return `Graph.detour_ns` for the delays of these paths."""
         return self.graph.detour_ns(sources, targets, self._cost)
-
-    def towards(self, target: int) -> IntArray:
-        """Return each node's next edge towards `target`; `NOWHERE` for `target` and for nodes without a route."""
-        found = self._towards.get(target)
-        if found is None:
-            best = self.graph.costs_to(np.array([target]), self._cost)
-            found = np.where(np.isfinite(best[0]), next_edges(self.graph, self._cost, best.T).ravel(), NOWHERE)
-            self._towards[target] = found
-        return found
 
     def arrivals(self, source: int) -> tuple[IntArray, IntArray]:
         """Return the delay in ns (or `UNREACHABLE`) and the hop count from `source` to each node, as two arrays."""
@@ -38,47 +97,6 @@ class ShortestPaths:
         there = np.isfinite(cost)
         delay_ns, hops = np.divmod(np.where(there, cost, 0.0).astype(np.int64), HOPS)
         return np.where(there, delay_ns, UNREACHABLE), hops
-
-    def tree(self, source: int) -> IntArray:
-        """Return, for each node, the edge by which the shortest path from `source` enters the node.
-
-        The entry is `NOWHERE` for `source` itself and for nodes without a route. Ties go to the lowest-numbered
-        predecessor.
-        """
-        found = self._trees.get(source)
-        if found is None:
-            _, tight = self._tight_edges(source)
-            found = np.full(self.graph.nodes, NOWHERE)
-            # Edges are sorted by tail and the last write wins, so write them in reverse.
-            found[self.graph.head[tight][::-1]] = tight[::-1]
-            self._trees[source] = found
-        return found
-
-    def routes_from(self, source: int) -> IntArray:
-        """Return a tree like that of `tree`, but with ties broken as by `find_routes` and `towards`.
-
-        Those choose the lowest-numbered next node at each hop, and thus the path whose list of nodes sorts first.
-        """
-        (best, tight), graph = self._tight_edges(source), self.graph
-        found = np.full(graph.nodes, NOWHERE)
-        found[graph.head[tight]] = tight
-        tied = tight[np.bincount(graph.head[tight], minlength=graph.nodes)[graph.head[tight]] > 1]
-        tied = tied[np.argsort(best[graph.head[tied]], kind="stable")]
-        before: list[int] = graph.tail[found].tolist() if len(tied) else []
-        # Tied paths have equally many hops, so walk back along both until they meet.
-        for edge, tail, head in zip(tied.tolist(), graph.tail[tied].tolist(), graph.head[tied].tolist(), strict=True):
-            one, other = tail, before[head]
-            while before[one] != before[other]:
-                one, other = before[one], before[other]
-            if one < other:
-                found[head], before[head] = edge, tail
-        return found
-
-    def _tight_edges(self, source: int) -> tuple[FloatArray, IntArray]:
-        """Return the least cost from `source` to each node, and the edges that lie on a path of that cost."""
-        best = self.graph.costs_from(source, self._cost)
-        ahead = best[self.graph.tail] + self._cost
-        return best, np.flatnonzero(np.isfinite(ahead) & (ahead == best[self.graph.head]))
 
     def cut_off(self, source: int, senders: Sequence[int], receivers: Sequence[int]) -> list[int]:
         """Return the indices of the replicas and clients that cannot be reached from the graph node `source`.
@@ -110,3 +128,46 @@ class DirectPaths(ShortestPaths):
 
     def routes_from(self, source: int) -> IntArray:
         return self.tree(source)
+
+
+def _search_to(whole: Graph, cost: FloatArray, target: int) -> IntArray:
+    targets = np.array([target])
+    part = whole.part_to(targets, cost)
+    best = part.graph.costs_to(targets, part.cost)
+    edges = next_edges(part.graph, part.cost, best.T).ravel()
+    return part.in_whole(np.where(np.isfinite(best[0]), edges, NOWHERE))
+
+
+def _search_from(
+    whole: Graph, cost: FloatArray, choose: Callable[[Graph, FloatArray, IntArray], IntArray], source: int
+) -> IntArray:
+    """`choose` gets the least cost of each node, and the edges that lie on a path of that cost. It breaks the ties."""
+    part = whole.part_from(source, cost)
+    best = part.graph.costs_from(source, part.cost)
+    ahead = best.take(part.graph.tail) + part.cost
+    tight = np.flatnonzero(ahead == best.take(part.graph.head))
+    return part.in_whole(choose(part.graph, best, tight[np.isfinite(ahead.take(tight))]))
+
+
+def _first_predecessor_wins(graph: Graph, best: FloatArray, tight: IntArray) -> IntArray:
+    found = np.full(graph.nodes, NOWHERE)
+    # Edges are sorted by tail and the last write wins, so write them in reverse.
+    found[graph.head[tight][::-1]] = tight[::-1]
+    return found
+
+
+def _first_path_wins(graph: Graph, best: FloatArray, tight: IntArray) -> IntArray:
+    """Choose the path whose list of nodes sorts first, as does choosing the lowest-numbered next node at each hop."""
+    found, heads = np.full(graph.nodes, NOWHERE), graph.head.take(tight)
+    found[heads] = tight
+    tied = tight[np.bincount(heads, minlength=graph.nodes).take(heads) > 1]
+    tied = tied[np.argsort(best[graph.head[tied]], kind="stable")]
+    before: list[int] = graph.tail[found].tolist() if len(tied) else []
+    # Tied paths have equally many hops, so walk back along both until they meet.
+    for edge, tail, head in zip(tied.tolist(), graph.tail[tied].tolist(), graph.head[tied].tolist(), strict=True):
+        one, other = tail, before[head]
+        while before[one] != before[other]:
+            one, other = before[one], before[other]
+        if one < other:
+            found[head], before[head] = edge, tail
+    return found
