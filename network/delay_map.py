@@ -111,6 +111,12 @@ class Snapshot:
         return self.delay_ns + self.jitter.draws * self.jitter.mean_ns
 
     @property
+    def routed(self) -> BoolArray:
+        """Like `reachable`, but hosts may share their rows, and the diagonal is undefined."""
+        routed: BoolArray = map_entries(lambda delay_ns: delay_ns >= 0, self.delay_ns)
+        return routed
+
+    @property
     def reachable(self) -> BoolArray:
         """A boolean matrix that is True at [source, target] if a route exists. The diagonal is True."""
         return _reachable(self.delay_ns)
@@ -176,6 +182,17 @@ def _reachable(delay_ns: IntArray) -> BoolArray:
     if isinstance(delay_ns, SharedRows):
         return delay_ns.whole(delay_ns.rows != UNREACHABLE, diagonal=True)
     return np.not_equal(delay_ns, UNREACHABLE)
+
+
+def count_changed_routes(before: Snapshot, now: Snapshot) -> IntArray:
+    """Count, for each receiver of `before`, its routes that differ in `now` by their delay or their hops."""
+    senders, receivers = before.delay_ns.shape
+    counts = np.zeros(receivers, dtype=np.int64)
+    for source in range(senders):  # a whole matrix of 10,000 hosts takes 800 MB
+        changed = before.delay_ns[source] != now.delay_ns[source][:receivers]
+        changed |= before.hops[source] != now.hops[source][:receivers]
+        counts += changed
+    return counts
 
 
 class DelayMap(ABC):

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import math
+from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import Any, Final
 
@@ -12,45 +13,46 @@ from numpy.lib.mixins import NDArrayOperatorsMixin
 
 from quorbit.network.arrays import FloatArray, IntArray
 
-_USUAL_SENDERS: Final = 32
+USUAL_SENDERS: Final = 32
 """Number of senders that is assumed when the memory of a snapshot is estimated."""
+LARGE_FROM: Final = 2_000
+"""Number of hosts from which all pairs take too much memory. With their routes in orbit, they would take 1.4 GB."""
+_SAMPLED_ROWS: Final = 128
+"""Number of rows that stand for a large matrix in a quantile."""
 
 
 class LazyMatrix(NDArrayOperatorsMixin):
-    """A read-only matrix that computes a row when it is first indexed, and all rows for any other use."""
+    """A read-only matrix that computes the rows that are indexed, and all rows for any other use.
 
-    def __init__(self, shape: tuple[int, int], compute: Callable[[int], npt.NDArray[Any]]) -> None:
-        self.shape = shape
-        self.nbytes = 8 * _USUAL_SENDERS * shape[1]
-        self._compute = compute
-        self._rows: dict[int, npt.NDArray[Any]] = {}
+    A subclass defines `item`, and `__getitem__` at least for an `int`.
+    """
+
+    shape: tuple[int, int]
+    nbytes: int
 
     def __getitem__(self, key: Any) -> Any:
-        if type(key) is int:
-            row = self._rows.get(key)
-            if row is None:
-                row = self._rows[key] = self._compute(key)
-                row.setflags(write=False)
-            return row
         rows, columns = key if isinstance(key, tuple) else (key, slice(None))
         if isinstance(rows, int | np.integer):
             return self[int(rows)][columns]
         if np.ndim(columns) or np.ndim(rows) > 1 or not len(chosen := np.arange(self.shape[0])[rows]):
             return self._dense[key]
+        if len(chosen) == self.shape[0] and isinstance(columns, slice):
+            return self._dense[key]
         return np.array([self[row][columns] for row in chosen.tolist()])
-
-    def item(self, *index: Any) -> Any:
-        """Return one entry as a Python number. Call it as `item(row, column)` or `item((row, column))`."""
-        row, column = index if len(index) == 2 else index[0]
-        found = self._rows.get(row)
-        return (self[int(row)] if found is None else found).item(column)
 
     def setflags(self, *, write: bool) -> None:
         """Do nothing, because the matrix is always read-only."""
 
     @cached_property
     def _dense(self) -> npt.NDArray[Any]:
-        return np.array([self[row] for row in range(self.shape[0])])
+        return self._whole()
+
+    def _whole(self) -> npt.NDArray[Any]:
+        first = self[0]
+        whole = np.empty(self.shape, first.dtype)
+        for row in range(self.shape[0]):
+            whole[row] = self[row]
+        return whole
 
     def __len__(self) -> int:
         return self.shape[0]
@@ -62,6 +64,60 @@ class LazyMatrix(NDArrayOperatorsMixin):
         if name.startswith("_"):
             raise AttributeError(name)
         return getattr(self._dense, name)
+
+
+class Mapped(LazyMatrix):
+    """The result of an element-wise `function` of lazy matrices, which is applied only to what is indexed."""
+
+    def __init__(self, function: Callable[..., Any], *matrices: Any) -> None:
+        self.shape, self.nbytes = matrices[0].shape, 0
+        self._function, self._matrices = function, matrices
+
+    def __getitem__(self, key: Any) -> Any:
+        return self._function(*(each[key] for each in self._matrices))
+
+    def item(self, *index: Any) -> Any:
+        return float(self._function(*(each.item(*index) for each in self._matrices)))
+
+    def _whole(self) -> npt.NDArray[Any]:
+        return np.asarray(self._function(*map(np.asarray, self._matrices)))
+
+
+class SparseRow(dict[int, Any]):
+    """A matrix's row that has only the entries that were read. It has the few methods of arrays that senders use."""
+
+    __slots__ = ("__weakref__", "_least", "_matrix", "_source")
+    item = dict.__getitem__
+
+    def __init__(self, matrix: Any, source: int, least: float | None = None) -> None:
+        self._matrix, self._source, self._least = matrix, source, least
+
+    def __len__(self) -> int:
+        return int(self._matrix.shape[1])
+
+    def __missing__(self, target: int) -> Any:
+        entry = self._matrix.item(self._source, target)
+        self[target] = entry = entry if self._least is None else max(entry, self._least)
+        return entry
+
+    def take(self, targets: Sequence[int] | IntArray) -> npt.NDArray[Any]:
+        entries: npt.NDArray[Any] = self._matrix[self._source, targets]
+        return entries if self._least is None else entries.clip(self._least)
+
+    def clip(self, least: float) -> SparseRow:
+        return SparseRow(self._matrix, self._source, least)
+
+
+class SparseRows(dict[int, Any]):
+    """The rows of a matrix by source: an array if the matrix `keeps_row`, and otherwise a `SparseRow`."""
+
+    def __init__(self, matrix: Any) -> None:
+        self._matrix = matrix
+
+    def __missing__(self, source: int) -> Any:
+        matrix, source = self._matrix, int(source)
+        row = self[source] = matrix[source] if matrix.keeps_row(source) else SparseRow(matrix, source)
+        return row
 
 
 class SharedRows(LazyMatrix):
@@ -114,8 +170,7 @@ class SharedRows(LazyMatrix):
         totals[self.row_of[on_diagonal], on_diagonal] -= per_source[on_diagonal]
         return totals
 
-    @cached_property
-    def _dense(self) -> npt.NDArray[Any]:
+    def _whole(self) -> npt.NDArray[Any]:
         whole = self.whole(self.rows, 0)
         whole.setflags(write=False)
         return whole
@@ -154,8 +209,14 @@ def weighted_entries(matrix: npt.NDArray[Any], weights: FloatArray) -> tuple[npt
 
 
 def positive_quantile(matrix: npt.NDArray[Any], share: float) -> float:
-    """Return `np.quantile` of the positive entries of `matrix`, or 0 if it has none."""
+    """Return `np.quantile` of the positive entries of `matrix`, or 0 if it has none.
+
+    If the matrix is large and computes its rows on demand, evenly spaced rows stand for all.
+    """
     if not isinstance(matrix, SharedRows):
+        if isinstance(matrix, LazyMatrix) and len(matrix) >= LARGE_FROM:
+            matrix = np.array([matrix[row] for row in range(0, len(matrix), math.ceil(len(matrix) / _SAMPLED_ROWS))])
+        matrix = np.asarray(matrix)
         positive = matrix[matrix > 0]
         return float(np.quantile(positive, share)) if len(positive) else 0.0
     is_positive = matrix.rows > 0

@@ -122,8 +122,8 @@ class RouteJitter(Channel):
         jitter = self._delays.at(now_ns).jitter
         assert jitter is not None, "a plan has jitter always or never"
         # The sum of k exponentially distributed times of one mean is gamma distributed, with shape k.
-        drawn = self._rng.standard_gamma(jitter.draws[source].take(targets))
-        added_ns = np.rint(drawn * jitter.mean_ns[source].take(targets)).astype(np.int64)
+        drawn = self._rng.standard_gamma(jitter.draws[source, targets])
+        added_ns = np.rint(drawn * jitter.mean_ns[source, targets]).astype(np.int64)
         due_ns[due_ns >= 0] += added_ns[due_ns >= 0]
         return due_ns
 

@@ -13,6 +13,7 @@ import numpy as np
 from quorbit.network.arrays import SECOND_NS, FloatArray, IntArray
 from quorbit.network.delay_map import DelayMap, DirectRoutes, Routes
 from quorbit.network.delivery.channel import Drop
+from quorbit.network.routes.source_routes import SourceRoutes
 
 MAX_WINDOWS: Final = 120
 """Maximum number of time windows into which a run is divided."""
@@ -226,13 +227,20 @@ class Traffic:
             self._names = routes.names
             self._closed.append((pairs.window, ends[linked], amounts.T[linked].astype(np.int64)))
             return
+        if isinstance(routes, SourceRoutes):  # a matrix of all pairs may not fit
+            self._store(pairs.window, routes, routes.loads_of_pairs(*np.divmod(cells, pairs.shape[1]), amounts))
+            return
         messages, size_bytes = np.zeros(pairs.shape), np.zeros(pairs.shape)
         messages.ravel()[cells], size_bytes.ravel()[cells] = amounts
         self._map_onto_links(pairs.window, routes, messages, size_bytes)
 
     def _map_onto_links(self, window: int, routes: Routes, messages: FloatArray, size_bytes: FloatArray) -> None:
         """Store the traffic on each link in `window`, given the traffic and the route of each pair of endpoints."""
+        self._store(window, routes, np.stack([routes.load(messages), routes.load(size_bytes)]))
+
+    def _store(self, window: int, routes: Routes, loads: FloatArray) -> None:
+        """`loads` has a row of each link's messages, and one of its bytes."""
         self._names = routes.names
-        amounts = np.stack([routes.load(messages), routes.load(size_bytes)], axis=1).round().astype(np.int64)
+        amounts = loads.T.round().astype(np.int64)
         used = np.flatnonzero(amounts[:, 0])
         self._closed.append((window, routes.links.take(used, axis=0), amounts.take(used, axis=0)))

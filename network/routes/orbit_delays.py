@@ -14,7 +14,7 @@ Rules of this file:
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from typing import ClassVar
 
@@ -22,7 +22,7 @@ import numpy as np
 
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE, IntArray
 from quorbit.network.cache import Cache
-from quorbit.network.delay_map import DelayMap, Outage, Snapshot
+from quorbit.network.delay_map import DelayMap, Outage, Snapshot, count_changed_routes
 from quorbit.network.routes.contacts import ContactFinder, ContactPlan
 from quorbit.network.routes.ground_schedule import GroundSchedule, GroundWindow
 from quorbit.network.routes.handover import Handover, ReconfigurationSchedule, grid_ns
@@ -31,7 +31,7 @@ from quorbit.network.routes.mesh import LinkClass, Mesh
 from quorbit.network.routes.orbit_interval import LazyMesh, OrbitInterval, OrbitRoutes
 from quorbit.network.routes.routing import Graph
 from quorbit.network.routes.routing_nodes import Fibre, RoutingNodes
-from quorbit.network.routes.source_routes import LazyOrbitRoutes, SourceRoutes
+from quorbit.network.routes.source_routes import SourceRoutes, SourceSnapshot
 from quorbit.network.space.constants import DAY_S
 from quorbit.network.space.isl import crosses_planes, pairs_in
 from quorbit.network.space.links import LinkRates, Links, Topology
@@ -44,7 +44,7 @@ class OrbitDelays(DelayMap):
     delays are not refreshed between link changes.
     """
 
-    _routes_class: ClassVar[type[OrbitRoutes | SourceRoutes]] = OrbitRoutes
+    _make_routes: ClassVar[Callable[..., OrbitRoutes | SourceRoutes]] = OrbitRoutes
 
     def __init__(
         self,
@@ -147,8 +147,10 @@ class OrbitDelays(DelayMap):
             size_bytes = found.delay_ns.nbytes + found.hops.nbytes + found.ns_per_byte.nbytes
             self._snapshots.limit = max(CACHED_STEPS, CACHE_BYTES // size_bytes)
             snapshot = self._snapshots.put(instant_ns, found)
-            if instant_ns in self._lone_outage_starts_ns and self.handover.span_ns(instant_ns - 1)[0] in self._routes:
-                self.struck(instant_ns)  # compute it while the previous routes are cached
+            if instant_ns in self._lone_outage_starts_ns:
+                before = self._routes.get(self.handover.span_ns(instant_ns - 1)[0])
+                if isinstance(before, OrbitRoutes):  # compute it while all previous routes are cached
+                    self.struck(instant_ns)
         self._latest = now_ns, snapshot
         return snapshot
 
@@ -171,8 +173,7 @@ class OrbitDelays(DelayMap):
         if begin_ns not in self._struck:
             # Without the outage the routes of just before would have stayed.
             now, before = self.at(begin_ns), self._snapshot(self.handover.span_ns(begin_ns - 1)[0], begin_ns)
-            changed = (before.delay_ns != now.delay_ns) | (before.hops != now.hops)
-            self._struck[begin_ns] = np.count_nonzero(changed, axis=0)
+            self._struck[begin_ns] = count_changed_routes(before, now)
         return self._struck[begin_ns]
 
     def mesh(self, now_ns: int) -> Mesh:
@@ -307,10 +308,10 @@ class OrbitDelays(DelayMap):
         routes = self._routes.get(begin_ns)
         if routes is None:
             routes = self._routes.put(
-                begin_ns, self._routes_class(self.endpoints, self.node_names, partial(self._interval, begin_ns))
+                begin_ns, type(self)._make_routes(self.endpoints, self.node_names, partial(self._interval, begin_ns))
             )
         if isinstance(routes, SourceRoutes):
-            return routes.snapshot(self._delays_ns(interval, begin_ns, instant_ns))
+            return SourceSnapshot(routes, self._delays_ns(interval, begin_ns, instant_ns))
         return Snapshot(
             delay_ns=interval.delays_ns(self._delays_ns(interval, begin_ns, instant_ns)),
             hops=interval.hops,
@@ -366,7 +367,7 @@ class OrbitDelays(DelayMap):
             within_ns=within_ns,
             senders=self.senders,
             receivers=self.receivers[: self._receiving],
-            routes_all_pairs=self._routes_class is OrbitRoutes,
+            routes_all_pairs=type(self)._make_routes is OrbitRoutes,
             direct=None if direct is None else direct[used],
         )
 
@@ -399,10 +400,10 @@ class OrbitDelays(DelayMap):
 class OrbitDelaysBySender(OrbitDelays):
     """`OrbitDelays` that compute a sender's routes on demand, which is faster if few of many endpoints send."""
 
-    _routes_class = SourceRoutes
+    _make_routes = partial(SourceRoutes, exact=False)
 
 
 class LazyOrbitDelays(OrbitDelays):
     """Like `OrbitDelaysBySender`, but with exactly the routes of `OrbitDelays`: equally short ones are chosen alike."""
 
-    _routes_class = LazyOrbitRoutes
+    _make_routes = partial(SourceRoutes, exact=True)

@@ -100,12 +100,14 @@ class OrbitInterval:
         return ROUTE_CACHE.find(self.graph, self._cost_ns, self.senders, self.receivers)
 
     def known_route(self, source: int, target: int) -> list[int] | None:
-        """Return the edges of a route in `trees`; None if they lack it, or if nothing else needs them."""
-        # On a reused network the delays are cached, so `trees` is unread although `ROUTE_CACHE` may have it.
-        uses_trees = self.routes_all_pairs or "trees" in vars(self)
-        if not uses_trees or target >= len(self.receivers):
+        """Return the edges of a route; None if that takes a search which nothing else needs."""
+        if target >= len(self.receivers):
             return None
-        return self.trees.edges(source, target)
+        # On a reused network the delays are cached, so `trees` is unread although `ROUTE_CACHE` may have it.
+        if self.routes_all_pairs or "trees" in vars(self):
+            return self.trees.edges(source, target)
+        table, node = self.ways.by_source, self.senders.item(source)
+        return table.walk(node, self.receivers.item(target))[::-1] if node in table else None
 
     def delays_ns(self, link_delay_ns: IntArray) -> IntArray:
         """Return the delay of each route, as a matrix indexed by [source, target], given the delay of each link."""

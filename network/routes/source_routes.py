@@ -1,204 +1,308 @@
-"""Routes that are computed for one sender at a time, for runs in which most hosts are idle or only listen.
+"""Routes on demand: a sender's are searched when it first sends, and a delay is added up when it is read.
 
-All routes among 1,584 hosts take seconds to compute. If only 16 of them send, 16 shortest-path trees are enough.
+That serves two kinds of runs. If 16 of 1,584 hosts send, 16 searches are enough. If 10,000 hosts send, but each to a
+few peers, their routes stay in a `ForwardingTable`, and only the pairs that talk cost more than a byte.
 """
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Callable, Sequence
-from functools import cache, cached_property
-from typing import Any
+from functools import cached_property
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
 
-from quorbit.network.arrays import NOWHERE, UNREACHABLE, FloatArray, IntArray
+from quorbit.network import lazy_matrix
+from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
+from quorbit.network.cache import Cache
 from quorbit.network.delay_map import Jitter, Snapshot
-from quorbit.network.lazy_matrix import LazyMatrix
+from quorbit.network.lazy_matrix import LazyMatrix, Mapped, SparseRows, share_rows
 from quorbit.network.routes.orbit_interval import OrbitInterval
+from quorbit.network.routes.shortest_paths import ForwardingTable
+from quorbit.network.routes.source_tree import SourceTree
 
-
-class SourceTree:
-    """The least-delay routes from one node to a list of target nodes, without the branches that lead to no target."""
-
-    def __init__(self, entered_by: IntArray, tail: IntArray, targets: IntArray) -> None:
-        """Keep only the parts of a shortest-path tree that lead to the nodes `targets`.
-
-        `entered_by[node]` is the tree's edge into that node. `tail[edge]` is the node at which that edge starts.
-        """
-        self.reached = entered_by[targets] != NOWHERE
-        kept = np.zeros(len(entered_by), dtype=np.bool_)
-        nodes = targets[self.reached]
-        while len(nodes):
-            kept[nodes] = True
-            nodes = tail[entered_by[nodes]]
-            nodes = nodes[~kept[nodes] & (entered_by[nodes] != NOWHERE)]
-        # The kept nodes are renumbered from 1. Number 0 stands for the source and for targets without a route.
-        number = np.cumsum(kept) * kept
-        self.edges = entered_by[kept]
-        self._targets = number[targets]
-        self._ancestors = [np.append(0, number[tail[self.edges]])]
-        """For k = 0, 1, …, each node's ancestor 2**k hops up, so that a sum over any route takes few array steps."""
-        while (higher := self._ancestors[-1][self._ancestors[-1]]).any():
-            self._ancestors.append(higher)
-
-    def combine(self, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
-        """Add up `per_edge` along the route to each target, or combine it with `operation`, such as `np.maximum`."""
-        return self.along(per_edge[self.edges], operation)
-
-    def along(self, values: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
-        """Do what `combine` does, given only the `values` of this tree's `edges`."""
-        total = np.zeros(len(self.edges) + 1, dtype=values.dtype)
-        total[1:] = values
-        for ancestor in self._ancestors:
-            operation(total, total.take(ancestor), out=total)
-        return total.take(self._targets)
-
-    def edge_loads(self, amount: FloatArray) -> FloatArray:
-        """Return the traffic on each edge of this tree. `amount` has the traffic sent to each target."""
-        size = len(self.edges) + 1
-        load = np.bincount(self._targets, amount, size).astype(np.float64)
-        for ancestor in self._ancestors:
-            load += np.bincount(ancestor, load, size)
-        return load[1:]
+_MANY: Final = 8
+"""To read at least one in this many entries of a row, computing the whole row is faster than walking each route."""
+_RECENT_TREES: Final = 4
+"""Number of trees that are kept of senders that do not broadcast. Each serves several matrices in turn."""
 
 
 class SourceRoutes:
     """The routes of a satellite network during one period of constant links, computed for each sender on first use."""
 
-    def __init__(self, endpoints: tuple[str, ...], names: Sequence[str], find: Callable[[], OrbitInterval]) -> None:
+    # Nothing here refers back to a matrix or a snapshot, since the collector of cycles is off during a run.
+
+    def __init__(
+        self, endpoints: tuple[str, ...], names: Sequence[str], find: Callable[[], OrbitInterval], *, exact: bool
+    ) -> None:
         """Prepare the routes between `endpoints`, the locations of the replicas and clients.
 
-        `find` is a function that returns the graph of links. `names` has the name of each node in that graph.
+        `find` is a function that returns the graph of links. `names` has the name of each node in that graph. With
+        `exact`, the routes equal those of `OrbitRoutes` even in their ties, and otherwise those of a multicast.
         """
-        self.names = names
+        self.names, self.find, self.exact = names, find, exact
         self._endpoints = endpoints
-        self._find = find
-        self._trees: dict[int, SourceTree] = {}
-        self._unrouted_ns: dict[int, IntArray] = {}
-        """For each sender, the delay to the receivers without a route, and 0 for the others."""
         interval = find()
-        self._senders, self._receivers, self._within_ns = interval.senders, interval.receivers, interval.within_ns
-        self._hops = self._matrix(lambda source: self._along(source, np.ones(len(find().used), dtype=np.int64)))
-        self._slowest = self._matrix(lambda source: self._along(source, find().ns_per_byte, np.maximum))
-        self._jitter = None if interval.jitter_ns is None else self._build_jitter(interval.jitter_ns)
-
-    def snapshot(self, link_delay_ns: IntArray) -> Snapshot:
-        """Return the delays between all endpoints along these routes, given the current delay of each link."""
-
-        def delays_ns(source: int) -> IntArray:
-            return self._tree(source).combine(link_delay_ns) + self._unrouted_ns[source]  # type: ignore[no-any-return]
-
-        delay_ns = self._delay_matrix(delays_ns, link_delay_ns)
-        delay_ns.nbytes += link_delay_ns.nbytes
-        return Snapshot(delay_ns, self._hops, self._slowest, self, self._jitter)
-
-    def _delay_matrix(self, row: Callable[[int], IntArray], link_delay_ns: IntArray) -> Any:
-        return self._matrix(row)
+        self.senders, self.receivers, self.within_ns = interval.senders, interval.receivers, interval.within_ns
+        self.broadcasters: dict[int, SourceTree] = {}
+        """The trees of those that have sent to many receivers. They will do so again, so their rows are kept too."""
+        self._recent: Cache[int, SourceTree] = Cache(limit=_RECENT_TREES)
+        self._pairs: dict[int, Sequence[int]] = {}
+        self.fastest_ns_per_byte: dict[int, float] = {}
+        """The results of the snapshots' method of this name."""
 
     def path(self, source: int, target: int) -> tuple[str, ...]:
         """Return the endpoint names along the route from `source` to `target`, or () if there is no route."""
-        if self._senders[source] == self._senders[target]:
+        if self.senders[source] == self.senders[target]:
             return (self._endpoints[source],)
-        interval = self._find()
-        entered_by, nodes = self._entered_by(source), [self._receivers[target]]
-        while entered_by[nodes[-1]] != NOWHERE:
-            nodes.append(interval.graph.tail[entered_by[nodes[-1]]])
-        between = [self.names[node] for node in nodes[-2:0:-1]]
-        return (self._endpoints[source], *between, self._endpoints[target]) if len(nodes) > 1 else ()
+        edges, head = self.edges(source, target), self.find().graph.head
+        between = [self.names[head[edge]] for edge in edges[:0:-1]]
+        return (self._endpoints[source], *between, self._endpoints[target]) if edges else ()
 
     @property
     def links(self) -> IntArray:
         """The directed links, as rows of (from, to) indices into `names`."""
-        graph = self._find().graph
+        graph = self.find().graph
         return np.stack([graph.tail, graph.head], axis=1)
 
     def load(self, amount: FloatArray) -> FloatArray:
         """Return the load on each link: the sum of `amount[source, target]` over all routes that cross the link."""
-        load = np.zeros(len(self._find().used))
-        for source in np.flatnonzero(amount.sum(axis=1)).tolist():
-            tree = self._tree(source)
-            load[tree.edges] += tree.edge_loads(amount[source])
-        return load
+        sources, targets = np.nonzero(amount)
+        return np.asarray(self.loads_of_pairs(sources, targets, amount[None, sources, targets])[0])
 
-    def _entered_by(self, source: int) -> IntArray:
-        return self._find().ways.tree(int(self._senders[source]))
+    def loads_of_pairs(self, sources: IntArray, targets: IntArray, amounts: FloatArray) -> FloatArray:
+        """Return `load` for each row of `amounts`, whose columns belong to these pairs. `sources` must ascend."""
+        loads = np.zeros((len(amounts), len(self.find().used)))
+        sent = np.bincount(sources)
+        to_many = np.flatnonzero(_MANY * sent >= len(self.receivers))
+        for source in to_many.tolist():
+            tree, own = self.tree(source), slice(*sources.searchsorted([source, source + 1]))
+            for load, amount in zip(loads, amounts, strict=True):
+                load[tree.edges] += tree.edge_loads(np.bincount(targets[own], amount[own], len(self.receivers)))
+        few = np.flatnonzero(~np.isin(sources, to_many))
+        routes = list(map(self.edges, sources[few].tolist(), targets[few].tolist()))
+        edges = np.frombuffer(b"".join(routes), np.intc)  # type: ignore[arg-type]
+        hops = np.array([len(each) for each in routes], dtype=np.int64)
+        for load, amount in zip(loads, amounts, strict=True):
+            load += np.bincount(edges, np.repeat(amount[few], hops), len(load))
+        return loads
 
-    def _tree(self, source: int) -> SourceTree:
-        if source not in self._trees:
-            interval = self._find()
-            entered_by = self._entered_by(source)
-            together = self._together(source)
+    def edges(self, source: int, target: int) -> Sequence[int]:
+        """Return the edges of a route from the last to the first; none if both ends share an endpoint."""
+        pair = source << 32 | target
+        found = self._pairs.get(pair)
+        if found is None:
+            node = self.senders.item(source)
+            is_apart = node != self.senders.item(target)
+            edges = self._table.walk(node, self.receivers.item(target)) if is_apart else ()
+            found = self._pairs[pair] = array("i", edges)
+        return found
+
+    def tree(self, source: int) -> SourceTree:
+        """Return the routes from `source` to all receivers."""
+        found = self.broadcasters.get(source) or self._recent.get(source)
+        if found is None:
+            node = self.senders.item(source)
             # A receiver at the sender's endpoint needs no route, so it is given the sender's own node.
-            targets = np.where(together, self._senders[source], self._receivers)
-            tree = self._trees[source] = SourceTree(entered_by, interval.graph.tail, targets)
-            unrouted_ns = np.where(together, self._within_ns[source], np.where(tree.reached, 0, UNREACHABLE))
-            unrouted_ns[source : source + 1] = 0
-            self._unrouted_ns[source] = unrouted_ns
-        return self._trees[source]
+            targets = np.where(self.senders[: len(self.receivers)] == node, node, self.receivers)
+            found = self._recent.put(source, SourceTree(self._table.edges(node), self.find().graph.tail, targets))
+        return found
 
-    def _together(self, source: int) -> npt.NDArray[np.bool_]:
-        """Return a mask of the receivers that share the endpoint of `source`, and so need no route."""
-        return np.asarray(self._senders[: len(self._receivers)] == self._senders[source], dtype=np.bool_)
+    def tree_to(self, target: int) -> SourceTree:
+        """Return the routes from all senders to `target`. They equal those of `tree` only if the routes are `exact`."""
+        interval, node = self.find(), self.receivers.item(target)
+        sources = np.where(self.senders == self.senders[target], node, self.senders)
+        return SourceTree(interval.ways.towards(node), interval.graph.head, sources)
 
-    def _along(self, source: int, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
-        """Combine `per_edge` along each route from `source`, by default as a sum; 0 where there is no route."""
-        return self._tree(source).combine(per_edge, operation)
+    def are_many(self, hosts: int) -> bool:
+        """Return True if this many entries of a row or a column justify computing all of it."""
+        return len(self.receivers) < lazy_matrix.LARGE_FROM or _MANY * hosts >= len(self.receivers)
 
-    def _build_jitter(self, jitter_ns: IntArray) -> Jitter:
-        draws = self._matrix(lambda source: self._along(source, (jitter_ns > 0).astype(np.int64)))
-        return Jitter(draws, self._matrix(lambda source: self._along(source, jitter_ns) / np.maximum(draws[source], 1)))
+    @property
+    def _table(self) -> ForwardingTable:
+        ways = self.find().ways
+        return ways.by_source if self.exact else ways.multicast
 
-    def _matrix(self, compute: Callable[[int], npt.NDArray[Any]]) -> Any:
-        # numpy's stubs declare `__array_ufunc__` abstract; without it, ufuncs fall back to `__array__`.
-        return LazyMatrix((len(self._senders), len(self._receivers)), compute)  # type: ignore[abstract]
+    @cached_property
+    def routed(self) -> BoolArray:
+        """`Snapshot.routed`. Senders that reach each other share a row, so two searches usually suffice."""
+        ways, row_of, rows = self.find().ways, np.full(len(self.senders), -1), list[BoolArray]()
+        for source, node in enumerate(self.senders.tolist()):
+            if row_of[source] >= 0:
+                continue
+            reached, together = ways.arrivals(node)[0] != UNREACHABLE, self.senders == node
+            row_of[together] = len(rows)
+            if ways.graph.entered[node]:
+                row_of[(reached & (ways.towards(node) >= 0))[self.senders]] = len(rows)
+            is_up = self.within_ns[source] != UNREACHABLE
+            rows.append(np.where(together[: len(self.receivers)], is_up, reached[self.receivers]))
+        routed: BoolArray = share_rows(np.array(rows), row_of)
+        return routed
 
 
-class LazyDelays(LazyMatrix):
-    """A lazy matrix of delays that computes a column, or the whole matrix, without computing each row."""
+class RouteMatrix(LazyMatrix):
+    """The sums, or maxima, of a value of each link along the routes. It keeps only the lines of broadcasters."""
 
     def __init__(
         self,
+        routes: SourceRoutes,
         shape: tuple[int, int],
-        row: Callable[[int], IntArray],
-        column: Callable[[int], IntArray],
-        whole: Callable[[], IntArray],
+        per_edge: npt.NDArray[Any],
+        operation: np.ufunc = np.add,
+        *,
+        are_delays: bool = False,
     ) -> None:
-        super().__init__(shape, row)
-        self._column = cache(column)
-        self._whole = whole
+        """A pair without links has 0. Delays are `UNREACHABLE` then, or those within an endpoint."""
+        self.shape = shape
+        self.nbytes = 8 * lazy_matrix.USUAL_SENDERS * shape[1]
+        self._routes, self._per_edge, self._operation, self._are_delays = routes, per_edge, operation, are_delays
+        self._fold, self._value_of = sum if operation is np.add else max, per_edge.data.__getitem__
+        self._rows: dict[int, npt.NDArray[Any]] = {}
+        self._columns: dict[int, npt.NDArray[Any]] = {}
 
     def __getitem__(self, key: Any) -> Any:
-        if type(key) is tuple and type(key[1]) is int and not isinstance(key[0], int | np.integer):
-            return self._column(key[1])[key[0]]
-        return super().__getitem__(key)
+        if type(key) is int:
+            return self._row(key)
+        sources, targets = key if type(key) is tuple else (key, slice(None))
+        if type(sources) is slice or type(targets) is slice:
+            return super().__getitem__(key)
+        routes = self._routes
+        if not np.ndim(sources) and np.ndim(targets) and routes.are_many(np.size(targets)):
+            routes.broadcasters[int(sources)] = routes.tree(int(sources))
+            return self._row(int(sources))[targets]
+        if np.ndim(sources) and not np.ndim(targets) and routes.exact and routes.are_many(np.size(sources)):
+            return self._column(int(targets))[sources]
+        if np.ndim(sources) and np.ndim(targets) and self.shape[1] < lazy_matrix.LARGE_FROM:
+            return self._dense[key]
+        sources, targets = np.broadcast_arrays(sources, targets)
+        entries = map(self.item, sources.ravel().tolist(), targets.ravel().tolist())
+        return np.fromiter(entries, self._per_edge.dtype, sources.size).reshape(sources.shape)[()]
 
     def item(self, *index: Any) -> Any:
-        """Return one entry. The delay back to a sender comes from its column, because its other targets need it too."""
-        row, column = index if len(index) == 2 else index[0]
-        if row not in self._rows and column in self._rows:
-            return self._column(column).item(row)
-        return super().item(row, column)
+        source, target = index if len(index) == 2 else index[0]
+        routes = self._routes
+        if source in routes.broadcasters:
+            return self._row(source).item(target)
+        if target in routes.broadcasters and routes.exact:  # its other receivers need their way back too
+            return self._column(target).item(source)
+        if edges := routes.edges(int(source), int(target)):
+            return self._fold(map(self._value_of, edges))
+        if not self._are_delays or source == target:
+            return self._per_edge.dtype.type(0).item()
+        return routes.within_ns.item(source) if routes.senders[source] == routes.senders[target] else UNREACHABLE
+
+    def keeps_row(self, source: int) -> bool:
+        return source in self._routes.broadcasters
+
+    def _row(self, source: int) -> npt.NDArray[Any]:
+        row = self._rows.get(source)
+        if row is None:
+            row = self._line(self._routes.tree(source), source)[: self.shape[1]]
+            if source in self._routes.broadcasters:
+                self._rows[source] = row
+        return row
+
+    def _column(self, target: int) -> npt.NDArray[Any]:
+        column = self._columns.get(target)
+        if column is None:
+            column = self._line(self._routes.tree_to(target), target)[: self.shape[0]]
+            if target in self._routes.broadcasters:
+                self._columns[target] = column
+        return column
+
+    def _line(self, tree: SourceTree, host: int) -> npt.NDArray[Any]:
+        """Return the entries between `host` and the ends of its `tree`."""
+        line, routes = tree.combine(self._per_edge, self._operation), self._routes
+        if self._are_delays:
+            line[~tree.reached] = UNREACHABLE
+            line[routes.senders[: len(line)] == routes.senders[host]] = routes.within_ns[host]
+            line[host : host + 1] = 0
+        line.setflags(write=False)
+        return line
+
+    def _whole(self) -> npt.NDArray[Any]:
+        if not (self._are_delays and self._routes.exact and self.shape[1] < lazy_matrix.LARGE_FROM):
+            return super()._whole()
+        # Faster, and other snapshots and runs share the trees.
+        return self._routes.find().delays_ns(self._per_edge)[: self.shape[0], : self.shape[1]]
+
+
+class SourceSnapshot(Snapshot):
+    """The delays along `SourceRoutes` at one moment. Only a use of a whole matrix costs memory for all pairs."""
+
+    routes: SourceRoutes
+
+    def __init__(self, routes: SourceRoutes, link_delay_ns: IntArray, count: int | None = None) -> None:
+        """With `count`, it has only this many senders and receivers."""
+        interval, shape = routes.find(), (len(routes.senders[:count]), len(routes.receivers[:count]))
+
+        def along(per_edge: npt.NDArray[Any], operation: np.ufunc = np.add, *, are_delays: bool = False) -> Any:
+            return RouteMatrix(routes, shape, per_edge, operation, are_delays=are_delays)  # type: ignore[abstract]
+
+        jitter = None
+        if interval.jitter_ns is not None:
+            draws = along((interval.jitter_ns > 0).astype(np.int64))
+            mean_ns: Any = Mapped(_mean_of_draws, along(interval.jitter_ns), draws)  # type: ignore[abstract]
+            jitter = Jitter(draws, mean_ns)
+        delay_ns = along(link_delay_ns, are_delays=True)
+        delay_ns.nbytes += link_delay_ns.nbytes
+        hops = along(np.broadcast_to(np.int64(1), len(link_delay_ns)))
+        super().__init__(delay_ns, hops, along(interval.ns_per_byte, np.maximum), routes, jitter)
+        vars(self)["_link_delay_ns"] = link_delay_ns
 
     @cached_property
-    def _dense(self) -> IntArray:
-        return self._whole()
+    def delays_from(self) -> Any:
+        return SparseRows(self.delay_ns)
+
+    @cached_property
+    def rates_from(self) -> Any:
+        return SparseRows(self.ns_per_byte)
+
+    @cached_property
+    def slowest_ns(self) -> int:
+        if self.delay_ns.shape[1] < lazy_matrix.LARGE_FROM:
+            return super().slowest_ns
+        return max(int(self.delay_ns[source].max()) for source in range(len(self.delay_ns)))
+
+    @property
+    def routed(self) -> BoolArray:
+        whole: Any = self.routes.routed
+        senders, receivers = self.delay_ns.shape
+        routed: BoolArray = share_rows(whole.rows[:, :receivers], whole.row_of[:senders])
+        return routed
+
+    @property
+    def lacks_routes(self) -> bool:
+        routed: Any = self.routed
+        return not routed.rows.all() and bool(np.any(~routed.rows & (routed.totals(np.ones(len(routed))) > 0)))
+
+    @property
+    def reachable(self) -> BoolArray:
+        routed: Any = self.routed
+        reachable: BoolArray = routed.whole(routed.rows, diagonal=True)
+        return reachable
+
+    @property
+    def mean_delay_ns(self) -> Any:
+        if self.jitter is None:
+            return Mapped(np.float64, self.delay_ns)  # type: ignore[abstract]
+        return Mapped(_with_mean_jitter, self.delay_ns, self.jitter.draws, self.jitter.mean_ns)  # type: ignore[abstract]
+
+    def fastest_ns_per_byte(self, source: int) -> float:
+        known = self.routes.fastest_ns_per_byte
+        if source not in known:
+            known[source] = super().fastest_ns_per_byte(source)
+        return known[source]
+
+    def among(self, count: int) -> Snapshot:
+        return SourceSnapshot(self.routes, vars(self)["_link_delay_ns"], count)
 
 
-class LazyOrbitRoutes(SourceRoutes):
-    """Routes that are computed for each sender on first use, and equal those of `OrbitRoutes` even in their ties."""
+def _mean_of_draws(total_ns: Any, draws: Any) -> Any:
+    return total_ns / np.maximum(draws, 1)
 
-    def _entered_by(self, source: int) -> IntArray:
-        return self._find().ways.routes_from(int(self._senders[source]))
 
-    def _delay_matrix(self, row: Callable[[int], IntArray], link_delay_ns: IntArray) -> LazyDelays:
-        def column(target: int) -> IntArray:
-            interval, node = self._find(), int(self._receivers[target])
-            together = self._senders == self._senders[target]
-            tree = SourceTree(interval.ways.towards(node), interval.graph.head, np.where(together, node, self._senders))
-            delay_ns = np.where(tree.reached, tree.combine(link_delay_ns), UNREACHABLE)
-            delay_ns[together], delay_ns[target] = self._within_ns[together], 0
-            return delay_ns
-
-        shape = len(self._senders), len(self._receivers)
-        return LazyDelays(shape, row, column, lambda: self._find().delays_ns(link_delay_ns))  # type: ignore[abstract]
+def _with_mean_jitter(delay_ns: Any, draws: Any, mean_ns: Any) -> Any:
+    return delay_ns + draws * mean_ns

@@ -25,7 +25,7 @@ from quorbit.network.delay_map import Snapshot
 from quorbit.network.delivery.channel import Channel, Propagation
 from quorbit.network.delivery.hazards import Ends, Hazards, mark_among
 from quorbit.network.delivery.wiring import Wiring
-from quorbit.network.routes.source_routes import SourceTree
+from quorbit.network.routes.source_tree import SourceTree
 from quorbit.network.transport.connections import Connections
 
 LIGHT_SHARE: Final = 0.1

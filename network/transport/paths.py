@@ -19,7 +19,7 @@ from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Snapshot
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.faults import Impairment, NetworkFault
-from quorbit.network.lazy_matrix import map_entries, rows_of
+from quorbit.network.lazy_matrix import rows_of
 from quorbit.network.transport.connection import Path
 from quorbit.network.transport.silences import CUTTING_LOSS
 
@@ -193,8 +193,7 @@ class Paths:
             return True
         routed = self._routed.get(phase.begin_ns)
         if routed is None:
-            pairs = map_entries(lambda delay_ns: delay_ns >= 0, self.delays.at(int(phase.begin_ns)).delay_ns)
-            routed = self._routed.put(phase.begin_ns, rows_of(pairs))
+            routed = self._routed.put(phase.begin_ns, rows_of(self.delays.at(int(phase.begin_ns)).routed))
         there = routed[source]
         return not there[target] or (source < len(there) and not routed[target][source])
 

@@ -15,7 +15,7 @@ import numpy as np
 from quorbit.consensus.byzantine import declaration_of
 from quorbit.consensus.membership import Membership
 from quorbit.network.arrays import NEVER_NS, SECOND_NS, UNREACHABLE, IntArray
-from quorbit.network.delay_map import Among, DelayMap, Outage, Snapshot
+from quorbit.network.delay_map import Among, DelayMap, Outage, count_changed_routes
 from quorbit.network.model import NetworkModel
 from quorbit.network.routes.contacts import contacts_cut
 from quorbit.network.routes.handover import Handover
@@ -293,7 +293,7 @@ class World:
         delays = self._delays_without(number)
         for at_ns in times_ns:
             before, now = delays.measured(at_ns), self.all_delays.measured(at_ns)
-            if changed := _count_changed_routes(before, now):
+            if changed := int(count_changed_routes(before, now).sum()):
                 return changed
         return 0 if self._outage_target_exists(self.faults[number], times_ns) else None
 
@@ -332,17 +332,6 @@ class World:
         if len(lasers) < len(pairs):  # links to stations come and go
             return True
         return any(pairs_in(lasers, self.links_at(at_ns / SECOND_NS).isl).any() for at_ns in times_ns)
-
-
-def _count_changed_routes(before: Snapshot, now: Snapshot) -> int:
-    """Count the routes of `before` that have another delay or number of hops in `now`, which may have more columns."""
-    senders, receivers = before.delay_ns.shape
-    count = 0
-    for source in range(senders):  # a whole matrix of 10,000 hosts takes 800 MB
-        changed = before.delay_ns[source] != now.delay_ns[source][:receivers]
-        changed |= before.hops[source] != now.hops[source][:receivers]
-        count += int(np.count_nonzero(changed))
-    return count
 
 
 def _check_before_building(scenario: Scenario, *, to_run: bool) -> None:
