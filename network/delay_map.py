@@ -126,6 +126,23 @@ class Snapshot:
         row = self.ns_per_byte[source]
         return float(row.min(initial=row.max(), where=self.hops[source] > 0))
 
+    def median_and_longest_ns(self, source: int) -> tuple[int, int]:
+        """Return the median and the maximum of the positive delays from `source`; zeros if it has none."""
+        found = self._medians_and_longest_ns.get(source)
+        if found is None:
+            delay_ns = self.delay_ns[source]
+            routed_ns = delay_ns[delay_ns > 0]
+            if not len(routed_ns):
+                return 0, 0
+            middle = len(routed_ns) // 2
+            routed_ns.partition(middle)
+            found = self._medians_and_longest_ns[source] = routed_ns.item(middle), int(routed_ns.max())
+        return found
+
+    @cached_property
+    def _medians_and_longest_ns(self) -> dict[int, tuple[int, int]]:
+        return {}
+
     def among(self, count: int) -> Snapshot:
         """Return this snapshot restricted to the first `count` senders and receivers."""
         of = slice(count)

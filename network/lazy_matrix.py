@@ -101,6 +101,8 @@ class SparseRow(dict[int, Any]):
         return entry
 
     def take(self, targets: Sequence[int] | IntArray) -> npt.NDArray[Any]:
+        if len(targets) > 0 and not self._matrix.are_many(len(targets)):
+            return np.array([self[target] for target in targets])
         entries: npt.NDArray[Any] = self._matrix[self._source, targets]
         return entries if self._least is None else entries.clip(self._least)
 

@@ -368,6 +368,7 @@ class OrbitDelays(DelayMap):
             senders=self.senders,
             receivers=self.receivers[: self._receiving],
             routes_all_pairs=type(self)._make_routes is OrbitRoutes,
+            is_first=begin_ns <= 0,
             direct=None if direct is None else direct[used],
         )
 

@@ -11,6 +11,7 @@ from functools import cached_property
 
 import numpy as np
 
+from quorbit.network import lazy_matrix
 from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Jitter
 from quorbit.network.routes.mesh import Mesh
@@ -82,6 +83,8 @@ class OrbitInterval:
     """The graph node at which each replica or client receives."""
     routes_all_pairs: bool
     """True if the delay map takes all its routes from `trees`, instead of searching them for each sender."""
+    is_first: bool
+    """True if the period contains time 0."""
     direct: BoolArray | None = None
     """The links that their ends use even if another route is faster. Neither end relays, so no other route has them."""
 
@@ -91,7 +94,9 @@ class OrbitInterval:
 
     @cached_property
     def ways(self) -> ShortestPaths:
-        """Shortest paths through the graph, for hop-by-hop forwarding."""
+        """Shortest paths through the graph, for routes on demand and for hop-by-hop forwarding."""
+        if self.is_first and len(self.receivers) >= lazy_matrix.LARGE_FROM:  # the diagnosis and reruns need them again
+            return ROUTE_CACHE.paths(self.graph, self._cost_ns)
         return ShortestPaths(self.graph, self._cost_ns)
 
     @cached_property

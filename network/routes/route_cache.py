@@ -9,7 +9,9 @@ import numpy as np
 import numpy.typing as npt
 
 from quorbit.network.arrays import IntArray
+from quorbit.network.cache import Cache
 from quorbit.network.routes.routing import Graph, RouteTrees, find_routes
+from quorbit.network.routes.shortest_paths import ShortestPaths
 
 LEAST_STATES: Final = 100_000
 """Number of (target, node) pairs from which a search is worth its memory."""
@@ -26,12 +28,18 @@ class RouteCache:
         self.limit_bytes = limit_bytes
         self.size_bytes = 0
         self._entries: dict[bytes, list[npt.NDArray[Any]]] = {}
+        self._paths: Cache[bytes, ShortestPaths] = Cache(limit=1)
+
+    def paths(self, graph: Graph, delay_ns: IntArray) -> ShortestPaths:
+        """Return the paths of a graph, with all that has been searched in them. Only the latest graph is kept."""
+        key = _hash(graph.first_edge, graph.head, delay_ns)
+        return self._paths.get_or_put(key, ShortestPaths(graph, delay_ns))
 
     def find(self, graph: Graph, delay_ns: IntArray, sources: IntArray, targets: IntArray) -> RouteTrees:
         """Return the result of `find_routes`."""
         if len(targets) < LEAST_TARGETS and len(targets) * graph.nodes < LEAST_STATES:
             return find_routes(graph, delay_ns, sources, targets)
-        key = b"".join(sha256(each.tobytes()).digest() for each in (graph.tail, graph.head, delay_ns, sources, targets))
+        key = _hash(graph.tail, graph.head, delay_ns, sources, targets)
         if (arrays := self._entries.get(key)) is not None:
             return RouteTrees(graph, *(each.astype(np.int64) for each in arrays))
         trees = find_routes(graph, delay_ns, sources, targets)
@@ -47,6 +55,10 @@ class RouteCache:
         while self.size_bytes > self.limit_bytes:
             oldest = self._entries.pop(next(iter(self._entries)))
             self.size_bytes -= sum(each.nbytes for each in oldest)
+
+
+def _hash(*arrays: IntArray) -> bytes:
+    return b"".join(sha256(each.tobytes()).digest() for each in arrays)
 
 
 def _narrowed(indices: IntArray) -> npt.NDArray[Any]:

@@ -116,10 +116,6 @@ class SourceRoutes:
         sources = np.where(self.senders == self.senders[target], node, self.senders)
         return SourceTree(interval.ways.towards(node), interval.graph.head, sources)
 
-    def are_many(self, hosts: int) -> bool:
-        """Return True if this many entries of a row or a column justify computing all of it."""
-        return len(self.receivers) < lazy_matrix.LARGE_FROM or _MANY * hosts >= len(self.receivers)
-
     @property
     def _table(self) -> ForwardingTable:
         ways = self.find().ways
@@ -169,10 +165,10 @@ class RouteMatrix(LazyMatrix):
         if type(sources) is slice or type(targets) is slice:
             return super().__getitem__(key)
         routes = self._routes
-        if not np.ndim(sources) and np.ndim(targets) and routes.are_many(np.size(targets)):
+        if not np.ndim(sources) and np.ndim(targets) and self.are_many(np.size(targets)):
             routes.broadcasters[int(sources)] = routes.tree(int(sources))
             return self._row(int(sources))[targets]
-        if np.ndim(sources) and not np.ndim(targets) and routes.exact and routes.are_many(np.size(sources)):
+        if np.ndim(sources) and not np.ndim(targets) and routes.exact and self.are_many(np.size(sources)):
             return self._column(int(targets))[sources]
         if np.ndim(sources) and np.ndim(targets) and self.shape[1] < lazy_matrix.LARGE_FROM:
             return self._dense[key]
@@ -192,6 +188,11 @@ class RouteMatrix(LazyMatrix):
         if not self._are_delays or source == target:
             return self._per_edge.dtype.type(0).item()
         return routes.within_ns.item(source) if routes.senders[source] == routes.senders[target] else UNREACHABLE
+
+    def are_many(self, entries: int) -> bool:
+        """Return True if this many entries of a row or a column justify computing all of it."""
+        receivers = len(self._routes.receivers)
+        return receivers < lazy_matrix.LARGE_FROM or _MANY * entries >= receivers
 
     def keeps_row(self, source: int) -> bool:
         return source in self._routes.broadcasters
@@ -264,7 +265,7 @@ class SourceSnapshot(Snapshot):
     def slowest_ns(self) -> int:
         if self.delay_ns.shape[1] < lazy_matrix.LARGE_FROM:
             return super().slowest_ns
-        return max(int(self.delay_ns[source].max()) for source in range(len(self.delay_ns)))
+        return max(self.median_and_longest_ns(source)[1] for source in range(len(self.delay_ns)))
 
     @property
     def routed(self) -> BoolArray:

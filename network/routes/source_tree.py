@@ -18,20 +18,23 @@ class SourceTree:
 
         `entered_by[node]` is the tree's edge into that node. `tail[edge]` is the node at which that edge starts.
         """
-        self.reached = entered_by[targets] != NOWHERE
+        # `take` is several times as fast as indexing, and thousands of senders come through here.
+        is_entered = entered_by != NOWHERE
+        self.reached = is_entered.take(targets)
         kept = np.zeros(len(entered_by), dtype=np.bool_)
         nodes = targets[self.reached]
         while len(nodes):
             kept[nodes] = True
-            nodes = tail[entered_by[nodes]]
-            nodes = nodes[~kept[nodes] & (entered_by[nodes] != NOWHERE)]
+            nodes = tail.take(entered_by.take(nodes))
+            nodes = nodes[is_entered.take(nodes) & ~kept.take(nodes)]
         # The kept nodes are renumbered from 1. Number 0 stands for the source and for targets without a route.
-        number = np.cumsum(kept) * kept
-        self.edges = entered_by[kept]
-        self._targets = number[targets]
-        self._ancestors = [np.append(0, number[tail[self.edges]])]
+        nodes, number = np.flatnonzero(kept), np.zeros(len(kept), dtype=np.int64)
+        number[nodes] = np.arange(1, len(nodes) + 1)
+        self.edges = entered_by.take(nodes)
+        self._targets = number.take(targets)
+        self._ancestors = [np.append(0, number.take(tail.take(self.edges)))]
         """For k = 0, 1, …, each node's ancestor 2**k hops up, so that a sum over any route takes few array steps."""
-        while (higher := self._ancestors[-1][self._ancestors[-1]]).any():
+        while (higher := self._ancestors[-1].take(self._ancestors[-1])).any():
             self._ancestors.append(higher)
 
     def combine(self, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:

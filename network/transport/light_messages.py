@@ -39,10 +39,7 @@ class _Sender:
     """The delays and routes of one sender while no link changes."""
 
     def __init__(self, source: int, wiring: Wiring, snapshot: Snapshot) -> None:
-        delay_ns = snapshot.delay_ns[source]
-        routed_ns = np.sort(delay_ns[delay_ns > 0])
-        self._median_ns: int = routed_ns.item(len(routed_ns) // 2) if len(routed_ns) else 0
-        self.longest_ns: int = routed_ns.item(-1) if len(routed_ns) else 0
+        self._median_ns, self.longest_ns = snapshot.median_and_longest_ns(source)
         self._source, self._wiring, self._delay_ns = source, wiring, snapshot.delays_from[source]
 
     def typical_ns(self, targets: Sequence[int] | IntArray, sending_ns: float) -> float:

@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
 PROBES: Final = 32
 """The number of evenly spaced times at which routes are searched for a gap."""
+_ROWS_AT_ONCE: Final = 1_000
+"""A product converts its matrix to floats, which for all pairs of 10,000 miners would take 800 MB."""
 MOST_POSITIONS: Final = 25_000
 """The satellites times the moments for which the search may choose links. That takes about a fifth of a second."""
 SLOWEST_BLOCKS: Final = 2
@@ -51,5 +53,8 @@ def find_cut_off_miners(world: World, power: FloatArray, times_ns: Iterable[int]
     found = np.zeros(len(power), dtype=np.bool_)
     for at_ns in map(world.all_delays.acquired_ns, times_ns):
         if world.all_delays.detour_ns(at_ns) is None:  # two searches usually show that all hosts are connected
-            found |= with_relays(world.scenario, world.delays.at(at_ns).reachable) @ power <= 0.5
+            reachable = with_relays(world.scenario, world.delays.at(at_ns).reachable)
+            for begin in range(0, len(power), _ROWS_AT_ONCE):
+                rows = slice(begin, begin + _ROWS_AT_ONCE)
+                found[rows] |= reachable[rows] @ power <= 0.5
     return found & (power > 0)

@@ -48,9 +48,9 @@ def find_gossip_split(setup: Setup, end_ns: int) -> GossipSplit | None:
     for at_ns in _longest_faulty_phases_ns(setup, end_ns):
         routed = ~reachability.separated(at_ns)
         island = components(linked & routed)
-        ones, others = (routed & (island[:, None] != island)).nonzero()
-        if len(ones):
-            return GossipSplit(at_ns, int(ones[0]), int(others[0]))
+        apart = routed & (island[:, None] != island)
+        if apart.any():
+            return GossipSplit(at_ns, *divmod(int(apart.argmax()), len(apart)))
     return None
 
 

@@ -1,6 +1,7 @@
 """Warnings about replicas that cannot reach each other at the start."""
 
 from collections.abc import Sequence
+from itertools import islice
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -44,10 +45,12 @@ def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | No
     # Miners spread their blocks by broadcast, whereas many protocols send a vote to one replica.
     if (relayed if is_lottery(scenario.consensus.protocol) else reachable).all():
         return None
-    missing = np.argwhere(~reachable)
-    count = len(delays.endpoints)
-    named = in_short(range(len(missing)), PAIRS_NAMED, lambda i: " to ".join(delays.endpoints[at] for at in missing[i]))
-    lacking = f"at the start {len(missing):,} of {count * (count - 1):,} routes between replicas do not exist: {named}"
+    count, missing = len(delays.endpoints), np.count_nonzero(~reachable)
+    # There may be too many pairs to list them all.
+    pairs = ((source, target) for source in range(count) for target in np.flatnonzero(~reachable[source]).tolist())
+    first = list(islice(pairs, PAIRS_NAMED + 1))
+    named = in_short(range(missing), PAIRS_NAMED, lambda i: " to ".join(delays.endpoints[at] for at in first[i]))
+    lacking = f"at the start {missing:,} of {count * (count - 1):,} routes between replicas do not exist: {named}"
     if relayed.all():
         return MissingRoutes(f"{lacking}; gossip relays broadcasts to all replicas, but no message to a single one")
     together = largest_connected_group(relayed)
