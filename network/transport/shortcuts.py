@@ -39,6 +39,14 @@ BURST_ROUND_TRIP_SHARE: Final = 0.02
 BURST_BUFFER_SHARE: Final = 0.002
 """The smallest buffer holds the simultaneous bursts of 500 connections."""
 
+MANY_HOSTS: Final = 1_000
+"""Number of hosts from which arrays for each of them take over 200 MB."""
+
+
+def gossip_arrays_from(hosts: int) -> int:
+    """Return the number of peers from which hosts that all gossip send with arrays, which have an entry per host."""
+    return ARRAYS_FROM if hosts < MANY_HOSTS else hosts // 8
+
 
 class ShortcutTransport(LinkTransport):
     """Sends light copies in one step, and the others in bursts, over the same connections and queues."""
@@ -56,13 +64,15 @@ class ShortcutTransport(LinkTransport):
         rng: random.Random,
         *,
         out_of_order: bool,
+        gossips: bool,
     ) -> None:
-        """The fabric must skip links. `direct`, `rng` and `out_of_order` are as in `DeliveryParts`."""
+        """The fabric must skip links. `direct`, `rng` and the flags are as in `DeliveryParts`."""
         super().__init__(clock, make_fabric, connections, buffer_bytes, meter, lost, limits)
         self._out_of_order = out_of_order
         self._deferred = 0
         """The number of copies that wait for the time at which they were handed over."""
         fabric, delays = self.fabric, self._paths.delays
+        self._arrays_from = gossip_arrays_from(len(delays.endpoints)) if gossips else ARRAYS_FROM
         assert fabric.skipping is not None, "both shortcuts go together"
         self._skipping = fabric.skipping
         self._light = LightMessages(clock, fabric.wiring, fabric.skipping.hazards, connections, fabric.mtu_bytes, rng)
@@ -83,7 +93,7 @@ class ShortcutTransport(LinkTransport):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        if len(targets) < ARRAYS_FROM or self._out_of_order:
+        if len(targets) < self._arrays_from or self._out_of_order:
             return np.array(self.carry_few(source, targets.tolist(), size_bytes, parcel, actions, now_ns), np.int64)
         return self._send_many(source, targets, size_bytes, parcel, actions, now_ns)
 
@@ -101,7 +111,7 @@ class ShortcutTransport(LinkTransport):
     def _send_deferred(self, handed: tuple[int, int, list[int], int, Cargo, Actions[Cargo]], now_ns: int) -> None:
         source, self._connections.lane, targets, size_bytes, parcel, actions = handed
         self._deferred -= len(targets)
-        if len(targets) < ARRAYS_FROM:
+        if len(targets) < self._arrays_from:
             due_ns = self._send_few(source, targets, size_bytes, parcel, actions, now_ns)
         else:
             due_ns = self._send_many(source, np.array(targets), size_bytes, parcel, actions, now_ns).tolist()

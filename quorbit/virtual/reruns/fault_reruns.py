@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from quorbit.diagnosis.fault_cost import FaultCost
 from quorbit.network.arrays import SECOND_NS
+from quorbit.network.spreading.gossip import Gossip
 from quorbit.node.external.command import command_of
 from quorbit.result.build_result import build_result
 from quorbit.result.compared_figures import list_figures
@@ -41,6 +42,7 @@ _DELIVERY: Final = 0.3
 _PROGRAM_DELIVERY: Final = 10.0
 _SIGNED_MESSAGE: Final = 7.5
 _SATELLITE_UPDATE: Final = 0.2
+_SATELLITE_ROUTE: Final = 0.01
 _RESULT: Final = 2_500.0
 
 
@@ -61,6 +63,8 @@ class _FaultReruns:
         scenario, engine = result.scenario, result.engine
         self._scenario, self._left = scenario, budget
         self._satellites = sum(map(Places(scenario).satellites, scenario.shell))
+        self._gossiping = result.committee_size * (scenario.network.dissemination == Gossip.name)
+        """The hosts that need their routes for a single block. Other senders' routes cost less than their messages."""
         self._delivery = _DELIVERY if command_of(scenario.consensus.protocol) is None else _PROGRAM_DELIVERY
         self._expected = self._cost(engine.deliveries, engine.signatures_verified, engine.virtual_s)
         self._world: World | None = None
@@ -96,6 +100,9 @@ class _FaultReruns:
 
     def _cost(self, deliveries: int, signed_messages: int, virtual_s: float) -> float:
         """Return the part of a run's cost that its result also shows."""
-        updates = min(virtual_s / self._scenario.network.update_interval_s, signed_messages)  # idle routes cost nothing
+        network = self._scenario.network
+        updates = min(virtual_s / network.update_interval_s, signed_messages)  # idle routes cost nothing
         messages = self._delivery * deliveries + _SIGNED_MESSAGE * signed_messages
-        return _RESULT + messages + _SATELLITE_UPDATE * self._satellites * updates
+        tables = min(1 + virtual_s // network.reconfiguration_interval_s, signed_messages)
+        routes = _SATELLITE_ROUTE * self._gossiping * tables
+        return _RESULT + messages + self._satellites * (_SATELLITE_UPDATE * updates + routes)

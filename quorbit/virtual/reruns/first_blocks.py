@@ -109,7 +109,8 @@ def block_times_ns(block_log: BlockLog, metric: str) -> FloatArray:
     times_ns = block_log.committed_ns if is_final else block_log.held_ns
     done = times_ns != NOT_YET
     live = 2 * done.sum(axis=0) >= done.sum(axis=0).max(initial=1)  # a miner that is cut off still has its own blocks
-    if not live.any():
+    has_left_proposer = done.sum(axis=1) > min(1, block_log.n - 1)
+    if not has_left_proposer.any():  # the proposers alone would count as live, with a time of 0
         return np.empty(0)
     taken_ns = np.where(done, times_ns - block_log.proposed_ns[:, None], np.inf)[:, live]
     reached_ns: FloatArray = np.sort(taken_ns)[:, ceil(share * live.sum()) - 1]
