@@ -11,6 +11,7 @@ import numpy.typing as npt
 from quorbit.network.arrays import IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.routes.routing import Graph, RouteTrees, find_routes
+from quorbit.network.routes.search_meter import SEARCHES
 from quorbit.network.routes.shortest_paths import ShortestPaths
 
 LEAST_STATES: Final = 100_000
@@ -42,7 +43,8 @@ class RouteCache:
         key = _hash(graph.tail, graph.head, delay_ns, sources, targets)
         if (arrays := self._entries.get(key)) is not None:
             return RouteTrees(graph, *(each.astype(np.int64) for each in arrays))
-        trees = find_routes(graph, delay_ns, sources, targets)
+        with SEARCHES.measure(len(targets)):
+            trees = find_routes(graph, delay_ns, sources, targets)
         self._keep(key, [_narrowed(each) for each in (trees.edge, trees.following, trees.level, trees.state)])
         return trees
 

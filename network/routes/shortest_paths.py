@@ -9,6 +9,7 @@ import numpy as np
 
 from quorbit.network.arrays import NOWHERE, UNREACHABLE, FloatArray, IntArray, find_sorted
 from quorbit.network.routes.routing import HOPS, EdgesByNode, Graph, next_edges
+from quorbit.network.routes.search_meter import SEARCHES
 
 
 class ForwardingTable(dict[int, memoryview]):
@@ -25,12 +26,13 @@ class ForwardingTable(dict[int, memoryview]):
         self._first, self._edges, self._far_end = by_node.first.data, by_node.edges.data, far_end.data
 
     def __missing__(self, root: int) -> memoryview:
-        ports = self[root] = self._by_node.ports[self._search(root)].data
+        with SEARCHES.measure(trees=1):
+            ports = self[root] = self._by_node.ports[self._search(root)].data
         return ports
 
     def edges(self, root: int) -> IntArray:
         """Return each node's edge in the tree; `NOWHERE` for `root` and for nodes without a route."""
-        return self._by_node.edges.take(self._by_node.first + self[root])
+        return self._by_node.edges.take(self._by_node.first + np.asarray(self[root]))
 
     def edge(self, root: int, node: int) -> int:
         edge: int = self._edges[self._first[node] + self[root][node]]

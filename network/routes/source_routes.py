@@ -80,7 +80,8 @@ class SourceRoutes:
         for source in to_many.tolist():
             tree, own = self.tree(source), slice(*sources.searchsorted([source, source + 1]))
             for load, amount in zip(loads, amounts, strict=True):
-                load[tree.edges] += tree.edge_loads(np.bincount(targets[own], amount[own], len(self.receivers)))
+                to_each = np.bincount(targets[own], amount[own], len(self.receivers)).astype(np.float64)
+                load[tree.edges] += tree.edge_loads(to_each)
         few = np.flatnonzero(~np.isin(sources, to_many))
         routes = list(map(self.edges, sources[few].tolist(), targets[few].tolist()))
         edges = np.frombuffer(b"".join(routes), np.intc)  # type: ignore[arg-type]

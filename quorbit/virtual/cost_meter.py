@@ -64,12 +64,27 @@ class Deferred(NamedTuple):
 NOTHING_DEFERRED: Final = Deferred()
 
 
+class Routing(NamedTuple):
+    """The route searches of miners in orbit. They come with reconfigurations, and not with each block."""
+
+    spent_s: Callable[[], float]
+    """Gives the wall time of this run's searches so far."""
+    per_block_s: Callable[[], float]
+    """Gives the wall time of the searches that a further block will cause on average."""
+    memory_bytes: Callable[[], float]
+    """Gives the memory that the run will need once the caches of routes are full."""
+
+
+_NO_ROUTING: Final = Routing(float, float, float)
+
+
 class Arrivals(NamedTuple):
     """The progress of a run whose work is that of spreading mined blocks."""
 
     miners: int
     so_far: Callable[[], int]
     """Counts how many blocks have reached each miner, summed over all miners."""
+    routing: Routing = _NO_ROUTING
 
 
 class _Sample(NamedTuple):
@@ -151,13 +166,18 @@ class CostMeter:
         if arrivals is not None and (spread := arrivals.so_far() / arrivals.miners):
             # Few large bursts, which may overlap, show no pace in virtual time. Their arrivals show how much is done.
             if any(wall_s >= least_s and spread >= least for least_s, least in _SPREAD):
-                left = self._blocks - spread + (self.duration_s - virtual_s + self._later_s) / self._block_s
-                memory_bytes = self._now.resident + left * arrivals.miners * _ARRIVAL_BYTES
-                return Cost(wall_s * (1 + left / spread), memory_bytes, self._limit_bytes)
+                return self._forecast_by_block(arrivals, spread, wall_s, virtual_s)
             if wall_s < _SPREAD[-1][0]:
                 return None
         is_settled = any(wall_s >= least_s and len(self._samples) >= count for least_s, count in _SETTLED)
         return self._extrapolate() if is_settled else None
+
+    def _forecast_by_block(self, arrivals: Arrivals, spread: float, wall_s: float, virtual_s: float) -> Cost:
+        routing = arrivals.routing
+        left = self._blocks - spread + (self.duration_s - virtual_s + self._later_s) / self._block_s
+        block_s = (wall_s - routing.spent_s()) / spread + routing.per_block_s()
+        memory_bytes = max(self._now.resident, routing.memory_bytes()) + left * arrivals.miners * _ARRIVAL_BYTES
+        return Cost(wall_s + left * block_s, memory_bytes, self._limit_bytes)
 
     def _extrapolate(self) -> Cost | None:
         # The first third is left out, because it includes imports and the first routes.

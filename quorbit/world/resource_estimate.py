@@ -25,21 +25,19 @@ from quorbit.consensus.replica import AllToAll, Checkpoints, Lockstep, ProtocolF
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.space.constants import DAY_S
-from quorbit.network.spreading.dissemination import Unicast
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.spreading.shreds import ShredRules, Shreds
-from quorbit.network.transport.channel import ARRAYS_FROM
 from quorbit.node.capacity import LIFT_LIMIT_HINT, LIMITS_VARIABLE, free_bytes
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.epochs import EPOCHS
-from quorbit.scenario.checks.protocol import PARAMETERS, is_lottery, load_scenario_protocol
-from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.checks.protocol import PARAMETERS, load_scenario_protocol
 from quorbit.scenario.mistakes import ABSENT, Mistake, ScenarioError
 from quorbit.scenario.name_lookup import Places, as_committee_table
 from quorbit.scenario.network_keys import Walker
 from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.scenario.toml_line_numbers import KeyPath
+from quorbit.world.route_memory import PAIR_IN_ORBIT_BYTES, fibre_bytes, route_bytes
 
 LONGEST_DAYS: Final = 7
 LONGEST_EXTREME_S: Final = 5
@@ -47,15 +45,6 @@ LONGEST_EXTREME_S: Final = 5
 _SATELLITE_BYTES, _SATELLITE_S = 1_400, 6e-6
 _LINKS_BYTES = 1_700
 """Additional memory per satellite in the models with queues, which simulate each link."""
-_PAIR_BYTES, _PAIR_IN_ORBIT_BYTES = 60, 120
-"""Memory for the delay and route of one pair of replicas."""
-_SITE_PAIR_BYTES, _SITE_HOST_BYTES = 40, 24
-"""On fibre, memory to compute the delay between two sites, and for the delay and rate from one site to one host."""
-_GOSSIP_PAIR_BYTES, _MINER_PAIR_BYTES = 4, 24
-"""On fibre, memory for a pair that does not talk: the diagnosis marks those that are connected. For miners that send
-directly, the theory of forks also weighs each pair's delay."""
-_GOSSIP_HOST_BYTES, _GOSSIP_LINK_BYTES = 20_000, 3_000
-"""Memory for a host that gossips on fibre, and for its link to one peer, without the connection."""
 _CLIENT_BYTES, _CLIENT_PAIR_BYTES, _CLIENT_PAIR_IN_ORBIT_BYTES = 2_500, 10, 50
 """Memory per client, and for the delay and route of one pair of client and replica."""
 _FOLLOWER_BYTES = 20_000
@@ -70,8 +59,6 @@ _CONNECTION_BYTES, _SPARSE_CONNECTION_BYTES, _CONNECTION_OVER_LINKS_BYTES = 570,
 """Memory for one connection of a transport: in general, if it carries only broadcast votes, and under `links`."""
 _NODE_BYTES = 40_000_000
 """Private memory of one node process."""
-_FIBRE_BYTES = 100
-"""Memory for the fibre from one station to another."""
 _TIME_BYTES = 100
 """Memory for one time at which links or delays change."""
 _CONTACT_BYTES, _CONTACT_S = 100, 1e-6
@@ -209,7 +196,7 @@ def needs_of(scenario: Scenario, on_nodes: bool = False, membership: Membership 
     """
     places = Places(scenario)
     hosts = _count_hosts(places, membership)
-    yield from _network_needs(scenario, places, hosts)
+    yield from _network_needs(scenario, places, hosts, _count_busy_periods(scenario))
     yield from _run_needs(scenario, places, hosts, on_nodes)
 
 
@@ -230,15 +217,15 @@ def _run_needs(scenario: Scenario, places: Places, hosts: _HostCounts, on_nodes:
         yield from _window_needs(scenario, parameters)
 
 
-def _network_needs(scenario: Scenario, places: Places, hosts: _HostCounts) -> Iterator[Need]:
+def _network_needs(scenario: Scenario, places: Places, hosts: _HostCounts, periods: int = 0) -> Iterator[Need]:
     if not scenario.network.laboratory:
-        yield from _world_needs(scenario, places)
-    yield from _committee_needs(scenario, places, hosts.replicas + hosts.followers)
+        yield from _world_needs(scenario, places, periods)
+    yield from _committee_needs(scenario, places, hosts.replicas + hosts.followers, periods)
     yield from _later_voter_needs(scenario, places, hosts.replicas)
     yield from _follower_needs(scenario, places, hosts)
 
 
-def _world_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
+def _world_needs(scenario: Scenario, places: Places, periods: int) -> Iterator[Need]:
     network = scenario.network
     each_bytes = _SATELLITE_BYTES + (_LINKS_BYTES if MODELS[network.model].queues else 0)
     for number, shell in enumerate(scenario.shell):
@@ -256,7 +243,7 @@ def _world_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
     if network.hybrid and scenario.shell:
         stations = len(scenario.ground_station)
         what = f"the fibre between {stations:,} stations"
-        yield Need(("network", "hybrid"), True, what, float(stations**2 * _FIBRE_BYTES))
+        yield Need(("network", "hybrid"), True, what, float(fibre_bytes(stations, periods)))
     if network.store_and_forward and places.replicas:
         times = (max(scenario.run_s, DAY_S) + DAY_S) / max(network.reconfiguration_interval_s, 1e-9)
         satellites = sum(map(places.satellites, scenario.shell))
@@ -308,7 +295,7 @@ def repetition_need(scenario: Scenario, number: int, every_s: float) -> Need:
     return Need(("fault", number, "every_s"), every_s, what, windows * _CRASH_BYTES, windows * _CRASH_S, extreme)
 
 
-def _committee_needs(scenario: Scenario, places: Places, hosts: int) -> Iterator[Need]:
+def _committee_needs(scenario: Scenario, places: Places, hosts: int, periods: int) -> Iterator[Need]:
     """Estimate the memory that grows with the committee size, most of it quadratically."""
     sizes = [places.members(block) for block in scenario.committee]
     if not sizes:
@@ -316,35 +303,13 @@ def _committee_needs(scenario: Scenario, places: Places, hosts: int) -> Iterator
     number, replicas, clients = sizes.index(max(sizes)), places.replicas, len(scenario.client)
     laboratory = scenario.network.laboratory
     what = f"the routes between {replicas:,} replicas"
-    yield Need(("committee", number, "count"), sizes[number], what, float(_route_bytes(scenario, replicas)))
-    route_bytes = _CLIENT_PAIR_BYTES if laboratory else _CLIENT_PAIR_IN_ORBIT_BYTES
+    yield Need(("committee", number, "count"), sizes[number], what, float(route_bytes(scenario, replicas, periods)))
+    pair_bytes = _CLIENT_PAIR_BYTES if laboratory else _CLIENT_PAIR_IN_ORBIT_BYTES
     what = f"{clients:,} clients of {hosts:,} replicas"
-    yield Need(("client",), ABSENT, what, float(clients * (_CLIENT_BYTES + hosts * route_bytes)))
+    yield Need(("client",), ABSENT, what, float(clients * (_CLIENT_BYTES + hosts * pair_bytes)))
     faults = sum(fault.kind in NETWORK_FAULTS for fault in scenario.fault)
     what = f"{faults:,} faults of the network between {hosts:,} replicas"
     yield Need(("fault",), ABSENT, what, float(faults * (hosts + clients) * _FAULT_BYTES))
-
-
-def _route_bytes(scenario: Scenario, replicas: int) -> int:
-    """Estimate the memory for the routes between replicas. Without satellites, only the pairs that talk have one."""
-    network = scenario.network
-    if network.laboratory:
-        return replicas**2 * _PAIR_BYTES
-    of_all = replicas**2 * _PAIR_IN_ORBIT_BYTES
-    if scenario.shell or any(FAULTS[fault.kind].harms == "relays" for fault in scenario.fault):
-        return of_all
-    sites = min(replicas, len({(each.latitude_deg, each.longitude_deg) for each in scenario.ground_station}))
-    of_sites = sites * (sites * _SITE_PAIR_BYTES + replicas * _SITE_HOST_BYTES)
-    if network.dissemination == Gossip.name:
-        gossip = network.rules(GossipRules)
-        copies = min(gossip.peers, gossip.push + gossip.lazy)
-        keeps_arrays = copies >= ARRAYS_FROM and network.transport.kind != "none"  # with an entry for each host
-        if not keeps_arrays:
-            each_bytes = _GOSSIP_HOST_BYTES + copies * _GOSSIP_LINK_BYTES + replicas * _GOSSIP_PAIR_BYTES
-            return min(of_all, of_sites + replicas * each_bytes)
-    elif network.dissemination == Unicast.name and is_lottery(scenario.consensus.protocol):
-        return of_sites + replicas**2 * _MINER_PAIR_BYTES
-    return of_all
 
 
 def _count_hosts(places: Places, membership: Membership | None) -> _HostCounts:
@@ -365,7 +330,7 @@ def _later_voter_needs(scenario: Scenario, places: Places, replicas: int) -> Ite
     """Estimate the memory for the hosts that epochs add to the first committee. `replicas` counts both kinds."""
     if (epochs := scenario.consensus.epochs) is None or replicas <= places.replicas:
         return
-    pair_bytes = _FOLLOWER_PAIR_BYTES if scenario.network.laboratory else _PAIR_IN_ORBIT_BYTES
+    pair_bytes = _FOLLOWER_PAIR_BYTES if scenario.network.laboratory else PAIR_IN_ORBIT_BYTES
     memory_bytes = float((replicas - places.replicas) * (_FOLLOWER_BYTES + replicas * pair_bytes))
     if scenario.network.laboratory:
         sizes = [places.members(table) for table in scenario.committee]
@@ -536,6 +501,13 @@ def _least_run_s(scenario: Scenario) -> float:
         return scenario.run_s
     blocks_s = scenario.duration_blocks * max(2 * _delay_s(scenario), _SHORTEST_PACE_S)
     return min(scenario.run_s, blocks_s)
+
+
+def _count_busy_periods(scenario: Scenario) -> int:
+    """Count the periods between reconfigurations in which a run sends something, and so needs routes."""
+    parameters = msgspec.convert(shared_parameters(scenario), load_scenario_protocol(scenario).Parameters)
+    period_s = max(scenario.network.reconfiguration_interval_s, _pace(scenario, parameters).interval_s, 1e-9)
+    return max(1, math.ceil(min(_least_run_s(scenario) / period_s, 1e9)))
 
 
 def _pace(scenario: Scenario, parameters: object) -> Pace:
