@@ -32,7 +32,8 @@ class ForwardingTable(dict[int, memoryview]):
 
     def edges(self, root: int) -> IntArray:
         """Return each node's edge in the tree; `NOWHERE` for `root` and for nodes without a route."""
-        return self._by_node.edges.take(self._by_node.first + np.asarray(self[root]))
+        edges: IntArray = self._by_node.edges.take(self._by_node.first + np.asarray(self[root]))
+        return edges
 
     def edge(self, root: int, node: int) -> int:
         edge: int = self._edges[self._first[node] + self[root][node]]

@@ -9,13 +9,16 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from quorbit.network.arrays import NEVER_NS, NOWHERE, BoolArray, IntArray
 from quorbit.network.spreading.dissemination import Peers
 from quorbit.network.spreading.reachability import Reachability
+
+_ROWS_AT_ONCE: Final = 1_000
+"""Number of a matrix's rows that a search copies. All those of 10,000 hosts take 100 MB."""
 
 
 class PeerChange(NamedTuple):
@@ -126,7 +129,10 @@ def reached_from(linked: BoolArray, host: int) -> BoolArray:
     new[host] = True
     while new.any():
         reached |= new
-        new = linked[new].any(axis=0) & ~reached
+        hosts, new = np.flatnonzero(new), np.zeros_like(new)
+        for begin in range(0, len(hosts), _ROWS_AT_ONCE):
+            new |= linked[hosts[begin : begin + _ROWS_AT_ONCE]].any(axis=0)
+        new &= ~reached
     return reached
 
 

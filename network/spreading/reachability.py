@@ -16,6 +16,7 @@ from quorbit.network.transport.connections import Windows
 
 _CACHED_PAIRS = 200_000_000
 """Enough for the routes of a hundred hosts over a day."""
+_NO_PAIRS = np.zeros((1, 1), np.bool_)
 
 
 class Reachability:
@@ -30,7 +31,7 @@ class Reachability:
         self._count = len(down)
         self._end_ns = end_ns
         self._routes = Cache[int, BoolArray](limit=1 + _CACHED_PAIRS // max(100, self._count) ** 2)
-        self._last_unrouted: BoolArray = np.zeros((1, 1), np.bool_)
+        self._last_unrouted: BoolArray = _NO_PAIRS
         rows = [
             (host, begin_ns, NEVER_NS if until_ns is None else until_ns)
             for host, windows in enumerate(down)
@@ -57,7 +58,8 @@ class Reachability:
         if self._delays is None:
             return self._last_unrouted
         if at_ns not in self._routes:
-            found = ~np.asarray(self._delays.at(at_ns).reachable)
+            snapshot = self._delays.at(at_ns)
+            found = ~np.asarray(snapshot.reachable) if snapshot.lacks_routes else _NO_PAIRS
             if not np.array_equal(found, self._last_unrouted):  # a long gap keeps one matrix
                 self._last_unrouted = found
             self._routes.put(at_ns, self._last_unrouted)
@@ -72,7 +74,8 @@ class Reachability:
 
     def separated(self, at_ns: int) -> BoolArray:
         """Mark the pairs that cannot exchange messages, for whatever reason."""
-        found = self.crashed(at_ns) | self._unrouted(at_ns)
+        found = self.crashed(at_ns)
+        found |= self._unrouted(at_ns)
         for fault in self._faults:
             for each in fault.impairments(at_ns):
                 found |= np.array([each.touched[host][: self._count] for host in range(self._count)])

@@ -163,26 +163,34 @@ def find_lasting_cut(
     if not cuts and not counts_routes:
         return None
     passes = _among_active(setup, episodes)
-    for cut, open_pairs in cuts:
-        passes &= open_pairs
-        if matters(sides := sides_of(setup, passes)):
-            return cut, sides
-    if not counts_routes:
-        return None
+    if (found := _first_that_matters(setup, passes, cuts, matters)) or not counts_routes:
+        return found
 
     def sides_despite(outages: Sequence[Episodes]) -> Sides | None:
         routed = np.zeros_like(passes)
         for routes in _routes_ahead(setup, outages, since_ns, end_ns):
-            routed |= routes
-            if not matters(sides := sides_of(setup, passes & routed)):
+            routed |= routes & passes
+            if not matters(sides_of(setup, routed)):
                 return None
-        return sides
+        return sides_of(setup, routed)
 
     if (unrouted := sides_despite(episodes)) is None:
         return None
     if has_lost_routes and sides_despite([() for _ in episodes]) is None:
         return Cut("a blackhole" if "relays" in harmed else "an outage"), unrouted
     return None if only_faults else (Cut("a lack of routes", "quorbit sky shows the links"), unrouted)
+
+
+def _first_that_matters(
+    setup: Setup, passes: BoolArray, cuts: list[tuple[Cut, BoolArray]], matters: Callable[[Sides], bool]
+) -> tuple[Cut, Sides] | None:
+    """Take one cut after the other out of `cuts` and apply it to `passes`. Each matrix of 10,000 hosts takes 100 MB."""
+    while cuts:
+        cut, open_pairs = cuts.pop(0)
+        passes &= open_pairs
+        if matters(sides := sides_of(setup, passes)):
+            return cut, sides
+    return None
 
 
 def _is_whole(setup: Setup, at_ns: int) -> bool:
@@ -240,12 +248,12 @@ def _routes_ahead(setup: Setup, episodes: Sequence[Episodes], since_ns: int, end
     satellites = 0 if world.constellation is None else len(world.constellation)
     samples = max(LEAST_SAMPLES, MOST_SAMPLES * FEW_SATELLITES // (FEW_SATELLITES + satellites))
     for at_ns in map(delays.acquired_ns, _samples_ns(delays, since_ns, end_ns + max(end_ns, LEAST_AHEAD_NS), samples)):
-        routes = np.ones((hosts, hosts), np.bool_)
+        routes = np.broadcast_to(np.True_, (hosts, hosts))
         if delays.detour_ns(at_ns) is None:  # otherwise all routes exist, and need not be computed
-            routes &= delays.at(at_ns).reachable[:hosts, :hosts]
+            routes = delays.at(at_ns).reachable[:hosts, :hosts]
         if holes:
             mesh = network_model_of(setup.scenario, delays).mesh()
-            routes &= count_crossings(mesh, at_ns, hosts, relays, links)[:hosts, :hosts] == 0
+            routes = routes & (count_crossings(mesh, at_ns, hosts, relays, links)[:hosts, :hosts] == 0)
         yield routes
 
 

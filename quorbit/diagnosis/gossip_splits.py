@@ -6,6 +6,10 @@ from collections import Counter
 from itertools import chain, pairwise
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import numpy as np
+
+from quorbit.network.arrays import BoolArray
+from quorbit.network.spreading.dissemination import Peers
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.peer_mesh import adjacency, components
 from quorbit.world.changing_peers import reachability_of
@@ -44,13 +48,20 @@ def peers_remedy(setup: Setup) -> str:
 def find_gossip_split(setup: Setup, end_ns: int) -> GossipSplit | None:
     if not has_fixed_peers(setup) or not setup.scenario.active_faults:
         return None
-    reachability, linked = reachability_of(setup, end_ns), adjacency(setup.messaging.peers())
+    reachability, peers = reachability_of(setup, end_ns), setup.messaging.peers()
     for at_ns in _longest_faulty_phases_ns(setup, end_ns):
-        routed = ~reachability.separated(at_ns)
-        island = components(linked & routed)
-        apart = routed & (island[:, None] != island)
-        if apart.any():
-            return GossipSplit(at_ns, *divmod(int(apart.argmax()), len(apart)))
+        if pair := _first_split_pair(peers, reachability.separated(at_ns)):
+            return GossipSplit(at_ns, *pair)
+    return None
+
+
+def _first_split_pair(peers: Peers, separated: BoolArray) -> tuple[int, int] | None:
+    """Return two hosts that could talk, but have no path through peers that can."""
+    usable = [[peer for peer in own if not separated[host, peer]] for host, own in enumerate(peers)]
+    island = components(adjacency(usable))
+    for host, row in enumerate(separated):
+        if len(others := np.flatnonzero(~row & (island != island[host]))):
+            return host, int(others[0])
     return None
 
 
