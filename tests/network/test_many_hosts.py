@@ -1,6 +1,7 @@
 """Hosts on fibre pay for the pairs that talk, and get the results that a link for every pair would give."""
 
 import tracemalloc
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -14,6 +15,7 @@ from quorbit.network.delivery.traffic import Traffic
 from quorbit.network.lazy_matrix import SharedRows, positive_quantile, weighted_entries
 from quorbit.network.routes.mesh import PrivateLinks
 from quorbit.network.spreading.peer_mesh import components, reached_from
+from quorbit.network.transport import light_messages, shortcuts
 from quorbit.report.globe import drawn_network
 from quorbit.report.globe.page import globe_page
 from quorbit.virtual.assemble import assemble
@@ -160,6 +162,17 @@ def test_memory_follows_the_hosts_and_not_their_pairs(settings):
     bytes_after_a_message_from_each(20, settings)  # loads the modules
     few, many = (bytes_after_a_message_from_each(hosts, settings) for hosts in (250, 1_000))
     assert many < 4.4 * few
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("many_hosts", "keeps_arrays"), [(1_000, True), (200, False)])
+def test_twenty_peers_among_many_hosts_keep_no_arrays_of_all(many_hosts, keeps_arrays, monkeypatch):
+    monkeypatch.setattr(shortcuts, "MANY_HOSTS", many_hosts)
+    monkeypatch.setattr(light_messages, "_Fan", fan := mock.Mock(wraps=light_messages._Fan))
+    twenty = {"network.gossip": {"peers": 20, "push": 0, "lazy": 20}, "committee.0.count": 200}
+    result = simulate(make_scenario(MINERS | {"fault": []}, set=twenty | {"duration_s": 2}))
+    assert result.consensus.committed_blocks
+    assert fan.called == keeps_arrays
 
 
 @pytest.mark.validate

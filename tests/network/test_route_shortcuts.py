@@ -1,11 +1,14 @@
 """Cached routes, searches from gateways and sampled handovers agree with the full computation."""
 
+from itertools import product
+
 import numpy as np
 import pytest
 
 from quorbit import load_scenario, simulate
 from quorbit.network.routes import route_cache, routing
 from quorbit.network.routes.routing import Graph, find_routes
+from quorbit.network.routes.shortest_paths import ShortestPaths
 
 RELAYS, HOSTS = 12, 10
 
@@ -31,6 +34,27 @@ def test_searching_from_gateways_finds_the_same_routes(monkeypatch):
     short = [paths(find_routes(*each)) for each in networks]
     monkeypatch.setattr(routing, "MOST_GATEWAY_STATES", 0)
     assert short == [paths(find_routes(*each)) for each in networks]
+
+
+def test_leaving_out_other_hosts_fibres_finds_the_same_routes(monkeypatch):
+    def search(graph, delay_ns, sources, targets):
+        ways = ShortestPaths(graph, delay_ns)
+        trees = [each(node).tolist() for each in (ways.towards, ways.routes_from, ways.tree) for node in (7, 13, 25)]
+        return paths(find_routes(graph, delay_ns, sources, targets)), trees
+
+    networks = [network_with_gateways(seed) for seed in range(6)]
+    whole = [search(*each) for each in networks]
+    monkeypatch.setattr(routing, "DENSE_FROM", 0)
+    monkeypatch.setattr(routing, "STATES_AT_ONCE", 100)
+    assert [search(*each) for each in networks] == whole
+
+
+def test_a_search_among_hosts_on_fibre_tries_only_its_own_hosts_edges():
+    """A hundred hosts have a fibre to each other, and to one relay."""
+    senders, receivers = np.arange(1, 101), np.arange(101, 201)
+    graph = Graph(201, *np.array(list(product([0, *senders], [0, *receivers]))[1:]).T)
+    cost = np.ones(len(graph.tail))
+    assert len(graph.part_from(5, cost).cost) == len(graph.part_to(np.array([105]), cost).cost) == 201
 
 
 def test_the_cache_returns_the_same_routes_and_keeps_its_limit(monkeypatch):

@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import re
 from functools import cache
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
-from quorbit import Result, make_scenario, simulate
+from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.node.trace_observers import Observer
 from quorbit.report.answer import answer
 from quorbit.result.fault_findings import findings_of
@@ -94,6 +95,14 @@ def test_a_budget_for_one_rerun_clears_no_fault_and_the_option_lifts_it(monkeypa
     assert [each.without for each in result.fault_costs] == [[0]]
     assert findings_of(result).unmeasured == (0, 1)
     assert findings_of(with_cross_check(run, forced=True)).harmless == (0,)
+
+
+def test_no_rerun_begins_if_the_routes_of_gossiping_satellites_exceed_the_budget():
+    """Such a rerun of 3,236 miners was given up after 30 CPU seconds."""
+    scenario = load_scenario("starlink_miners", ["constellation=kuiper", "network.dissemination=gossip"])
+    engine = SimpleNamespace(deliveries=325_000, signatures_verified=12, virtual_s=100)
+    run = SimpleNamespace(scenario=scenario, engine=engine, committee_size=3_236)
+    assert fault_reruns._FaultReruns(run, 0)._expected > fault_reruns.BUDGET
 
 
 def test_a_failed_rerun_loses_no_run(monkeypatch):

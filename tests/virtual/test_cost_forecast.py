@@ -17,15 +17,18 @@ from quorbit.cli import main
 from quorbit.commands import study_runner
 from quorbit.commands.forecasts import RunForecast, StudyForecast, expect_rerun_share
 from quorbit.commands.progress import ProgressLine
+from quorbit.network.routes.search_meter import SEARCHES
 from quorbit.study.runs.row import OUT_OF_MEMORY, append_rows, error_row, run_jobs
 from quorbit.study.runs.run_costs import RunCost, costs_file, read_costs
 from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter
-from quorbit.virtual.cost_meter import Arrivals, Cost, CostMeter, Deferred, Memory
+from quorbit.virtual.cost_meter import Arrivals, Cost, CostMeter, Deferred, Memory, Routing
 from quorbit.virtual.cost_text import rough_duration
 from quorbit.virtual.event_loop import Progress
+from quorbit.virtual.routing_costs import routing_of
 
 GB = 1e9
+MANY_GOSSIP = ["committee.0.count=1500", "network.dissemination=gossip", "duration_blocks=10"]
 LABORATORY = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 5}}
 
 
@@ -89,6 +92,29 @@ def test_few_large_blocks_are_forecast_from_their_arrivals():
     at_s, cost = first_forecast(steps(), memory, duration_s=400, block_s=40, is_mined=True, arrivals=arrivals)
     assert at_s == 36
     assert (cost.wall_s, cost.memory_bytes) == pytest.approx((400, 0.9 * GB), rel=0.1)
+
+
+def test_routes_in_orbit_are_forecast_by_reconfiguration_and_not_by_block():
+    """The first block took 30 s, of which 20 were for routes. Only every tenth block will need new ones."""
+    routing = Routing(spent_s=lambda: 20, per_block_s=lambda: 2, memory_bytes=lambda: GB)
+    known = {"duration_s": 100, "block_s": 1, "is_mined": True, "arrivals": Arrivals(10_000, lambda: 10_000, routing)}
+    _, cost = first_forecast([(30, 1, 1)], steady, **known)
+    assert (cost.wall_s, cost.memory_bytes) == pytest.approx((30 + 99 * 12, GB + 99 * 0.02 * GB))
+
+
+@pytest.mark.parametrize(("interval_s", "tables"), [(0.1, 1 / 150), (15, 0.63), (600, 1)])
+def test_a_block_needs_new_routes_if_it_is_the_first_since_a_reconfiguration(interval_s, tables, monkeypatch):
+    monkeypatch.setattr(SEARCHES, "tree_s", 0.002)
+    delays = SimpleNamespace(link_changes_ns=lambda until_ns: range(15 * 10**9, until_ns + 1, 15 * 10**9))
+    parts = {"config": {"duration_ns": 10**13}, "world": {"all_delays": delays}, "pace": {"interval_s": interval_s}}
+    setup = SimpleNamespace(hosts=10_000, **{name: SimpleNamespace(**each) for name, each in parts.items()})
+    assert routing_of(setup).per_block_s() == pytest.approx(20 * tables, rel=0.02)
+
+
+def test_a_forecast_includes_the_time_for_the_network():
+    stream = StringIO()
+    RunForecast(ProgressLine("", stream), built_s=60).update(Progress(1, 9, 1, 0, 3, None, False, Cost(120, GB, GB)))
+    assert "about 3 min" in stream.getvalue()
 
 
 def test_work_that_an_engine_leaves_to_the_end_is_forecast_too():
@@ -277,8 +303,14 @@ def test_a_forecast_is_repeated_if_it_has_grown():
 
 @pytest.mark.parametrize(
     ("name", "settings", "minutes"),
-    [("bitcoin", [], 20), ("bitcoin", ["duration_blocks=5000"], 11), ("fibre_pbft", [], 10)],
-    ids=["miners", "a long run", "voters"],
+    [
+        ("bitcoin", [], 20),
+        ("bitcoin", ["duration_blocks=5000"], 11),
+        ("fibre_pbft", [], 10),
+        ("starlink_miners", [], 10),
+        ("starlink_miners", MANY_GOSSIP, 15),
+    ],
+    ids=["miners", "a long run", "voters", "in orbit", "many in orbit"],
 )
 def test_a_forecast_includes_the_reruns_that_are_certain(name, settings, minutes):
     (line,) = forecast_lines(600, rerun_share=expect_rerun_share(load_scenario(name, settings)))

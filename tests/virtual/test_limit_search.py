@@ -2,12 +2,15 @@
 
 import sys
 from functools import cache
+from types import SimpleNamespace
 
 import msgspec
+import numpy as np
 import pytest
 
 from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.cli import main
+from quorbit.measure.block_log import NOT_YET
 from quorbit.report.answer import answer
 from quorbit.report.cross_check_sentences import other_warnings
 from quorbit.report.page.run_page import report_page
@@ -17,7 +20,8 @@ from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.load import changed_scenario
 from quorbit.virtual.reruns import lifted_reruns, search_budget
 from quorbit.virtual.reruns.cross_check import with_cross_check
-from quorbit.virtual.reruns.cross_check_plan import spent_events
+from quorbit.virtual.reruns.cross_check_plan import PROPAGATION_TO_90, spent_events
+from quorbit.virtual.reruns.first_blocks import block_times_ns
 from quorbit.virtual.reruns.limit_search import search_limit
 
 slow = pytest.mark.validate
@@ -327,3 +331,11 @@ def test_a_fault_that_begins_within_a_stall_is_named_if_it_prolongs_it(end_s, is
     fault = f'fault=[{{kind="partition",target=["replica/0","replica/1","replica/2"],window_s=[3.5,{end_s}]}}]'
     result = checked("duration_s=90", "consensus.protocol=simplex", cities, uplinks, LARGE, TUNED, fault)
     assert ("a partition" in answer(result).text) == is_named
+
+
+def test_a_block_that_has_reached_nobody_has_no_propagation_time():
+    """Otherwise direct broadcasts over a narrow uplink, which outlast a rerun, would seem to take 0 ms."""
+    log = SimpleNamespace(n=3, proposed_ns=np.array([5]), held_ns=np.array([[5, NOT_YET, NOT_YET]]))
+    assert not len(block_times_ns(log, PROPAGATION_TO_90))
+    log.held_ns[0, 1:] = 7, 9
+    assert block_times_ns(log, PROPAGATION_TO_90).tolist() == [4]

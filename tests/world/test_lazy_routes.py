@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import weakref
 from itertools import product
+from operator import attrgetter
 
 import numpy as np
 import pytest
 
+from quorbit.network import lazy_matrix
+from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.routes.isl_cache import CACHED_STEPS
 from quorbit.network.routes.orbit_delays import LazyOrbitDelays, OrbitDelays
@@ -89,3 +93,41 @@ def test_a_mean_delay_exists_only_if_all_pairs_have_routes(changes):
     network = build_world(make_scenario(MINERS, set=changes)).network
     assert network.has_mean_delay(24, 10**9) == (not changes)
     assert (network.mean_delay_s(np.ones((24, 24)), 10**9) is None) == bool(changes)
+
+
+@pytest.mark.parametrize("large_from", [1, 1_000], ids=["by pair", "by row"])
+@pytest.mark.quick_cases(1)
+def test_every_way_to_read_a_snapshot_gives_the_values_of_the_trees(large_from, monkeypatch):
+    """Two hosts share a satellite, one satellite is down, and a station sees none. The last endpoint is a client."""
+    monkeypatch.setattr(lazy_matrix, "LARGE_FROM", large_from)
+    world = build_world(make_scenario(MINERS, set=POLAR | {"network.access_jitter_ms": 2}))
+    hosts, topology = [*world.hosts[:23], world.hosts[0], world.hosts[-1], "sat/s/05/09"], world.network.orbits.topology
+    outages = [Outage(0, None, frozenset({hosts[3]}))]
+    maps = (each(hosts, topology, outages=outages, receivers=25) for each in (LazyOrbitDelays, OrbitDelays))
+    lazy, dense = (each.at(3 * 10**9) for each in maps)
+    for read in map(attrgetter, ("delay_ns", "hops", "ns_per_byte", "mean_delay_ns", "jitter.mean_ns")):
+        matrix, expected = read(lazy), read(dense)
+        assert [matrix.item(*pair) for pair in np.ndindex(expected.shape)] == expected.ravel().tolist()
+        for key in (3, 25, (0, [23, 3]), ([23, 25, 3], 0), (np.arange(26), 22), ([0, 1], [2, 1]), np.s_[2:9:3]):
+            assert np.array_equal(matrix[key], expected[key])
+    assert lazy.rates_from[22].clip(1.0).take([1, 2]).tolist() == dense.rates_from[22].clip(1.0).take([1, 2]).tolist()
+    for one, other in ((lazy, dense), (lazy.among(3), dense.among(3))):
+        assert (one.slowest_ns, one.lacks_routes) == (other.slowest_ns, other.lacks_routes)
+        assert np.array_equal(one.reachable, other.reachable)
+    assert dense.lacks_routes > dense.among(3).lacks_routes
+
+
+def test_a_table_takes_a_byte_for_each_node_and_is_freed_without_the_collector():
+    delays = build_world(make_scenario(MINERS)).all_delays
+    ways = ShortestPaths(delays.mesh(0).graph, delays.mesh(0).delay_ns)
+    assert ways.by_source[0].nbytes == ways.by_target[0].nbytes == ways.graph.nodes
+    table = weakref.ref(ways.by_source)
+    del ways
+    assert table() is None
+
+
+def test_a_rerun_of_many_miners_searches_the_first_routes_no_second_time(monkeypatch):
+    monkeypatch.setattr(lazy_matrix, "LARGE_FROM", 1)
+    slowest_ns = build_world(make_scenario(MINERS), warn=False).delays.at(0).slowest_ns
+    monkeypatch.delattr(Graph, "costs_from")
+    assert build_world(make_scenario(MINERS), warn=False).delays.at(0).slowest_ns == slowest_ns > 0

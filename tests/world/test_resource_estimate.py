@@ -165,7 +165,7 @@ def test_fibre_between_all_stations_of_a_hybrid_network_needs_room():
     shell = {"planes": 6, "satellites_per_plane": 8, "altitude_km": 1200, "inclination_deg": 70}
     tables = {"committee": [{"on": "s1", "count": 4}], "shell": [shell], "ground_station": stations}
     with pytest.raises(
-        ScenarioError, match=r"network.hybrid = true: the fibre between 10,000 stations would need 40 GB"
+        ScenarioError, match=r"network.hybrid = true: the fibre between 10,000 stations would need 76 GB"
     ):
         check_needs(make_scenario({**tables, "network": {"hybrid": True, "terrestrial": "fibre"}}))
 

@@ -124,7 +124,7 @@ class DrawnNetwork:
         order = np.lexsort((number, code))
         # A link that is present in consecutive samples is one link.
         first = np.flatnonzero((np.diff(code[order], prepend=-1) != 0) | (np.diff(number[order], prepend=-1) != 1))
-        last = np.append(first[1:], len(order)) - 1
+        last = np.append(first, len(order))[1:] - 1
         rows = np.lexsort((code[order][first], number[order][first]))
         begin, end = order[first][rows], order[last][rows]
         ends = np.stack(np.divmod(code[begin], len(self.names)), axis=1)

@@ -1,0 +1,108 @@
+"""Law 3 for thousands of miners in orbit: the forwarding table gives the results of the trees, and uses no matrix.
+
+The table is forced on a small shell. At full size, one matrix of all pairs would cost a gigabyte.
+"""
+
+import pytest
+
+from quorbit import make_scenario, simulate
+from quorbit.network import lazy_matrix
+from quorbit.network.routes import orbit_interval, route_cache
+from quorbit.network.routes.source_routes import SourceRoutes
+from quorbit.report.globe.page import globe_page
+from quorbit.world.link_limits import SAMPLED_REPLICAS
+
+MINERS = {
+    "duration_s": 20,
+    "shell": [{"name": "s1", "planes": 8, "satellites_per_plane": 10, "altitude_km": 1500, "inclination_deg": 53}],
+    "ground_stations": ["New York", "London", "Singapore"],
+    "committee": [{"on": "orbit"}],
+    "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 5, "confirmations": 1}},
+    "workload": {"block_bytes": 80_000},
+    "compute": {"signatures": "modelled"},
+    "network": {"model": "full", "dissemination": "gossip", "gossip": {"peers": 4, "push": 1, "lazy": 3}},
+}
+TCP = {"network.model": "latency", "network.transport.kind": "tcp"}
+STATIONS = {"committee.1": {"on": "ground"}, "network.access_jitter_ms": 3}
+FIBRE = {"committee.1": {"on": "terrestrial", "count": 50, "cities": {"Madrid": 1, "Tokyo": 1}}, "network.hybrid": True}
+NEIGHBOURS = {"network.gossip": {"peers_file": "peers.csv", "push": 0, "lazy": 4}}
+PLANE = {"target": "plane/s1/2", "window_s": [4, 12]}
+CRASHES = {"fault": [{"kind": "crash", **PLANE}, {"kind": "crash", "target": "all", "count": 9, "window_s": [8]}]}
+OUTAGE = {"fault": [{"kind": "outage", **PLANE}]}
+CASES = {
+    "full": {},
+    "tcp": TCP,
+    "neighbours that crash": NEIGHBOURS | CRASHES,
+    "outage": OUTAGE,
+    "stations over tcp": TCP | STATIONS,
+    "crashes over tcp": TCP | CRASHES,
+    "outage and new peers": TCP | OUTAGE | {"network.gossip.replace_ms": 3000},
+    "repeated outage": {"fault": [{"kind": "outage", **PLANE, "every_s": 30}]},
+    "partition": {"fault": [{"kind": "partition", **PLANE}]},
+    "blackhole": {"fault": [{"kind": "blackhole", **PLANE}]},
+    "attackers": {"fault": [{"kind": "byzantine", "behaviour": "withhold_block", "target": "plane/s1/2"}]},
+    "latency": {"network.model": "latency"},
+    "links": {"network.model": "links", "network.isl_rate_gbps": 0.05},
+    "slow lasers": {"network.isl_rate_gbps": 0.02},
+    "uplinks": {"committee.0.uplink_mbps": 3},
+    "uplinks over tcp": TCP | {"committee.0.uplink_mbps": 3},
+    "stations": STATIONS,
+    "fibre": FIBRE,
+    "a client": {"client": [{"at": "gs/london", "transactions_per_s": 1}]},
+    "twenty peers": {"network.gossip": {"peers": 20, "push": 0, "lazy": 20}},
+    "unicast": {"network.dissemination": "unicast"},
+    "flood": {"network.model": "links", "network.dissemination": "flood"},
+}
+
+
+def force_table(monkeypatch):
+    """Only the sample of replicas by which links are judged may still have all its routes."""
+    whole, find = lazy_matrix.LazyMatrix._dense.func, route_cache.ROUTE_CACHE.find
+
+    def dense(matrix):
+        return whole(matrix) if len(matrix) <= SAMPLED_REPLICAS else pytest.fail("a matrix of all pairs was built")
+
+    def trees(graph, delay_ns, sources, targets):
+        if len(targets) > SAMPLED_REPLICAS:
+            pytest.fail("the trees of all pairs were built")
+        return find(graph, delay_ns, sources, targets)
+
+    monkeypatch.setattr(lazy_matrix, "LARGE_FROM", SAMPLED_REPLICAS + 1)
+    monkeypatch.setattr(lazy_matrix.LazyMatrix, "_dense", property(dense))
+    monkeypatch.setattr(orbit_interval.ROUTE_CACHE, "find", trees)
+    monkeypatch.delattr(SourceRoutes, "load")  # its argument has all pairs
+
+
+def stored(result):
+    tables = {name: getattr(result, name).to_pydict() for name in ("blocks", "links", "loads")}
+    return result.to_dict() | {"engine": None} | tables
+
+
+@pytest.fixture
+def peers_file(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    pairs = (f"{host},{(host + step) % 80}\n" for host in range(80) for step in (1, 10))
+    (tmp_path / "peers.csv").write_text("".join(pairs))
+
+
+@pytest.mark.validate
+@pytest.mark.ci_cases("full", "tcp", "neighbours that crash", "outage", "stations over tcp")
+@pytest.mark.parametrize("name", CASES)
+def test_the_table_gives_the_result_of_the_trees_without_all_pairs(name, peers_file, monkeypatch):
+    scenario = make_scenario(MINERS, set=CASES[name])
+    by_trees = simulate(scenario, cross_check=name == "full")
+    force_table(monkeypatch)
+    by_table = simulate(scenario, cross_check=name == "full")
+    assert by_trees.propagation.t90_ms.p50 > 0
+    assert stored(by_table) == stored(by_trees)
+
+
+@pytest.mark.validate
+def test_gossiping_miners_keep_no_row_and_their_globe_needs_no_matrix(monkeypatch):
+    force_table(monkeypatch)
+    made, make = [], SourceRoutes.__init__
+    monkeypatch.setattr(SourceRoutes, "__init__", lambda self, *a, **k: made.append(self) or make(self, *a, **k))
+    result = simulate(make_scenario(MINERS))
+    assert made
+    assert not any(routes.broadcasters for routes in made)
+    assert "<html" in globe_page(result)
