@@ -54,6 +54,7 @@ JOBS: Final[dict[str, Job]] = {
     **PAPER,
     "thousand-miners": paper_jobs.thousand_miners,
     "fibre-miners": paper_jobs.fibre_miners,
+    "every-satellite": paper_jobs.every_satellite,
     "chains-in-orbit": chains.chains_in_orbit,
     "second-variant": chains.second_variant,
     "stepped": stepped.presets,

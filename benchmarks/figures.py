@@ -104,6 +104,8 @@ FIGURES: Final = {
     ),
     "fibre-miners": Figure("10,000 miners on fibre, full, ten block intervals, the complete command: CPU", "s"),
     "fibre-miners-memory": Figure("10,000 miners on fibre: peak memory", "MiB"),
+    "every-satellite": Figure("9,682 mining satellites, full, ten block intervals, the complete command: CPU", "s"),
+    "every-satellite-memory": Figure("9,682 mining satellites: peak memory", "MiB"),
     "meetings": Figure("12 miners that meet now and then, 2 hours, the complete command: CPU", "s"),
     "meetings-digest": Digest("12 miners that meet now and then: digest", ""),
     "fleet-month": Figure("40 miners that meet now and then, 30 days, the complete command: CPU", "s"),

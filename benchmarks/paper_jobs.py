@@ -114,6 +114,14 @@ def fibre_miners(tree: Tree) -> dict[str, float]:
     return {"fibre-miners": cpu_s, "fibre-miners-memory": memory_mib}
 
 
+def every_satellite(tree: Tree) -> dict[str, float]:
+    if not (tree.root / "network/routes/shortest_paths.py").exists():
+        return {}  # up to 1.8.0, it needs over 40 GB
+    scenario = tomllib.loads((ROOT / "examples/every_satellite/scenario.toml").read_text(encoding="utf-8"))
+    cpu_s, memory_mib, _ = timed_run(tree, scenario, "constellation=starlink_2026")
+    return {"every-satellite": cpu_s, "every-satellite-memory": memory_mib}
+
+
 def _study_s(tree: Tree, command: str, scenario: Path) -> float:
     """Return a study's wall time, since `timed` misses the CPU time of workers."""
     with TemporaryDirectory() as folder:

@@ -36,6 +36,11 @@ def cities() -> Result:
     return simulate(load_scenario("ground_relay_pbft", CITIES))
 
 
+def test_satellites_without_any_link_have_a_scene() -> None:
+    made = scene_of(simulate(load_scenario("smoke", ["duration_s=0.1", "network.isl_max_range_km=10"])))
+    assert made.blob
+
+
 def test_every_continent_is_on_the_map() -> None:
     made = scene_of(simulate(load_scenario("smoke", ["duration_s=0.5"])))
     rings = np.split(column(made, "coast") / 10, np.cumsum(column(made, "coast_points"))[:-1])

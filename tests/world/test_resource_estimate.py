@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from quorbit.cli import main
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.world import resource_estimate
 from quorbit.world.build import build_world
 from quorbit.world.resource_estimate import LIMITS_VARIABLE, check_needs, check_processes, exceeded_limits, needs_of
@@ -319,3 +319,25 @@ def test_the_connections_of_a_transport_need_memory(text, setting, connections, 
     scenario = make_scenario(tables, [setting, "network.transport.kind=tcp"])
     (need,) = (need for need in needs_of(scenario) if "connections" in need.what)
     assert (need.what, need.memory_bytes) == (f"{connections} connections between 20 replicas", memory_bytes)
+
+
+EVERY_SATELLITE = Path(__file__).parents[2] / "examples/every_satellite/scenario.toml"
+ON_FIBRE = 'committee=[{on="orbit",count=1},{on="terrestrial",count=1000,cities={Madrid=1,Tokyo=1}}]'
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("settings", "measured_gb"),
+    [
+        (["constellation=starlink_2026"], 1.0),
+        (["constellation=kuiper"], 0.4),
+        ([], 0.78),
+        ([ON_FIBRE, "network.hybrid=true"], 1.1),
+    ],
+    ids=["9,682 satellites", "3,236 satellites", "1,584 satellites", "one satellite beside fibre"],
+)
+def test_the_memory_of_many_miners_in_orbit_is_estimated_within_a_factor_of_two(settings, measured_gb):
+    """The measured peaks are those of whole commands with eight peers, less the 0.13 GB that any command takes."""
+    scenario = load_scenario(EVERY_SATELLITE, [*settings, "network.gossip.peers=8"])
+    estimated_gb = sum(need.memory_bytes for need in needs_of(scenario)) / 1e9
+    assert measured_gb / 2 < estimated_gb < 1.3 * measured_gb
