@@ -248,7 +248,7 @@ def _routes_ahead(setup: Setup, episodes: Sequence[Episodes], since_ns: int, end
     satellites = 0 if world.constellation is None else len(world.constellation)
     samples = max(LEAST_SAMPLES, MOST_SAMPLES * FEW_SATELLITES // (FEW_SATELLITES + satellites))
     for at_ns in map(delays.acquired_ns, _samples_ns(delays, since_ns, end_ns + max(end_ns, LEAST_AHEAD_NS), samples)):
-        routes = np.broadcast_to(np.True_, (hosts, hosts))
+        routes: BoolArray = np.broadcast_to(np.True_, (hosts, hosts))
         if delays.detour_ns(at_ns) is None:  # otherwise all routes exist, and need not be computed
             routes = delays.at(at_ns).reachable[:hosts, :hosts]
         if holes:

@@ -83,4 +83,5 @@ def _talking_bytes(scenario: Scenario, replicas: int) -> int:
     if has_shortcuts(scenario) and copies >= gossip_arrays_from(replicas):
         return of_all
     peer_bytes = _GOSSIP_LINK_BYTES + (_ROUTE_OVER_LINKS_BYTES if scenario.shell and has_queues(scenario) else 0)
-    return replicas * (_GOSSIP_HOST_BYTES + copies * peer_bytes + replicas * _GOSSIP_PAIR_BYTES)
+    pair_bytes = _GOSSIP_PAIR_BYTES if scenario.fault or not scenario.shell else 0
+    return replicas * (_GOSSIP_HOST_BYTES + copies * peer_bytes + replicas * pair_bytes)
