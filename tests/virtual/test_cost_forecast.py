@@ -4,10 +4,12 @@ import json
 import shlex
 import signal
 import sys
+import weakref
 from io import StringIO
 from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -24,7 +26,7 @@ from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter
 from quorbit.virtual.cost_meter import Arrivals, Cost, CostMeter, Deferred, Memory, Routing
 from quorbit.virtual.cost_text import rough_duration
-from quorbit.virtual.event_loop import Progress
+from quorbit.virtual.event_loop import Progress, gc_disabled
 from quorbit.virtual.routing_costs import routing_of
 
 GB = 1e9
@@ -115,6 +117,17 @@ def test_a_forecast_includes_the_time_for_the_network():
     stream = StringIO()
     RunForecast(ProgressLine("", stream), built_s=60).update(Progress(1, 9, 1, 0, 3, None, False, Cost(120, GB, GB)))
     assert "about 3 min" in stream.getvalue()
+
+
+@pytest.mark.validate
+def test_a_large_run_first_frees_the_garbage_of_earlier_ones(monkeypatch):
+    monkeypatch.setattr("quorbit.virtual.event_loop.COLLECT_FROM", 4)
+    earlier = Mock()
+    earlier.cycle, alive = earlier, weakref.ref(earlier)
+    with gc_disabled():
+        del earlier
+        simulate(make_scenario(LABORATORY | {"consensus": {"protocol": "pbft"}, "duration_s": 0.1}))
+        assert alive() is None
 
 
 def test_work_that_an_engine_leaves_to_the_end_is_forecast_too():

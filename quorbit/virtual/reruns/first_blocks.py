@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 from collections.abc import Callable, Collection
 from dataclasses import replace
 from math import ceil, inf
@@ -15,7 +14,7 @@ from quorbit.network.arrays import FloatArray
 from quorbit.node.run_isolation import isolated_run
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
 from quorbit.virtual.assemble import Machine, assemble
-from quorbit.virtual.event_loop import result_of, run_events
+from quorbit.virtual.event_loop import free_earlier_runs, result_of, run_events
 from quorbit.virtual.leader_search import find_leaders
 from quorbit.virtual.reruns.cross_check_plan import REPLICA_SHARES
 
@@ -28,8 +27,6 @@ if TYPE_CHECKING:
 
 EVENTS_PER_CHECK: Final = 250
 """A rerun goes on for up to this many events after it has enough. The usual number would double a small one."""
-COLLECT_FROM: Final = 1_000
-"""From this many hosts, the garbage of the previous rerun is freed first. It has cycles, and would pile up."""
 
 
 class FirstBlocks(NamedTuple):
@@ -67,8 +64,7 @@ def rerun_until(world: World, is_over: Callable[[Machine], bool], draw: int = 0)
 
     Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.
     """
-    if len(world.hosts) >= COLLECT_FROM:
-        gc.collect()
+    free_earlier_runs(len(world.hosts))
     machine = assemble(find_leaders(world), draw=draw)
     return machine, run_events(machine, None, lambda: is_over(machine), HANDLER_TIMEOUT_S, None, EVENTS_PER_CHECK)
 
