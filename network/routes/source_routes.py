@@ -168,9 +168,9 @@ class RouteMatrix(LazyMatrix):
         routes = self._routes
         if not np.ndim(sources) and np.ndim(targets) and self.are_many(np.size(targets)):
             routes.broadcasters[int(sources)] = routes.tree(int(sources))
-            return self._row(int(sources))[targets]
+            return self._row(int(sources)).take(targets)
         if np.ndim(sources) and not np.ndim(targets) and routes.exact and self.are_many(np.size(sources)):
-            return self._column(int(targets))[sources]
+            return self._column(int(targets)).take(sources)
         if np.ndim(sources) and np.ndim(targets) and self.shape[1] < lazy_matrix.LARGE_FROM:
             return self._dense[key]
         sources, targets = np.broadcast_arrays(sources, targets)

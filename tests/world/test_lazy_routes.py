@@ -108,7 +108,16 @@ def test_every_way_to_read_a_snapshot_gives_the_values_of_the_trees(large_from, 
     for read in map(attrgetter, ("delay_ns", "hops", "ns_per_byte", "mean_delay_ns", "jitter.mean_ns")):
         matrix, expected = read(lazy), read(dense)
         assert [matrix.item(*pair) for pair in np.ndindex(expected.shape)] == expected.ravel().tolist()
-        for key in (3, 25, (0, [23, 3]), ([23, 25, 3], 0), (np.arange(26), 22), ([0, 1], [2, 1]), np.s_[2:9:3]):
+        for key in (
+            3,
+            25,
+            (0, [23, 3]),
+            (1, (2, 4, 5, 6)),
+            ([23, 25, 3], 0),
+            (np.arange(26), 22),
+            ([0, 1], [2, 1]),
+            np.s_[2:9:3],
+        ):
             assert np.array_equal(matrix[key], expected[key])
     assert lazy.rates_from[22].clip(1.0).take([1, 2]).tolist() == dense.rates_from[22].clip(1.0).take([1, 2]).tolist()
     for one, other in ((lazy, dense), (lazy.among(3), dense.among(3))):
