@@ -97,9 +97,8 @@ def plot(
         return _draw_study(select_in_study(folder, study, metric, x), out, width_mm, x_scale, y_scale)
     if any((metric, x, x_scale, y_scale)):
         raise typer.BadParameter("--metric, --x, --x-scale and --y-scale go with the folder of a study, and no FIGURE")
-    if name is None and out is None:
-        return _list_figures(read_run(run))
-    name = name or _USUAL_FIGURE
+    if name is None:
+        return _draw_or_list(read_run(run), out, width_mm, for_other_figure=(block, value_name) != (None, None))
     _check_options_of(name, block, value_name)
     file, width_in = out or Path(f"{name}.pdf"), (width_mm or WIDTHS_MM["column"]) / INCH_MM
     if study is not None:
@@ -109,6 +108,22 @@ def plot(
         _save(draw_runs(runs, name, width_in), file)
     else:
         _draw(read_run(run), name, file, width_mm, block, value_name)
+    return DONE
+
+
+def _draw_or_list(result: "Result", file: Path | None, width_mm: float | None, *, for_other_figure: bool) -> int:
+    """Draw the usual figure into `file` if the run and the options allow it, and otherwise list the run's figures.
+
+    Neither is a mistake: `plot RUN` has always exited with 0, whatever its options asked of a figure.
+    """
+    from quorbit.report.figures.registry import FIGURES
+
+    if file is None:
+        return _list_figures(result)
+    if for_other_figure or not FIGURES[_USUAL_FIGURE].applies(result):
+        warn([f"{file} is not written; name one of this run's figures, if it has any"])
+        return _list_figures(result)
+    _draw(result, _USUAL_FIGURE, file, width_mm, None, None)
     return DONE
 
 

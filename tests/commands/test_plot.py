@@ -39,6 +39,19 @@ def test_a_file_without_a_figure_gets_the_latency_over_time(capsys: pytest.Captu
     assert Path("unnamed.svg").read_bytes() == Path("named.svg").read_bytes()
 
 
+@pytest.mark.parametrize("words", [["--block", "3"], ["--name", "height"], ["no_block"]])
+def test_a_file_that_cannot_get_the_usual_figure_is_no_mistake(
+    words: list[str], capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Releases up to 1.8.0 exit with 0 here."""
+    if words == ["no_block"]:
+        crash = 'fault=[{kind="crash", target=["replica/0", "replica/1", "replica/2", "replica/3"], window_s=[0]}]'
+        simulate(load_scenario("smoke", ["duration_s=1", crash])).write("no_block")
+    assert main(["plot", *words, "-o", "unwritten.svg"]) == 0
+    assert "warning: unwritten.svg is not written" in capsys.readouterr().err
+    assert not Path("unwritten.svg").exists()
+
+
 @pytest.mark.validate
 def test_a_pdf_is_as_wide_as_a_column(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["plot", "finality"]) == 0
@@ -70,7 +83,6 @@ def test_other_formats_and_a_block(name: str, begins: bytes) -> None:
         (["finality", "--width", "wide"], "--width: wide: must be column, page, or 60 to 1000 (mm)"),
         (["finality", "-o", "a.gif"], "--out: a.gif: must end in .pdf, .svg, .png"),
         (["finality", "--block", "3"], "--block: goes with the figure messages"),
-        (["--block", "3", "-o", "a.svg"], "--block: goes with the figure messages"),
         (["messages", "--block", "x"], "--block: x: no block has this height or hash prefix"),
         (["finality", "-o", "no/a.pdf"], "--out: no/a.pdf: cannot be written: No such file"),
     ],
