@@ -202,6 +202,13 @@ def test_a_stored_run_opens_whole(run, unpacked):
         assert getattr(result, file.stem).select(table.column_names).to_pylist() == rows, file.stem
 
 
+def test_a_run_of_1_8_0_opens_without_the_costs_of_its_faults(unpacked):
+    result = Result.read(unpacked("1.8.0/stored/run_with_attack"))
+    assert result.faults[0].effect.count > 0
+    assert result.fault_costs is None
+    assert "was not measured" in result.answer
+
+
 def assert_holds(now, stored, way):
     """All keys that were there have the values that they had."""
     if isinstance(stored, dict):
