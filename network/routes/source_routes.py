@@ -47,7 +47,7 @@ class SourceRoutes:
         interval = find()
         self.senders, self.receivers, self.within_ns = interval.senders, interval.receivers, interval.within_ns
         self.broadcasters: dict[int, SourceTree] = {}
-        """The trees of those that have sent to many receivers. They will do so again, so their rows are kept too."""
+        """The trees of those that have read many routes at once. They will do so again, so their rows are kept."""
         self._recent: Cache[int, SourceTree] = Cache(limit=_RECENT_TREES)
         self._pairs: dict[int, Sequence[int]] = {}
         self.fastest_ns_per_byte: dict[int, float] = {}
@@ -161,14 +161,15 @@ class RouteMatrix(LazyMatrix):
 
     def __getitem__(self, key: Any) -> Any:
         if type(key) is int:
-            return self._row(key)
+            # Among many hosts, a statistic may read each one's row. A client reads its own for each transaction.
+            hosts = len(self._routes.receivers)
+            return self._row(key, keep=hosts < lazy_matrix.LARGE_FROM or key >= hosts)
         sources, targets = key if type(key) is tuple else (key, slice(None))
         if type(sources) is slice or type(targets) is slice:
             return super().__getitem__(key)
         routes = self._routes
         if not np.ndim(sources) and np.ndim(targets) and self.are_many(np.size(targets)):
-            routes.broadcasters[int(sources)] = routes.tree(int(sources))
-            return self._row(int(sources)).take(targets)
+            return self._row(int(sources), keep=True).take(targets)
         if np.ndim(sources) and not np.ndim(targets) and routes.exact and self.are_many(np.size(sources)):
             return self._column(int(targets)).take(sources)
         if np.ndim(sources) and np.ndim(targets) and self.shape[1] < lazy_matrix.LARGE_FROM:
@@ -198,12 +199,13 @@ class RouteMatrix(LazyMatrix):
     def keeps_row(self, source: int) -> bool:
         return source in self._routes.broadcasters
 
-    def _row(self, source: int) -> npt.NDArray[Any]:
+    def _row(self, source: int, *, keep: bool = False) -> npt.NDArray[Any]:
         row = self._rows.get(source)
         if row is None:
-            row = self._line(self._routes.tree(source), source)[: self.shape[1]]
-            if source in self._routes.broadcasters:
-                self._rows[source] = row
+            tree = self._routes.tree(source)
+            row = self._line(tree, source)[: self.shape[1]]
+            if keep or self.keeps_row(source):
+                self._routes.broadcasters[source], self._rows[source] = tree, row
         return row
 
     def _column(self, target: int) -> npt.NDArray[Any]:

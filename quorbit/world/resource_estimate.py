@@ -37,7 +37,7 @@ from quorbit.scenario.name_lookup import Places, as_committee_table
 from quorbit.scenario.network_keys import Walker
 from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.scenario.toml_line_numbers import KeyPath
-from quorbit.world.route_memory import PAIR_IN_ORBIT_BYTES, fibre_bytes, route_bytes
+from quorbit.world.route_memory import PAIR_IN_ORBIT_BYTES, RouteUse, fibre_bytes, route_bytes
 
 LONGEST_DAYS: Final = 7
 LONGEST_EXTREME_S: Final = 5
@@ -134,7 +134,7 @@ def check_needs(
     """
     places = Places(scenario)
     hosts = _count_hosts(places, membership)
-    needs = needs_of(scenario, on_nodes, membership) if to_run else _network_needs(scenario, places, hosts)
+    needs = needs_of(scenario, on_nodes, membership) if to_run else _network_needs(scenario, places, hosts, RouteUse())
     require_resources(scenario, needs, environment)
 
 
@@ -196,7 +196,7 @@ def needs_of(scenario: Scenario, on_nodes: bool = False, membership: Membership 
     """
     places = Places(scenario)
     hosts = _count_hosts(places, membership)
-    yield from _network_needs(scenario, places, hosts, _count_busy_periods(scenario))
+    yield from _network_needs(scenario, places, hosts, _route_use(scenario))
     yield from _run_needs(scenario, places, hosts, on_nodes)
 
 
@@ -217,10 +217,10 @@ def _run_needs(scenario: Scenario, places: Places, hosts: _HostCounts, on_nodes:
         yield from _window_needs(scenario, parameters)
 
 
-def _network_needs(scenario: Scenario, places: Places, hosts: _HostCounts, periods: int = 0) -> Iterator[Need]:
+def _network_needs(scenario: Scenario, places: Places, hosts: _HostCounts, use: RouteUse) -> Iterator[Need]:
     if not scenario.network.laboratory:
-        yield from _world_needs(scenario, places, periods)
-    yield from _committee_needs(scenario, places, hosts.replicas + hosts.followers, periods)
+        yield from _world_needs(scenario, places, use.periods)
+    yield from _committee_needs(scenario, places, hosts.replicas + hosts.followers, use)
     yield from _later_voter_needs(scenario, places, hosts.replicas)
     yield from _follower_needs(scenario, places, hosts)
 
@@ -295,7 +295,7 @@ def repetition_need(scenario: Scenario, number: int, every_s: float) -> Need:
     return Need(("fault", number, "every_s"), every_s, what, windows * _CRASH_BYTES, windows * _CRASH_S, extreme)
 
 
-def _committee_needs(scenario: Scenario, places: Places, hosts: int, periods: int) -> Iterator[Need]:
+def _committee_needs(scenario: Scenario, places: Places, hosts: int, use: RouteUse) -> Iterator[Need]:
     """Estimate the memory that grows with the committee size, most of it quadratically."""
     sizes = [places.members(block) for block in scenario.committee]
     if not sizes:
@@ -303,7 +303,7 @@ def _committee_needs(scenario: Scenario, places: Places, hosts: int, periods: in
     number, replicas, clients = sizes.index(max(sizes)), places.replicas, len(scenario.client)
     laboratory = scenario.network.laboratory
     what = f"the routes between {replicas:,} replicas"
-    yield Need(("committee", number, "count"), sizes[number], what, float(route_bytes(scenario, replicas, periods)))
+    yield Need(("committee", number, "count"), sizes[number], what, float(route_bytes(scenario, replicas, use)))
     pair_bytes = _CLIENT_PAIR_BYTES if laboratory else _CLIENT_PAIR_IN_ORBIT_BYTES
     what = f"{clients:,} clients of {hosts:,} replicas"
     yield Need(("client",), ABSENT, what, float(clients * (_CLIENT_BYTES + hosts * pair_bytes)))
@@ -503,11 +503,11 @@ def _least_run_s(scenario: Scenario) -> float:
     return min(scenario.run_s, blocks_s)
 
 
-def _count_busy_periods(scenario: Scenario) -> int:
-    """Count the periods between reconfigurations in which a run sends something, and so needs routes."""
+def _route_use(scenario: Scenario) -> RouteUse:
     parameters = msgspec.convert(shared_parameters(scenario), load_scenario_protocol(scenario).Parameters)
-    period_s = max(scenario.network.reconfiguration_interval_s, _pace(scenario, parameters).interval_s, 1e-9)
-    return max(1, math.ceil(min(_least_run_s(scenario) / period_s, 1e9)))
+    run_s, block_s = _least_run_s(scenario), max(_pace(scenario, parameters).interval_s, _SHORTEST_PACE_S)
+    period_s = max(scenario.network.reconfiguration_interval_s, block_s)
+    return RouteUse(periods=max(1, math.ceil(run_s / period_s)), blocks=math.ceil(run_s / block_s))
 
 
 def _pace(scenario: Scenario, parameters: object) -> Pace:

@@ -5,7 +5,7 @@ The constants are measured like those of `resource_estimate`.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorbit.network.lazy_matrix import LARGE_FROM
 from quorbit.network.routes.isl_cache import CACHED_STEPS
@@ -37,18 +37,25 @@ _ROUTE_OVER_LINKS_BYTES: Final = 1_500
 """Further memory for the route to a peer, if its links have queues."""
 
 
+class RouteUse(NamedTuple):
+    """How much a run sends. Zeros stand for a network that is only built."""
+
+    periods: int = 0
+    """The number of periods between reconfigurations in which it sends anything."""
+    blocks: int = 0
+
+
 def fibre_bytes(stations: int, periods: int) -> int:
-    """Return the memory for the fibre of a hybrid network. `periods` is that of `route_bytes`."""
+    """Return the memory for the fibre of a hybrid network, given `RouteUse.periods`."""
     return stations**2 * (_FIBRE_IN_RUN_BYTES + _count_later(periods) * _LATER_FIBRE_BYTES if periods else _FIBRE_BYTES)
 
 
-def route_bytes(scenario: Scenario, replicas: int, periods: int) -> int:
-    """Return the memory for a run that sends in this many `periods` between reconfigurations; 0 stands for no run."""
+def route_bytes(scenario: Scenario, replicas: int, use: RouteUse) -> int:
     network = scenario.network
     if network.laboratory:
         return replicas**2 * _PAIR_IN_LABORATORY_BYTES
     if scenario.shell:
-        return _in_orbit_bytes(scenario, replicas, _count_later(periods))
+        return _in_orbit_bytes(scenario, replicas, use)
     sites = min(replicas, len({(each.latitude_deg, each.longitude_deg) for each in scenario.ground_station}))
     of_sites = sites * (sites * _SITE_PAIR_BYTES + replicas * _SITE_HOST_BYTES)
     return min(replicas**2 * PAIR_IN_ORBIT_BYTES, of_sites + _talking_bytes(scenario, replicas))
@@ -59,14 +66,16 @@ def _count_later(periods: int) -> int:
     return max(0, min(CACHED_STEPS, periods) - 1)
 
 
-def _in_orbit_bytes(scenario: Scenario, replicas: int, later: int) -> int:
+def _in_orbit_bytes(scenario: Scenario, replicas: int, use: RouteUse) -> int:
+    later = _count_later(use.periods)
     is_mined, gossips = is_lottery(scenario.consensus.protocol), scenario.network.dissemination == Gossip.name
     if not is_mined or replicas < LARGE_FROM:
         all_send = gossips or not is_mined
         return replicas**2 * (PAIR_IN_ORBIT_BYTES + all_send * later * _LATER_PAIR_BYTES)
     satellites = sum(map(Places(scenario).satellites, scenario.shell))
-    of_tables = replicas * satellites * (1 + later) if gossips else 0  # a byte each
-    return of_tables + _talking_bytes(scenario, replicas)
+    of_tables = replicas * satellites * (1 + later)  # a byte each
+    of_proposers = min(replicas, use.blocks) * replicas * PAIR_IN_ORBIT_BYTES
+    return (of_tables if gossips else of_proposers) + _talking_bytes(scenario, replicas)
 
 
 def _talking_bytes(scenario: Scenario, replicas: int) -> int:

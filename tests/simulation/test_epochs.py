@@ -235,6 +235,13 @@ def test_a_follower_catches_up_after_sleeping_and_when_its_voter_is_down(changes
 # In orbit
 
 
+@pytest.mark.validate
+def test_voters_with_followers_send_over_the_full_model():
+    tables = ORBIT | {"committee": [{"on": "s", "count": 4}], "follower": [{"on": "s", "count": 10}], "duration_s": 2}
+    result = simulate(make_scenario(tables | {"consensus": {"protocol": "hotstuff"}, "network": {"model": "full"}}))
+    assert result.followers.finality_ms.p50 > result.consensus.finality_ms.p50
+
+
 def test_routes_by_sender_equal_the_routes_between_all_pairs():
     tables = ORBIT | {"committee": [{"on": "s", "count": 7}], "ground_station": [{"name": "tokyo"}]}
     tables |= {"client": [{"at": "gs/tokyo", "transactions_per_s": 1}], "network": {"access_jitter_ms": 1}}

@@ -124,6 +124,7 @@ def test_every_way_to_read_a_snapshot_gives_the_values_of_the_trees(large_from, 
     for one, other in ((lazy, dense), (lazy.among(3), dense.among(3))):
         assert (one.slowest_ns, one.lacks_routes) == (other.slowest_ns, other.lacks_routes)
         assert np.array_equal(one.reachable, other.reachable)
+    assert lazy.delay_ns[25] is lazy.delay_ns[25], "a client reads its row for each transaction"
     assert dense.lacks_routes > dense.among(3).lacks_routes
 
 

@@ -341,3 +341,11 @@ def test_the_memory_of_many_miners_in_orbit_is_estimated_within_a_factor_of_two(
     scenario = load_scenario(EVERY_SATELLITE, [*settings, "network.gossip.peers=8"])
     estimated_gb = sum(need.memory_bytes for need in needs_of(scenario)) / 1e9
     assert measured_gb / 2 < estimated_gb < 1.3 * measured_gb
+
+
+@pytest.mark.validate
+def test_miners_that_send_directly_need_the_routes_of_each_that_finds_a_block():
+    direct = ["constellation=kuiper", "network.dissemination=unicast"]
+    few, many = (load_scenario(EVERY_SATELLITE, [*direct, f"duration_blocks={blocks}"]) for blocks in (10, 1_010))
+    few_bytes, many_bytes = (max(need.memory_bytes for need in needs_of(each)) for each in (few, many))
+    assert many_bytes - few_bytes == 1_000 * 3_236 * 120
