@@ -29,6 +29,8 @@ NEVER_NS: Final = 2**63 - 1
 FAR_NS: Final = NEVER_NS // 2
 """Like `NEVER_NS`, but delays can be added without overflow. Digests contain it as the arrival time of a message that
 is still waiting."""
+ROWS_AT_ONCE: Final = 1_000
+"""Number of rows to copy or convert at once from a matrix of pairs. All those of 10,000 hosts take up to 800 MB."""
 SAMPLES_PER_ARRAY: Final = 20_000
 """Number of positions or distances to compute at once. Larger arrays outgrow the processor's cache."""
 

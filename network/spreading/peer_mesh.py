@@ -9,16 +9,13 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
-from quorbit.network.arrays import NEVER_NS, NOWHERE, BoolArray, IntArray
+from quorbit.network.arrays import NEVER_NS, NOWHERE, ROWS_AT_ONCE, BoolArray, IntArray
 from quorbit.network.spreading.dissemination import Peers
 from quorbit.network.spreading.reachability import Reachability
-
-_ROWS_AT_ONCE: Final = 1_000
-"""Number of a matrix's rows that a search copies. All those of 10,000 hosts take 100 MB."""
 
 
 class PeerChange(NamedTuple):
@@ -130,8 +127,8 @@ def reached_from(linked: BoolArray, host: int) -> BoolArray:
     while new.any():
         reached |= new
         hosts, new = np.flatnonzero(new), np.zeros_like(new)
-        for begin in range(0, len(hosts), _ROWS_AT_ONCE):
-            new |= linked[hosts[begin : begin + _ROWS_AT_ONCE]].any(axis=0)
+        for begin in range(0, len(hosts), ROWS_AT_ONCE):
+            new |= linked[hosts[begin : begin + ROWS_AT_ONCE]].any(axis=0)
         new &= ~reached
     return reached
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray
+from quorbit.network.arrays import ROWS_AT_ONCE, SECOND_NS, BoolArray, FloatArray
 from quorbit.world.gossip_peers import with_relays
 
 if TYPE_CHECKING:
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
 
 PROBES: Final = 32
 """The number of evenly spaced times at which routes are searched for a gap."""
-_ROWS_AT_ONCE: Final = 1_000
-"""A product converts its matrix to floats, which for all pairs of 10,000 miners would take 800 MB."""
 MOST_POSITIONS: Final = 25_000
 """The satellites times the moments for which the search may choose links. That takes about a fifth of a second."""
 SLOWEST_BLOCKS: Final = 2
@@ -54,7 +52,7 @@ def find_cut_off_miners(world: World, power: FloatArray, times_ns: Iterable[int]
     for at_ns in map(world.all_delays.acquired_ns, times_ns):
         if world.all_delays.detour_ns(at_ns) is None:  # two searches usually show that all hosts are connected
             reachable = with_relays(world.scenario, world.delays.at(at_ns).reachable)
-            for begin in range(0, len(power), _ROWS_AT_ONCE):
-                rows = slice(begin, begin + _ROWS_AT_ONCE)
+            for begin in range(0, len(power), ROWS_AT_ONCE):
+                rows = slice(begin, begin + ROWS_AT_ONCE)
                 found[rows] |= reachable[rows] @ power <= 0.5
     return found & (power > 0)
