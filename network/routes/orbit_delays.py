@@ -29,6 +29,7 @@ from quorbit.network.routes.handover import Handover, ReconfigurationSchedule, g
 from quorbit.network.routes.isl_cache import CACHE_BYTES, CACHED_STEPS
 from quorbit.network.routes.mesh import LinkClass, Mesh
 from quorbit.network.routes.orbit_interval import LazyMesh, OrbitInterval, OrbitRoutes
+from quorbit.network.routes.route_cache import RecentSearches
 from quorbit.network.routes.routing import Graph
 from quorbit.network.routes.routing_nodes import Fibre, RoutingNodes
 from quorbit.network.routes.source_routes import SourceRoutes, SourceSnapshot
@@ -113,6 +114,7 @@ class OrbitDelays(DelayMap):
         self._now = (0, 0, 0)
         """The most recently queried step, as (`begin_ns`, `instant_ns`, end time)."""
         self._intervals: Cache[int, OrbitInterval] = Cache(limit=CACHED_STEPS)
+        self._searches = RecentSearches(self._receiving)
         self._fibre_alone: OrbitInterval | None = None
         self._routes: Cache[int, OrbitRoutes | SourceRoutes] = Cache(limit=CACHED_STEPS)
         self._snapshots: Cache[int, Snapshot] = Cache(limit=CACHED_STEPS)
@@ -368,7 +370,7 @@ class OrbitDelays(DelayMap):
             senders=self.senders,
             receivers=self.receivers[: self._receiving],
             routes_all_pairs=type(self)._make_routes is OrbitRoutes,
-            is_first=begin_ns <= 0,
+            searched=partial(self._searches.of, begin_ns),
             direct=None if direct is None else direct[used],
         )
 

@@ -11,13 +11,12 @@ from functools import cached_property
 
 import numpy as np
 
-from quorbit.network import lazy_matrix
 from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Jitter
 from quorbit.network.routes.mesh import Mesh
 from quorbit.network.routes.route_cache import ROUTE_CACHE
 from quorbit.network.routes.routing import Graph, RouteTrees
-from quorbit.network.routes.shortest_paths import ShortestPaths
+from quorbit.network.routes.shortest_paths import Searched, ShortestPaths
 from quorbit.network.space.links import Links
 
 
@@ -83,8 +82,8 @@ class OrbitInterval:
     """The graph node at which each replica or client receives."""
     routes_all_pairs: bool
     """True if the delay map takes all its routes from `trees`, instead of searching them for each sender."""
-    is_first: bool
-    """True if the period contains time 0."""
+    searched: Callable[[Graph, IntArray], Searched | None]
+    """Gives the trees that were searched earlier in this graph, under these costs, if they are kept."""
     direct: BoolArray | None = None
     """The links that their ends use even if another route is faster. Neither end relays, so no other route has them."""
 
@@ -95,9 +94,7 @@ class OrbitInterval:
     @cached_property
     def ways(self) -> ShortestPaths:
         """Shortest paths through the graph, for routes on demand and for hop-by-hop forwarding."""
-        if self.is_first and len(self.receivers) >= lazy_matrix.LARGE_FROM:  # the diagnosis and reruns need them again
-            return ROUTE_CACHE.paths(self.graph, self._cost_ns)
-        return ShortestPaths(self.graph, self._cost_ns)
+        return ShortestPaths(self.graph, self._cost_ns, self.searched(self.graph, self._cost_ns))
 
     @cached_property
     def trees(self) -> RouteTrees:
@@ -112,7 +109,7 @@ class OrbitInterval:
         if self.routes_all_pairs or "trees" in vars(self):
             return self.trees.edges(source, target)
         table, node = self.ways.by_source, self.senders.item(source)
-        return table.walk(node, self.receivers.item(target))[::-1] if node in table else None
+        return table.walk(node, self.receivers.item(target))[::-1] if node in table.trees else None
 
     def delays_ns(self, link_delay_ns: IntArray) -> IntArray:
         """Return the delay of each route, as a matrix indexed by [source, target], given the delay of each link."""

@@ -8,11 +8,12 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
+from quorbit.network import lazy_matrix
 from quorbit.network.arrays import IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.routes.routing import Graph, RouteTrees, find_routes
 from quorbit.network.routes.search_meter import SEARCHES
-from quorbit.network.routes.shortest_paths import ShortestPaths
+from quorbit.network.routes.shortest_paths import Searched
 
 LEAST_STATES: Final = 100_000
 """Number of (target, node) pairs from which a search is worth its memory."""
@@ -20,6 +21,8 @@ LEAST_TARGETS: Final = 16
 """A search for this many targets is kept in a smaller graph too, since it takes far longer than hashing the graph."""
 LEAST_ENTRIES: Final = 32
 """Routes are kept only if this many of their size would fit. Fewer would be evicted before they are needed again."""
+KEPT_TABLES, KEPT_PERIODS = 3, 100
+"""The limits of `RecentSearches`: trees per host, and periods."""
 
 
 class RouteCache:
@@ -29,12 +32,11 @@ class RouteCache:
         self.limit_bytes = limit_bytes
         self.size_bytes = 0
         self._entries: dict[bytes, list[npt.NDArray[Any]]] = {}
-        self._paths: Cache[bytes, ShortestPaths] = Cache(limit=1)
+        self._searched: Cache[bytes, Searched] = Cache(limit=1)
 
-    def paths(self, graph: Graph, delay_ns: IntArray) -> ShortestPaths:
-        """Return the paths of a graph, with all that has been searched in them. Only the latest graph is kept."""
-        key = _hash(graph.first_edge, graph.head, delay_ns)
-        return self._paths.get_or_put(key, ShortestPaths(graph, delay_ns))
+    def searched(self, graph: Graph, delay_ns: IntArray) -> Searched:
+        """Return what has been searched on demand in an equal graph. Only the latest graph's trees are kept."""
+        return self._searched.get_or_put(_hash(graph.first_edge, graph.head, delay_ns), Searched({}, {}))
 
     def find(self, graph: Graph, delay_ns: IntArray, sources: IntArray, targets: IntArray) -> RouteTrees:
         """Return the result of `find_routes`."""
@@ -57,6 +59,30 @@ class RouteCache:
         while self.size_bytes > self.limit_bytes:
             oldest = self._entries.pop(next(iter(self._entries)))
             self.size_bytes -= sum(each.nbytes for each in oldest)
+
+
+class RecentSearches:
+    """Keeps the forwarding tables of a large network's latest periods, for as long as their memory allows.
+
+    A connection that is cut off looks up its route in many later periods. Those hold only a few trees each, and must
+    not evict the table of the present, whose search took a thousand times as long.
+    """
+
+    def __init__(self, hosts: int) -> None:
+        self._hosts = hosts
+        self._periods: Cache[int, Searched] = Cache(limit=KEPT_PERIODS)
+
+    def of(self, begin_ns: int, graph: Graph, delay_ns: IntArray) -> Searched | None:
+        """Return the trees of the period that begins at `begin_ns`; None if the network is too small to keep them."""
+        if self._hosts < lazy_matrix.LARGE_FROM:
+            return None
+        if begin_ns <= 0:  # the diagnosis and the reruns need these again
+            return ROUTE_CACHE.searched(graph, delay_ns)
+        periods = self._periods
+        found = periods.put(begin_ns, periods.pop(begin_ns, Searched({}, {})))
+        while sum(each.trees for each in periods.values()) > KEPT_TABLES * self._hosts:
+            periods.popitem(last=False)
+        return found
 
 
 def _hash(*arrays: IntArray) -> bytes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import cached_property, partial
+from typing import NamedTuple
 
 import numpy as np
 
@@ -12,7 +13,18 @@ from quorbit.network.routes.routing import HOPS, EdgesByNode, Graph, next_edges
 from quorbit.network.routes.search_meter import SEARCHES
 
 
-class ForwardingTable(dict[int, memoryview]):
+class Searched(NamedTuple):
+    """The content of a graph's two tables, which can outlive the graph."""
+
+    by_source: dict[int, memoryview]
+    by_target: dict[int, memoryview]
+
+    @property
+    def trees(self) -> int:
+        return len(self.by_source) + len(self.by_target)
+
+
+class ForwardingTable:
     """Shortest-path trees by their roots. A tree has one byte per node: the port of the node's edge to the root.
 
     All trees among 10,000 satellites thus take 100 MB, where `RouteTrees` and their matrices would take tens of GB.
@@ -20,28 +32,34 @@ class ForwardingTable(dict[int, memoryview]):
 
     # Memory views give plain integers, and several times as fast as arrays do.
 
-    def __init__(self, by_node: EdgesByNode, far_end: IntArray, search: Callable[[int], IntArray]) -> None:
+    def __init__(
+        self, by_node: EdgesByNode, far_end: IntArray, search: Callable[[int], IntArray], trees: dict[int, memoryview]
+    ) -> None:
         """`far_end[edge]` is the end that is nearer to the root. `search` gives what `edges` returns."""
+        self.trees = trees
+        """The trees that have been searched."""
         self._by_node, self._search = by_node, search
         self._first, self._edges, self._far_end = by_node.first.data, by_node.edges.data, far_end.data
 
-    def __missing__(self, root: int) -> memoryview:
-        with SEARCHES.measure(trees=1):
-            ports = self[root] = self._by_node.ports[self._search(root)].data
-        return ports
+    def _ports(self, root: int) -> memoryview:
+        if root not in self.trees:
+            with SEARCHES.measure(trees=1):
+                self.trees[root] = self._by_node.ports[self._search(root)].data
+        return self.trees[root]
 
     def edges(self, root: int) -> IntArray:
         """Return each node's edge in the tree; `NOWHERE` for `root` and for nodes without a route."""
-        edges: IntArray = self._by_node.edges.take(self._by_node.first + np.asarray(self[root]))
+        edges: IntArray = self._by_node.edges.take(self._by_node.first + np.asarray(self._ports(root)))
         return edges
 
     def edge(self, root: int, node: int) -> int:
-        edge: int = self._edges[self._first[node] + self[root][node]]
+        # Every hop comes through here, so the usual case makes no further call.
+        edge: int = self._edges[self._first[node] + (self.trees.get(root) or self._ports(root))[node]]
         return edge
 
     def walk(self, root: int, node: int) -> list[int]:
         """Return the edges between `node` and `root`, beginning at `node`; none if no route joins them."""
-        ports, first, edges, far_end = self[root], self._first, self._edges, self._far_end
+        ports, first, edges, far_end = self._ports(root), self._first, self._edges, self._far_end
         found: list[int] = []
         while port := ports[node]:
             edge = edges[first[node] + port]
@@ -55,28 +73,29 @@ class ShortestPaths:
 
     # The tables do not refer back to this object. The collector of cycles is off during a run, and they are large.
 
-    def __init__(self, graph: Graph, delay_ns: IntArray) -> None:
+    def __init__(self, graph: Graph, delay_ns: IntArray, searched: Searched | None = None) -> None:
+        """The tables begin with `searched`, which must be of an equal graph, and add to it."""
         self.graph = graph
+        self._searched = searched or Searched({}, {})
         self._cost = (delay_ns * HOPS + 1).astype(np.float64)
 
     @cached_property
     def by_target(self) -> ForwardingTable:
         """The routes of `find_routes`, as each node's next edge. Forwarding hop by hop reads these."""
-        return ForwardingTable(self.graph.outgoing, self.graph.head, partial(_search_to, self.graph, self._cost))
+        search = partial(_search_to, self.graph, self._cost)
+        return ForwardingTable(self.graph.outgoing, self.graph.head, search, self._searched.by_target)
 
     @cached_property
     def by_source(self) -> ForwardingTable:
         """The same routes, as the edge by which they enter each node. One search gives all routes of a sender."""
-        return self._table_by_source(_first_path_wins)
+        search = partial(_search_from, self.graph, self._cost, _first_path_wins)
+        return ForwardingTable(self.graph.incoming, self.graph.tail, search, self._searched.by_source)
 
     @cached_property
     def multicast(self) -> ForwardingTable:
         """Like `by_source`, but ties go to the lowest-numbered predecessor."""
-        return self._table_by_source(_first_predecessor_wins)
-
-    def _table_by_source(self, choose: Callable[[Graph, FloatArray, IntArray], IntArray]) -> ForwardingTable:
-        search = partial(_search_from, self.graph, self._cost, choose)
-        return ForwardingTable(self.graph.incoming, self.graph.tail, search)
+        search = partial(_search_from, self.graph, self._cost, _first_predecessor_wins)
+        return ForwardingTable(self.graph.incoming, self.graph.tail, search, {})
 
     def towards(self, target: int) -> IntArray:
         """Return each node's next edge towards `target`; `NOWHERE` for `target` and for nodes without a route."""

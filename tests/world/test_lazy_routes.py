@@ -14,6 +14,7 @@ from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.routes.isl_cache import CACHED_STEPS
 from quorbit.network.routes.orbit_delays import LazyOrbitDelays, OrbitDelays
+from quorbit.network.routes.route_cache import RecentSearches
 from quorbit.network.routes.routing import Graph, find_routes
 from quorbit.network.routes.shortest_paths import ShortestPaths
 from quorbit.scenario import make_scenario
@@ -131,7 +132,7 @@ def test_every_way_to_read_a_snapshot_gives_the_values_of_the_trees(large_from, 
 def test_a_table_takes_a_byte_for_each_node_and_is_freed_without_the_collector():
     delays = build_world(make_scenario(MINERS)).all_delays
     ways = ShortestPaths(delays.mesh(0).graph, delays.mesh(0).delay_ns)
-    assert ways.by_source[0].nbytes == ways.by_target[0].nbytes == ways.graph.nodes
+    assert len(ways.routes_from(0)) == ways.by_source.trees[0].nbytes == ways.graph.nodes
     table = weakref.ref(ways.by_source)
     del ways
     assert table() is None
@@ -142,3 +143,21 @@ def test_a_rerun_of_many_miners_searches_the_first_routes_no_second_time(monkeyp
     slowest_ns = build_world(make_scenario(MINERS), warn=False).delays.at(0).slowest_ns
     monkeypatch.delattr(Graph, "costs_from")
     assert build_world(make_scenario(MINERS), warn=False).delays.at(0).slowest_ns == slowest_ns > 0
+
+
+def test_a_look_at_later_periods_does_not_evict_the_table_of_the_present(monkeypatch):
+    monkeypatch.setattr(lazy_matrix, "LARGE_FROM", 1)
+    delays = build_world(make_scenario(MINERS), warn=False).delays
+    slowest_ns = delays.measured(15 * 10**9).slowest_ns
+    for period in range(2, 3 + CACHED_STEPS):
+        delays.measured(period * 15 * 10**9).delay_ns.item(0, 1)
+    monkeypatch.delattr(Graph, "costs_from")
+    assert delays.measured(15 * 10**9).slowest_ns == slowest_ns > 0
+
+
+def test_only_a_few_whole_tables_are_kept(monkeypatch):
+    monkeypatch.setattr(lazy_matrix, "LARGE_FROM", 1)
+    recent = RecentSearches(hosts=2)
+    for period in range(1, 7):
+        recent.of(period, None, None).by_source.update({0: b"", 1: b""})
+    assert [recent.of(period, None, None).trees for period in (6, 4, 3, 1)] == [2, 2, 0, 0]
