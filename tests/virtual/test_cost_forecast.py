@@ -321,7 +321,7 @@ def test_a_forecast_is_repeated_if_it_has_grown():
         ("bitcoin", ["duration_blocks=5000"], 11),
         ("fibre_pbft", [], 10),
         ("starlink_miners", [], 10),
-        ("starlink_miners", MANY_GOSSIP, 15),
+        ("starlink_miners", MANY_GOSSIP, 13),
     ],
     ids=["miners", "a long run", "voters", "in orbit", "many in orbit"],
 )

@@ -329,7 +329,7 @@ ON_FIBRE = 'committee=[{on="orbit",count=1},{on="terrestrial",count=1000,cities=
 @pytest.mark.parametrize(
     ("settings", "measured_gb"),
     [
-        (["constellation=starlink_2026"], 1.0),
+        (["constellation=starlink_2026"], 1.14),
         (["constellation=kuiper"], 0.4),
         ([], 0.78),
         ([ON_FIBRE, "network.hybrid=true"], 1.1),
