@@ -38,8 +38,11 @@ def routing_of(setup: Setup) -> Routing:
         changes = changes_per_ns * setup.pace.interval_s * SECOND_NS
         return changes and -changes * math.expm1(-1 / changes)  # a period without a block needs no routes
 
-    return Routing(
-        spent_s=lambda: SEARCHES.wall_s - before_s,
-        per_block_s=lambda: tables_per_block() * setup.hosts * SEARCHES.tree_s,
-        memory_bytes=cache(lambda: sum_in_order(need.memory_bytes for need in needs_of(setup.scenario))),
-    )
+    @cache
+    def memory_bytes() -> float:
+        return sum_in_order(need.memory_bytes for need in needs_of(setup.scenario))
+
+    def per_block_s() -> float:
+        return tables_per_block() * setup.hosts * SEARCHES.tree_s
+
+    return Routing(lambda: SEARCHES.wall_s - before_s, per_block_s, memory_bytes)
