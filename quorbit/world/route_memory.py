@@ -14,7 +14,7 @@ from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.transport.shortcuts import gossip_arrays_from
 from quorbit.scenario import Scenario
 from quorbit.scenario.assumptions.alternatives import has_queues, has_shortcuts
-from quorbit.scenario.checks.protocol import is_lottery
+from quorbit.scenario.checks.protocol import may_be_lottery
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.name_lookup import Places
 
@@ -68,7 +68,7 @@ def _count_later(periods: int) -> int:
 
 def _in_orbit_bytes(scenario: Scenario, replicas: int, use: RouteUse) -> int:
     later = _count_later(use.periods)
-    is_mined, gossips = is_lottery(scenario.consensus.protocol), scenario.network.dissemination == Gossip.name
+    is_mined, gossips = may_be_lottery(scenario.consensus.protocol), scenario.network.dissemination == Gossip.name
     if not is_mined or replicas < LARGE_FROM:
         all_send = gossips or not is_mined
         return replicas**2 * (PAIR_IN_ORBIT_BYTES + all_send * later * _LATER_PAIR_BYTES)
@@ -83,7 +83,7 @@ def _talking_bytes(scenario: Scenario, replicas: int) -> int:
     network, of_all = scenario.network, replicas**2 * PAIR_IN_ORBIT_BYTES
     if not scenario.shell and any(FAULTS[fault.kind].harms == "relays" for fault in scenario.fault):
         return of_all  # they need a graph of all fibres
-    if network.dissemination == Unicast.name and is_lottery(scenario.consensus.protocol):
+    if network.dissemination == Unicast.name and may_be_lottery(scenario.consensus.protocol):
         return replicas**2 * _MINER_PAIR_BYTES
     if network.dissemination != Gossip.name:
         return of_all

@@ -259,6 +259,20 @@ def test_opening_a_run_without_notes_imports_nothing_whatever_it_names(run, mark
 
 
 @pytest.mark.validate
+@pytest.mark.parametrize("example", ["smoke", "fibre_pbft"])
+def test_the_network_of_a_stored_run_imports_nothing_in_orbit_or_on_fibre(example, tmp_path, marks, monkeypatch):
+    simulate(load_scenario(example, ["duration_s=0.2", "consensus.protocol=pbft"])).write(tmp_path / "run")
+    file = tmp_path / "run/scenario.toml"
+    file.write_text(file.read_text().replace('"pbft"', '"kept_here:Mine"'))
+    (tmp_path / "kept_here.py").write_text(MARK)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr("quorbit.network.lazy_matrix.LARGE_FROM", 1)
+    result = Result.read(tmp_path / "run")
+    assert result.sky.scenario.consensus.protocol == "kept_here:Mine"
+    assert not list(marks.iterdir())
+
+
+@pytest.mark.validate
 def test_the_bars_in_the_notes_of_an_earlier_release_are_ignored(run):
     before = stored_notes(Result.read(run))
     file = run / "protocol" / NOTES_FILE

@@ -20,7 +20,7 @@ from quorbit.consensus.pace import Pace, pace_of
 from quorbit.consensus.replica import Checkpoints, Lockstep, Lottery, ProtocolFacts, Replica
 from quorbit.node.attack_registry import is_attack, load_attack
 from quorbit.node.external.command import CommandName
-from quorbit.node.protocol_registry import BUILT_IN, load_protocol, protocol_names, protocol_of
+from quorbit.node.protocol_registry import BUILT_IN, load_protocol, needs_import, protocol_names, protocol_of
 from quorbit.node.protocol_source import module_file
 from quorbit.scenario.chains import advice_on_name
 from quorbit.scenario.merge.layers import tables_at, value_at
@@ -261,6 +261,11 @@ def is_lottery(name: str) -> bool:
     """Return True if the named protocol mines its blocks."""
     facts = facts_of(name)
     return facts is not None and isinstance(facts.shape, Lottery)
+
+
+def may_be_lottery(name: str) -> bool:
+    """Like `is_lottery`, but True if only an import could tell. Opening a stored run must execute none of its code."""
+    return needs_import(name, None) or is_lottery(name)
 
 
 def reverts(name: str) -> bool:
