@@ -16,7 +16,7 @@ from quorbit.network.arrays import FloatArray, IntArray
 USUAL_SENDERS: Final = 32
 """Number of senders that is assumed when the memory of a snapshot is estimated."""
 LARGE_FROM: Final = 2_000
-"""Number of hosts from which all pairs take too much memory. With their routes in orbit, they would take 1.4 GB."""
+"""Number of hosts from which all pairs take too much memory. With their routes in orbit, they would take over 1 GB."""
 _SAMPLED_ROWS: Final = 128
 """Number of rows that stand for a large matrix in a quantile."""
 

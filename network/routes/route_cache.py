@@ -65,7 +65,7 @@ class RecentSearches:
     """Keeps the forwarding tables of a large network's latest periods, for as long as their memory allows.
 
     A connection that is cut off looks up its route in many later periods. Those hold only a few trees each, and must
-    not evict the table of the present, whose search took a thousand times as long.
+    not evict the table of the present, whose search took far longer.
     """
 
     def __init__(self, hosts: int) -> None:
