@@ -182,7 +182,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
         return iter(())
 
     def proposes(self) -> Block | None:
-        """Return the block that this message proposes for the first time, or None if it proposes no new block."""
+        """Return the new block that this message proposes, or that a miner relays with it; otherwise None."""
         return None
 
     @property

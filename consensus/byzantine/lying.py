@@ -34,7 +34,7 @@ class Equivocate(Byzantine):
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
         block = proposed_block(outgoing.message)
-        if block is None or not block.payload.count:
+        if block is None or not block.payload.count or not self._is_proposal(outgoing.message):
             return (outgoing,)
         other = rewritten(outgoing.message, block=_with_payload(block, block.payload.emptied()))
         return self._split(outgoing, other)

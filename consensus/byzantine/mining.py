@@ -50,7 +50,7 @@ class SecretMiner(Byzantine, ABC):
         return super().edit(effects)
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
-        if not isinstance(outgoing, Broadcast) or outgoing.message.proposes() is None:
+        if not isinstance(outgoing, Broadcast) or not self._is_proposal(outgoing.message):
             return (outgoing,)
         self.count_deviation()
         self.secret.append(outgoing)

@@ -190,7 +190,7 @@ class ForgeContent(Byzantine):
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
         block = proposed_block(outgoing.message)
-        if block is None:
+        if block is None or not self._is_proposal(outgoing.message):
             return (outgoing,)
         self._forged += 1
         forged = replace(block, payload=_forge(block.payload.emptied(), self._forged % 3))

@@ -26,7 +26,7 @@ class SilentLeader(Byzantine):
     does = "proposes nothing, but votes correctly"
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
-        if outgoing.message.proposes() is None:
+        if not self._is_proposal(outgoing.message):
             return (outgoing,)
         return self.send_only_to(outgoing, lambda to: False)
 
@@ -37,7 +37,7 @@ class WithholdBlock(Byzantine):
     takes = ("victims",)
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
-        if outgoing.message.proposes() is None:
+        if not self._is_proposal(outgoing.message):
             return (outgoing,)
         return self.send_only_to(outgoing, lambda to: to not in self.victims)
 

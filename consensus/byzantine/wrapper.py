@@ -196,6 +196,14 @@ class Byzantine:
         """Return the effects that replace an outgoing message. Called only while the fault is active."""
         return (outgoing,)
 
+    def _is_proposal(self, message: Message) -> bool:
+        """Return True if this replica proposes a block with `message`, and does not merely relay it.
+
+        A BFT leader may propose another's block again. Where chains fork, a block has only one proposer.
+        """
+        block = message.proposes()
+        return block is not None and (block.proposer == self.me or not self._part.protocol.facts.forks)
+
     def recipients(self, outgoing: Send | Broadcast) -> list[ReplicaId]:
         """Return the intended recipients of a `Send` or `Broadcast`, which may include this replica."""
         if isinstance(outgoing, Send):

@@ -48,3 +48,18 @@ def test_the_study_finds_what_the_manual_says(tmp_path):
     )
     page = " ".join((ROOT / "docs/broadcasts.md").read_text(encoding="utf-8").split())
     assert f"in {learned:.0f} ms, against {fixed:.0f} ms" in page
+
+
+@pytest.mark.parametrize(
+    "behaviour", ["equivocate", "forge_content", "private_attack", "selfish_mining", "silent_leader", "withhold_block"]
+)
+def test_an_attack_on_a_miners_own_blocks_leaves_those_that_it_relays(behaviour):
+    """The attacker has so little power that it mines nothing."""
+    changes = [
+        "duration_blocks=15",
+        'committee=[{on="terrestrial",cities={London=1},count=1,weight=1e-6},{on="terrestrial",cities={Tokyo=1},count=4}]',
+        f'fault=[{{kind="byzantine",behaviour="{behaviour}",target="replica/0"}}]',
+    ]
+    result = simulate(load_scenario(EXAMPLE / "scenario.toml", changes))
+    assert result.blocks.num_rows > 0
+    assert result.faults[0].effect.count == 0
