@@ -114,7 +114,7 @@ def plot(
 def _draw_or_list(result: "Result", file: Path | None, width_mm: float | None, *, for_other_figure: bool) -> int:
     """Draw the usual figure into `file` if the run and the options allow it, and otherwise list the run's figures.
 
-    Neither is a mistake: `plot RUN` has always exited with 0, whatever its options asked of a figure.
+    Options that ask for another figure are no mistake, because releases exit with 0 for them.
     """
     from quorbit.report.figures.registry import FIGURES
 
