@@ -20,6 +20,7 @@ COMMITS = {
     "1.5.0": "5b3fc410",
     "1.6.0": "04b71485",
     "1.7.0": "6776e555",
+    "1.8.0": "2b175ab3",
 }
 """The commit of each version. The newest may be missing, because no commit can name itself: see `last_release`."""
 UNIX = 3

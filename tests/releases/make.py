@@ -21,8 +21,7 @@ from played_commands import check, check_program, parts_of
 from public_surface import listing, promises, surface
 
 STORED = {
-    "run_with_attack": "run scenarios/meddled_pbft.toml",
-    "run_with_caveat": "run scenarios/paced_by_passes_pbft.toml",
+    "run_with_costs": "run scenarios/colluding_pbft.toml --cross-check",
     "study": "sweep study.toml --workers 1",
 }
 """Commands whose folders are kept, by name: the kinds of stored data that the newest release added or changed."""
