@@ -152,7 +152,7 @@ class Strike:
     """For a blackhole, the names of its satellites and stations."""
     links: tuple[tuple[str, str], ...] = ()
     crossings: bytes = b""
-    """How many of those each route crosses, as a compressed matrix; empty if messages cross links one by one."""
+    """How many of those each route crosses, as a compressed matrix; empty if the links drop the traffic."""
 
 
 @dataclass(frozen=True)

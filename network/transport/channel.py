@@ -8,15 +8,16 @@ or is still down when the run ends.
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
 import numpy as np
 
-from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
+from quorbit.network.arrays import AFTER_ANY_RUN_NS, BoolArray, FloatArray, IntArray
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.connections import Connections
+from quorbit.network.transport.silences import CUTTING_LOSS
 from quorbit.network.transport.uplinks import Rates
 from quorbit.network.transport.vectorised_votes import SparseRow
 from quorbit.network.transport.warm_broadcasts import WarmBroadcast, WarmBroadcasts
@@ -85,19 +86,21 @@ class TransportChannel(Channel):
         if paths.phase(now_ns).impairments:
             paths.count_affected(source, np.array(targets, np.int64), now_ns)
         own_ns_per_byte, rates = self.rates.of(source, now_ns)
-        wait_ns, copy_ns = 0.0, own_ns_per_byte * size_bytes
-        if copy_ns:
-            wait_ns = self._uplinks.reserve(
-                source, size_bytes * len(targets), copy_ns * len(targets), now_ns, small=not large
-            )
+        copy_ns = own_ns_per_byte * size_bytes
+        blocked = connections.blocked(source, targets, ideal_ns, now_ns) if copy_ns else ()
+        leaving, turn = len(targets) - len(blocked), 0
+        wait_ns = self._reserve(source, size_bytes, copy_ns, leaving, len(blocked), now_ns) if copy_ns else 0.0
         # Copies that fit in one packet leave one after another; larger ones share the sender's link equally.
-        shared_ns_per_byte = own_ns_per_byte * len(targets)
         turn_ns, until_ns = 0.0 if large else copy_ns, self._shortcuts_until_ns(source, large, now_ns)
         round_trips_ns = paths.round_trips_ns(source, targets, now_ns) if until_ns > now_ns else [0.0] * len(targets)
         opened, found, is_behind = connections.of(source), list[int](), source in connections.behind_until_ns
         for index, target in enumerate(targets):
-            one_way_ns, ns_per_byte, waits_ns = ideal_ns[index] - now_ns, rates.item(target), wait_ns + index * turn_ns
+            one_way_ns, ns_per_byte, waits_ns = ideal_ns[index] - now_ns, rates.item(target), wait_ns + turn * turn_ns
             round_trip_ns, left_ns = round_trips_ns[index], None
+            if target in blocked:  # when it leaves at last, it is one among all
+                shared_ns_per_byte = own_ns_per_byte * len(targets)
+            else:
+                shared_ns_per_byte, turn = own_ns_per_byte * leaving, turn + 1
             if round_trip_ns:
                 connection = opened.get(target) or connections.between(source, target, now_ns)
                 if large:
@@ -117,10 +120,18 @@ class TransportChannel(Channel):
                 connection.delivered_ns = arrival_ns
             held = is_behind and connections.joins_backlog(source, target, ideal_ns[index], connection.delivered_ns)
             found.append(self._due_ns(large, now_ns, connection.delivered_ns, one_way_ns + takes_ns, held))
+        arriving = sum(0 <= due_ns <= paths.end_ns for due_ns in found)
+        connections.counters.packets += arriving * connections.rules.packets(size_bytes)
         if large and copy_ns:
-            arriving = sum(0 <= due_ns <= paths.end_ns for due_ns in found)
-            self._uplinks.count_waits(source, self.parcel, arriving, wait_ns + copy_ns * len(targets))
+            self._uplinks.count_waits(source, self.parcel, arriving, wait_ns + copy_ns * leaving)
         return found
+
+    def _reserve(self, source: int, size_bytes: int, copy_ns: float, leaving: int, blocked: int, now_ns: int) -> float:
+        """Reserve the link of `source` for the copies that can leave, and return how long the first of them waits."""
+        if blocked:
+            self._uplinks.count_work(source, size_bytes * blocked, copy_ns * blocked)
+        small = size_bytes <= self._segment_bytes
+        return self._uplinks.reserve(source, size_bytes * leaving, copy_ns * leaving, now_ns, small=small)
 
     def _shortcuts_until_ns(self, source: int, large: bool, now_ns: int) -> float:
         """Return until when the messages of `source` need no `Path`, because nothing disturbs its connections.
@@ -154,6 +165,7 @@ class TransportChannel(Channel):
         arrival_ns, idle_ns = self._warm.send(source, sent), one_way_ns + size_bytes * ns_per_byte
         delay_ns, counted = np.maximum(arrival_ns - now_ns, idle_ns), arrival_ns <= paths.end_ns
         self._connections.counters.count_large(delay_ns[counted], idle_ns[counted])
+        self._connections.counters.packets += int(counted.sum()) * self._connections.rules.packets(size_bytes)
         self._uplinks.count_waits(source, self.parcel, int(counted.sum()), wait_ns + takes_ns)
         rounded_ns = np.where(counted, np.rint(delay_ns), np.ceil(np.minimum(delay_ns, AFTER_ANY_RUN_NS)))
         return rounded_ns.astype(np.int64) + now_ns
@@ -244,14 +256,12 @@ class TransportChannel(Channel):
         # Lightly used connections are handled together with array operations, and all others one by one.
         self._warm.open(source)
         paths, row = self._paths, self._row(source)
-        own_ns_per_byte, ns_per_byte = self.rates.of(source, now_ns)
-        ns_per_byte = ns_per_byte.take(targets)
-        copy_ns = own_ns_per_byte * size_bytes
-        wait_ns = self._uplinks.reserve(source, size_bytes * len(targets), copy_ns * len(targets), now_ns, small=True)
-        waits_ns = wait_ns + np.arange(len(targets)) * copy_ns
+        ns_per_byte = self.rates.of(source, now_ns)[1].take(targets)
         paths.count_affected(source, targets, now_ns)
         added_ns, round_trip_ns, loss = paths.to_many(source, targets, now_ns)
         sparse = row.ready(targets, now_ns) & (loss < 1) & self._never_crashes.take(targets)
+        suspects = ~sparse | (loss >= CUTTING_LOSS)
+        waits_ns = self._line_up(source, targets, ideal_ns, suspects, size_bytes, now_ns)
         lost = sparse & (self._rng.random(len(targets)) < loss if loss.any() else False)
         sparse ^= lost
         idle_ns = (ideal_ns - now_ns) + added_ns + size_bytes * ns_per_byte
@@ -270,7 +280,22 @@ class TransportChannel(Channel):
             path = paths.between(source, target, now_ns, ns_per_byte.item(index), ideal_ns.item(index) - now_ns)
             wait_ns = waits_ns.item(index)
             due_ns[index] = self._send(source, target, size_bytes, now_ns, path, wait_ns, lost=lost.item(index))
+        self._connections.counters.packets += int(np.count_nonzero((due_ns >= 0) & (due_ns <= paths.end_ns)))
         return due_ns
+
+    def _line_up(
+        self, source: int, targets: IntArray, ideal_ns: IntArray, suspects: BoolArray, size_bytes: int, now_ns: int
+    ) -> FloatArray:
+        """Return how long each copy of a one-packet message waits for the link. Only `suspects` may be blocked."""
+        copy_ns, turns = self.rates.of(source, now_ns)[0] * size_bytes, np.arange(len(targets))
+        blocked: Collection[int] = ()
+        if copy_ns and suspects.any():
+            blocked = self._connections.blocked(source, targets[suspects].tolist(), ideal_ns[suspects].tolist(), now_ns)
+        if blocked:
+            leaves = ~np.isin(targets, list(blocked))
+            turns = leaves.cumsum() - leaves
+        wait_ns = self._reserve(source, size_bytes, copy_ns, len(targets) - len(blocked), len(blocked), now_ns)
+        return wait_ns + turns * copy_ns
 
     def _row(self, source: int) -> SparseRow:
         key = source, self._connections.lane

@@ -9,7 +9,7 @@ import math
 import random
 from bisect import bisect_right, insort
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise, takewhile
 
@@ -42,6 +42,10 @@ class TransportCounters:
     """Statistics of a run's connections: retransmitted bytes, and the number and delays of delivered messages."""
 
     retransmitted_bytes: float = 0.0
+    packets: int = 0
+    """The packets of the messages that were delivered within the run, without retransmissions."""
+    lost_packets: float = 0.0
+    """The packets that random loss has hit when they were first sent."""
     restarted_messages: int = 0
     """The number of messages that began on a window which idling had shrunk, and did not fit into it."""
     messages: list[int] = field(default_factory=lambda: [0, 0])
@@ -75,10 +79,13 @@ class TransportCounters:
         self.restarted_messages += connection.restarted_messages
         connection.restarted_messages = 0
         self.retransmitted_bytes += connection.retransmitted_bytes
-        connection.retransmitted_bytes = 0.0
+        self.lost_packets += connection.lost_packets
+        connection.retransmitted_bytes = connection.lost_packets = 0.0
 
     def add(self, other: TransportCounters) -> None:
         self.retransmitted_bytes += other.retransmitted_bytes
+        self.packets += other.packets
+        self.lost_packets += other.lost_packets
         self.restarted_messages += other.restarted_messages
         self.silences.add(other.silences)
         for large in (False, True):
@@ -206,6 +213,23 @@ class Connections:
             return False
         recent = takewhile(lambda stall: stall.end_ns > since_ns, reversed(self._stalls[source].get(target, ())))
         return not any(stall.begin_ns <= now_ns and (stall.gave_up or now_ns < stall.end_ns) for stall in recent)
+
+    def blocked(self, source: int, targets: Sequence[int], ideal_ns: Sequence[int], now_ns: int) -> Collection[int]:
+        """Return the `targets` to which nothing can leave now. `ideal_ns` is negative for those without a route.
+
+        They are down or cut off, or their connection still waits for its timer after a cut.
+        """
+        phase, is_behind = self.paths.phase(now_ns), source in self.behind_until_ns
+        if not (phase.impairments or self.crashes_ns or is_behind or min(ideal_ns, default=0) < 0):
+            return ()
+        return {
+            target
+            for target, at_ns in zip(targets, ideal_ns, strict=True)
+            if at_ns < 0
+            or (target in self.crashes_ns and self.is_down(target, now_ns))
+            or (phase.impairments and phase.cuts(source, target))
+            or (is_behind and self.counters.silences.is_silent(source, target, now_ns))
+        }
 
     def is_answering(self, asker: int, peer: int, asked_ns: int, now_ns: int) -> bool:
         """Return True if the answer to a request of `asked_ns` is arriving, or only waits behind data that is."""

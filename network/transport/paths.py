@@ -36,6 +36,14 @@ class Phase(NamedTuple):
     until_ns: float
     impairments: Sequence[Impairment]
 
+    def cuts(self, source: int, target: int) -> bool:
+        """Return True if a fault loses too much of a connection's data, or all of its acknowledgements."""
+        return any(
+            (each.loss >= CUTTING_LOSS and each.touched[source][target])
+            or (each.loss >= 1 and each.touched[target][source])
+            for each in self.impairments
+        )
+
 
 class Paths:
     """Computes the delay, round-trip time and packet loss between a sender and its receivers at any time of a run."""
@@ -184,12 +192,7 @@ class Paths:
         return found
 
     def _is_down(self, source: int, target: int, phase: Phase) -> bool:
-        losses = (
-            (each.loss >= CUTTING_LOSS and each.touched[source][target])
-            or (each.loss >= 1 and each.touched[target][source])
-            for each in phase.impairments
-        )
-        if self._loss >= 1 or any(losses):
+        if self._loss >= 1 or phase.cuts(source, target):
             return True
         routed = self._routed.get(phase.begin_ns)
         if routed is None:

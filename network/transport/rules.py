@@ -63,9 +63,12 @@ class TransportRules:
     def packet_bytes(self) -> int:
         return self.segment_bytes + self.header_bytes
 
+    def packets(self, size_bytes: int) -> int:
+        return -(-size_bytes // self.segment_bytes)
+
     def wire_bytes(self, size_bytes: int) -> int:
         """Return the size of the packets that carry `size_bytes` of data."""
-        return size_bytes + self.header_bytes * -(-size_bytes // self.segment_bytes)
+        return size_bytes + self.header_bytes * self.packets(size_bytes)
 
     @cached_property
     def initial_window_bytes(self) -> int:

@@ -79,7 +79,7 @@ class SharedUplinks(Uplinks):
     ) -> None:
         """Give `flow` a share of the uplink until it has sent `size_bytes`, and then call `done(flow, now_ns)`."""
         takes_ns = size_bytes * ns_per_byte
-        self._count_work(source, size_bytes, takes_ns)
+        self.count_work(source, size_bytes, takes_ns)
         uplink = self._add_work(source, takes_ns)
         heappush(uplink.flows, (uplink.served_ns + takes_ns, next(self._serials), flow, done))
         self._set_alarm(uplink)
@@ -94,7 +94,7 @@ class SharedUplinks(Uplinks):
         unsent_ns = max(0.0, entry[0] - uplink.served_ns)
         unsent_bytes = round(unsent_ns / ns_per_byte) if ns_per_byte else 0
         self._idle_from_ns[source] -= unsent_ns
-        self._count_work(source, -unsent_bytes, -unsent_ns)
+        self.count_work(source, -unsent_bytes, -unsent_ns)
         self._set_alarm(uplink)
         return unsent_bytes
 

@@ -18,7 +18,7 @@ import numpy as np
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Actions, Cargo, VirtualClock
-from quorbit.network.delivery.channel import Channel, Drop
+from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.forwarding import UNDER_WAY, Count, Direct
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.queued_links import Fabric
@@ -63,14 +63,10 @@ class ShortcutTransport(LinkTransport):
         direct: Callable[[Channel, Count], Direct],
         rng: random.Random,
         *,
-        out_of_order: bool,
         gossips: bool,
     ) -> None:
-        """The fabric must skip links. `direct`, `rng` and the flags are as in `DeliveryParts`."""
+        """The fabric must skip links. `direct`, `rng` and `gossips` are as in `DeliveryParts`."""
         super().__init__(clock, make_fabric, connections, buffer_bytes, meter, lost, limits)
-        self._out_of_order = out_of_order
-        self._deferred = 0
-        """The number of copies that wait for the time at which they were handed over."""
         fabric, delays = self.fabric, self._paths.delays
         self._arrays_from = gossip_arrays_from(len(delays.endpoints)) if gossips else ARRAYS_FROM
         assert fabric.skipping is not None, "both shortcuts go together"
@@ -87,37 +83,22 @@ class ShortcutTransport(LinkTransport):
         sent, delivered, under_way = super().copies()
         # The clock counts the fabric's bursts as deliveries too.
         light_delivered = self._clock.delivered - self.fabric.counters.delivered - self._light_delivered
-        sent += self._direct.copies + self._deferred
-        return sent, delivered + light_delivered, under_way + self._clock.flying + self._deferred
+        return sent + self._direct.copies, delivered + light_delivered, under_way + self._clock.flying
 
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        if len(targets) < self._arrays_from or self._out_of_order:
-            return np.array(self.carry_few(source, targets.tolist(), size_bytes, parcel, actions, now_ns), np.int64)
+        if len(targets) < self._arrays_from:
+            return np.array(self._send_few(source, targets.tolist(), size_bytes, parcel, actions, now_ns), np.int64)
         return self._send_many(source, targets, size_bytes, parcel, actions, now_ns)
 
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        if not self._out_of_order:
-            return self._send_few(source, targets, size_bytes, parcel, actions, now_ns)
-        # A busy replica sends ahead of the clock. It may vote for a block first, and then relay it at an earlier time.
-        self._deferred += len(targets)
-        handed = source, self._connections.lane, list(targets), size_bytes, parcel, actions
-        self._clock.at(max(now_ns, self._clock.now_ns), self._send_deferred, handed)
-        return [UNDER_WAY] * len(targets)
-
-    def _send_deferred(self, handed: tuple[int, int, list[int], int, Cargo, Actions[Cargo]], now_ns: int) -> None:
-        source, self._connections.lane, targets, size_bytes, parcel, actions = handed
-        self._deferred -= len(targets)
         if len(targets) < self._arrays_from:
-            due_ns = self._send_few(source, targets, size_bytes, parcel, actions, now_ns)
-        else:
-            due_ns = self._send_many(source, np.array(targets), size_bytes, parcel, actions, now_ns).tolist()
-        for code in due_ns:
-            if UNDER_WAY < code < 0:
-                self._lost(parcel, Drop(code).name.lower(), now_ns)
+            return self._send_few(source, targets, size_bytes, parcel, actions, now_ns)
+        due_ns: list[int] = self._send_many(source, np.array(targets), size_bytes, parcel, actions, now_ns).tolist()
+        return due_ns
 
     def _send_many(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int

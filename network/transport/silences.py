@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 CUTTING_LOSS: Final = 0.5
@@ -41,6 +42,10 @@ class SilenceLog:
 
     def note(self, silence: Silence) -> None:
         self.by_pair.setdefault((silence.source, silence.target), []).append(silence)
+
+    def is_silent(self, source: int, target: int, now_ns: int) -> bool:
+        unfinished = takewhile(lambda each: each.until_ns > now_ns, reversed(self.by_pair.get((source, target), ())))
+        return any(each.returned_ns <= now_ns for each in unfinished)
 
     def note_backlog(self, source: int, target: int, ideal_ns: float, arrival_ns: int) -> None:
         """Extend the backlog of the last silence, if it has held up a message that was due at `ideal_ns`."""

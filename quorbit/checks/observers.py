@@ -23,6 +23,7 @@ from quorbit.checks.restored_states import RestoredStates
 from quorbit.checks.state_roots import StateRoots
 from quorbit.checks.stranded_transactions import StrandedTransactions
 from quorbit.checks.transaction_uniqueness import TransactionUniqueness
+from quorbit.consensus.messages import Vote
 from quorbit.consensus.replica import Dag
 from quorbit.measure.application import ExecutionCounter
 from quorbit.measure.block_log import BlockLog
@@ -35,11 +36,13 @@ from quorbit.measure.message_recorder import ListeningRecorder, Recorder
 from quorbit.measure.protocol_values import ValueLog
 from quorbit.measure.signatures import Signatures, watch_signatures
 from quorbit.measure.vote_log import Voters
+from quorbit.network.arrays import IntArray
 from quorbit.node.keys import Notary
 from quorbit.node.trace_observers import Observer
 from quorbit.node.transactions.batches import BatchedLanes
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import Pool
+from quorbit.node.wire import Envelope
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Feature
 from quorbit.world.run_settings import Setup, protocol_parameters
@@ -84,6 +87,15 @@ class Watch:
         if self.in_one_order:
             return [*first, DagAsChain(self.block_log, [self.recorder, *self.checks])]
         return [*first, self.block_log, self.recorder, *self.checks, *filter(None, [self.head_votes, *signatures])]
+
+    def sent_late(self, parcel: object, due_ns: IntArray) -> None:
+        """Note the arrival times of a vote that its host has held. If it is batched, no event will report them."""
+        if type(parcel) is not Envelope or type(parcel.message) is not Vote or parcel.to is not None:
+            return
+        if parcel.targets is None and len(due_ns) == self.block_log.n - 1:
+            self.recorder.foresee(parcel, due_ns)
+            if self.signatures is not None:
+                self.signatures.vote_log.foresee(parcel, due_ns)
 
 
 def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:

@@ -67,6 +67,9 @@ NOTABLE_EXECUTION: Final = 0.05
 NOTABLE_UPLOAD: Final = 0.05
 """The rule for uplinks can matter if a block's copies take this share of its median time to a host, or if an uplink is
 busy for this share of the run."""
+HEAVY_LOSS: Final = 0.09
+"""From a tenth of lost packets, Linux spends much time in timeouts, for which the model does not stop. The limit is a
+little lower, because a run's own share scatters."""
 LATE_FACTOR, LATE_NS, MOST_LATE = 3, SECOND_NS, 4
 """Routes are looked up for blocks that took this many times as long as the fastest, and this long, up to this many."""
 _NEVER_ARRIVED: Final = "medians leave out what never arrived"
@@ -80,8 +83,8 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
     kind: str
     """One of overloaded_link, no_transport, handover_gaps, cold_connections, warm_connections, slow_start,
     clustered, no_access_delay, unlimited_antennas, unreachable, undelivered, split_gossip, unscaled_peers,
-    full_uplinks, full_buffers, silent_connections, short_timeout, missed_events, few_blocks, stalled_lead_in,
-    late_execution, derived_pace, real_time_uplinks and forked_group."""
+    full_uplinks, full_buffers, heavy_loss, silent_connections, short_timeout, missed_events, few_blocks,
+    stalled_lead_in, late_execution, derived_pace, real_time_uplinks and forked_group."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str
@@ -143,6 +146,7 @@ def find_run_caveats(
         *_cold_connections(setup, metrics),
         *_warm_connections(setup, metrics),
         *_full_buffers(setup, carried),
+        *_heavy_loss(carried),
         *clustered_placement(setup.world),
         *_ideal_ground_links(setup.world),
         *_unreached_replicas(setup, metrics, unrouted="no_route" in carried.drops),
@@ -311,7 +315,7 @@ def _real_time_uplinks(setup: Setup, metrics: BlockMetrics, carried: NetworkUsag
     if delays_blocks or busiest_ns > NOTABLE_UPLOAD * metrics.duration_ns:
         yield RunCaveat(
             kind="real_time_uplinks",
-            summary="real-time nodes use a simpler rule for uplinks, with which gossip can be far too fast or too slow",
+            summary="real-time nodes use a simpler rule for uplinks, with which blocks can be far too fast or too slow",
             detail=f"the slowest uplink has {8e3 * min(rates):,.4g} Mbit/s",
             remedy="to share uplinks as a simulation does, use quorbit run --clock stepped on one machine",
         )
@@ -393,6 +397,21 @@ def _full_buffers(setup: Setup, carried: NetworkUsage) -> Iterator[RunCaveat]:
             summary="buffers overflowed, and real connections recover more slowly than the model's",
             detail=f"{dropped.total():,} of the transmissions found one full, most often from {source} to {target}",
             remedy="the slowest messages may take twice as long, so rely on medians only",
+        )
+
+
+def _heavy_loss(carried: NetworkUsage) -> Iterator[RunCaveat]:
+    """Yield a caveat if random loss has hit much of a transport's traffic. `docs/trust.md` compares with Linux."""
+    counters = carried.transport
+    if counters is None or not counters.lost_packets:
+        return
+    share = counters.lost_packets / max(counters.packets, counters.lost_packets)
+    if share >= HEAVY_LOSS:
+        yield RunCaveat(
+            kind="heavy_loss",
+            summary="under heavy loss, the model's connections are too fast",
+            detail=f"{100 * share:.0f} % of the run's packets were lost",
+            remedy="read the times as lower limits: at 20 %, Linux's TCP takes 2.5 times as long for 100 kB",
         )
 
 

@@ -131,6 +131,9 @@ class Recorder(Observer):
                 targets, due_ns = targets[shown], due_ns[shown]
         self._buffer(Sent(now_ns, taken_ns, envelope, targets, due_ns))
 
+    def foresee(self, envelope: Envelope, due_ns: IntArray) -> None:
+        """Do nothing. A subclass learns here the arrival times of a broadcast that `sent` reported without them."""
+
     def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
         if timed_out:
             self.disturbances.append(Disturbance(now_ns, "view change", replica, view))
@@ -298,6 +301,13 @@ class ListeningRecorder(Recorder):
         """Arrival times, keyed by `id(envelope)` and then by replica."""
         self._noted_ns: dict[int, IntArray] = {}
         """Arrival times from `received_by_all`, as int64[replicas], keyed by `id(envelope)`."""
+        self._foreseen_ns: dict[int, IntArray] = {}
+        """Arrival times from `foresee` at the recorded targets, keyed by `id(envelope)`."""
+
+    def foresee(self, envelope: Envelope, due_ns: IntArray) -> None:
+        if id(envelope) in self._came_ns:
+            shown = slice(None) if self._lanes is None else np.delete(self._lanes, envelope.sender)
+            self._foreseen_ns[id(envelope)] = due_ns[shown]
 
     def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
         came_ns = self._came_ns.get(id(envelope))
@@ -317,6 +327,7 @@ class ListeningRecorder(Recorder):
         super()._evict()
         held = {id(each.envelope) for each in self._sent}
         self._came_ns = {number: came_ns for number, came_ns in self._came_ns.items() if number in held}
+        self._foreseen_ns = {number: due_ns for number, due_ns in self._foreseen_ns.items() if number in held}
 
     def _arrivals_ns(self, sent: Sent) -> IntArray:
         noted_ns = self._noted_ns.get(id(sent.envelope))
@@ -324,5 +335,6 @@ class ListeningRecorder(Recorder):
             return noted_ns[sent.targets]
         came_ns = self._came_ns[id(sent.envelope)]
         # A batched vote has no event, but its sender knew when it would arrive.
-        foreseen = zip(sent.targets.tolist(), sent.due_ns.tolist(), strict=True)
+        foreseen_ns = self._foreseen_ns.get(id(sent.envelope), sent.due_ns)
+        foreseen = zip(sent.targets.tolist(), foreseen_ns.tolist(), strict=True)
         return np.array([came_ns.get(target, due_ns) for target, due_ns in foreseen], dtype=np.int64)

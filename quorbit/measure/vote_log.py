@@ -105,6 +105,9 @@ class VoteLog(Observer):
         elif message.phase == self.phase:
             self._note(message, (envelope.sender,), envelope, due_ns, taken_ns)
 
+    def foresee(self, envelope: Envelope, due_ns: IntArray) -> None:
+        """Do nothing. A subclass learns here the arrival times of a broadcast that `sent` reported without them."""
+
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
         self.highest = max(self.highest, block.height)
 
@@ -150,6 +153,11 @@ class ListeningVoteLog(VoteLog):
     def close(self, height: int) -> dict[Height, list[SentVotes]]:
         self._awaited = {envelope: each for envelope, each in self._awaited.items() if each[0] > height}
         return super().close(height)
+
+    def foresee(self, envelope: Envelope, due_ns: IntArray) -> None:
+        _, came_ns = self._awaited.get(envelope, (0, None))
+        if isinstance(came_ns, np.ndarray):
+            came_ns[self._directions.targets(envelope.sender, None)] = np.where(due_ns < 0, NEVER_NS, due_ns)
 
     def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
         awaited = self._awaited.get(envelope)

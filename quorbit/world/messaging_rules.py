@@ -6,10 +6,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+import numpy as np
+
+from quorbit.consensus.replica import Lottery, ProtocolFacts
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.compact import CompactRules
 from quorbit.network.spreading.dissemination import Dissemination, Peers
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Feature, Features
 from quorbit.world.gossip_peers import peers_of
 from quorbit.world.host_rates import has_own_uplinks
@@ -41,6 +45,9 @@ NO_TRAFFIC_TO_COUNT: Final = frozenset(
     }
 )
 """Features that add no links and drop no messages. A run with only these need not count traffic per route."""
+NEGLIGIBLE_LEAD_NS, NEGLIGIBLE_LEAD_SHARE = 1_000_000, 0.05
+"""A message is not held if it is ahead of the clock by less than this time, and than this share of the usual delay. It
+can delay others by no more than that, and its arrival times stay known."""
 
 
 @dataclass(frozen=True)
@@ -70,15 +77,20 @@ class MessagingRules:
     """True if the arrival time of each copy of a message is known when it is sent."""
     shares_uplinks: bool
     """True if busy connections get equal shares of their host's uplink in virtual time; see `SharedUplinks`."""
-    out_of_order: bool
-    """True if hosts relay blocks or transactions beside their replicas' own messages; see `DeliveryParts`."""
+    least_lead_ns: int | None
+    """How far a message must be ahead of the clock for `InTimeOrder` to hold it; None if none is held."""
 
 
-def messaging_rules_of(world: World, features: Features) -> MessagingRules:
+def messaging_rules_of(world: World, features: Features, facts: ProtocolFacts) -> MessagingRules:
     """Build the settings for how replicas send and broadcast messages, from the scenario's `[network]` table."""
     network = world.scenario.network
     method = DISSEMINATIONS[network.dissemination]
-    shares = Feature.CLIENTS in features and world.scenario.workload.share == "all"
+    shares_transactions = Feature.CLIENTS in features and world.scenario.workload.share == "all"
+    hosts_relay = method.relayed or network.compact.enabled or shares_transactions or Feature.BATCHES in features
+    least_lead_ns = _least_lead_ns(world, features, facts) if hosts_relay else None
+    # For direct broadcasts without queues, fixed shares give nearly the same times, and know them in advance. But a
+    # connection that loses packets leaves an unknown part of its share to the others.
+    shares_uplinks = has_own_uplinks(world) and (method.relayed or world.network.hop_by_hop or _loses_some(world))
     return MessagingRules(
         dissemination=method,
         spreading=None if method.rules is None else network.rules(method.rules),
@@ -88,11 +100,31 @@ def messaging_rules_of(world: World, features: Features) -> MessagingRules:
         if network.compact.enabled
         else None,
         counts_traffic=bool(features.outside(NO_TRAFFIC_TO_COUNT)) or world.all_delays.at(0).lacks_routes,
-        arrivals_known=not features.outside(ARRIVALS_KNOWN),
-        # For direct broadcasts without queues, fixed shares give nearly the same times, and know them in advance.
-        shares_uplinks=(method.relayed or world.network.hop_by_hop) and has_own_uplinks(world),
-        out_of_order=method.relayed or network.compact.enabled or shares or Feature.BATCHES in features,
+        arrivals_known=least_lead_ns is None and not shares_uplinks and not features.outside(ARRIVALS_KNOWN),
+        shares_uplinks=shares_uplinks,
+        least_lead_ns=least_lead_ns,
     )
+
+
+def _least_lead_ns(world: World, features: Features, facts: ProtocolFacts) -> int | None:
+    if Feature.FULL_NETWORK in features:
+        return 0  # its light messages and its bursts must meet in the exact order
+    if world.network.hop_by_hop or not (Feature.TRANSPORT in features or Feature.INTERNET in features):
+        return None  # links wait for a message's time themselves, and other models reserve nothing
+    # A miner signs only when it finds a block. Batched mining relies on that being sent at once.
+    signs_often = Feature.SIGNATURE_TIME in features and not isinstance(facts.shape, Lottery)
+    if not (signs_often or Feature.PAYLOAD_TIME in features or Feature.UNEQUAL_CPUS in features):
+        return None
+    delay_ns = world.delays.at(0).delays_from[0]
+    usual_ns = float(np.median(delay_ns[delay_ns > 0])) if (delay_ns > 0).any() else 0.0
+    return max(1, round(min(NEGLIGIBLE_LEAD_NS, NEGLIGIBLE_LEAD_SHARE * usual_ns)))
+
+
+def _loses_some(world: World) -> bool:
+    """Return True if some connection may lose a part of its packets."""
+    faults = zip(world.scenario.fault, world.episodes, strict=True)
+    lossy = (episodes for fault, episodes in faults if FAULTS[fault.kind].loses and fault.values.get("rate", 1) < 1)
+    return bool(world.scenario.network.loss) or any(lossy)
 
 
 def _compact_blocks(network: Network, receivers: list[str | None]) -> CompactBlocks:

@@ -114,7 +114,7 @@ class Setup:
     @cached_property
     def messaging(self) -> MessagingRules:
         """The settings for how replicas send and broadcast messages. Losses and faults are in `config.conditions`."""
-        return messaging_rules_of(self.world, self.features)
+        return messaging_rules_of(self.world, self.features, self.facts)
 
     @cached_property
     def submissions(self) -> SubmissionRules | None:
@@ -464,6 +464,10 @@ def _fault_spec(world: World, number: int, fault: Fault) -> FaultSpec:
             Strike(window.begin_ns, window.end_ns, (), (), tuple(sorted(at.endpoints)), tuple(sorted(at.links)))
             for window, at in ((each.window, each.target) for each in world.episodes[number])
         ]
+        # Links drop a transport's data in whole bursts, so a share of its packets is left to the connections.
+        drops_some_packets = world.scenario.network.transport.kind != "none" and fault.values.get("rate", 1) < 1
+        if world.network.hop_by_hop and not drops_some_packets:
+            return FaultSpec(number, fault.kind, tuple(places), fault.values)
         return FaultSpec(number, fault.kind, world.network.by_routes(places, len(world.hosts)), fault.values)
     return FaultSpec(
         number=number,

@@ -14,6 +14,8 @@ from quorbit.bounds.run_setup import setup_of
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.forwarding import UNDER_WAY, Direct
+from quorbit.network.delivery.in_flight import ignore_drop
+from quorbit.network.delivery.time_order import InTimeOrder
 from quorbit.network.model import DeliveryParts
 from quorbit.network.transport.rules import TransportRules
 from quorbit.node.protocol_registry import load_protocol
@@ -50,14 +52,14 @@ class Run:
             connections=stack.connections,
             faults=stack.faults.values(),
             host_limits=config.conditions.host_limits,
-            out_of_order=out_of_order,
         )
         delivery = setup.world.network.delivery(parts)
+        forwarding = InTimeOrder(delivery.forwarding, clock, 0, ignore_drop) if out_of_order else delivery.forwarding
         actions = [partial(self.note, target) for target in range(len(setup.world.hosts))]
 
         def send(number, _):
             at_ns, source, targets, size_bytes = sends[number]
-            due_ns = delivery.forwarding.carry(source, np.array(targets), size_bytes, number, actions, at_ns)
+            due_ns = forwarding.carry(source, np.array(targets), size_bytes, number, actions, at_ns)
             self.foreseen_ns |= {(number, each): ns for each, ns in zip(targets, due_ns.tolist(), strict=True)}
 
         for number, (at_ns, *_) in enumerate(sends):

@@ -350,6 +350,31 @@ def test_the_full_model_batches_its_light_votes(protocol, rate_mbps, fault, monk
 
 
 @pytest.mark.validate
+@pytest.mark.ci_covers("protocol", "model", "count")
+@pytest.mark.parametrize("count", [9, 33])
+@pytest.mark.parametrize("model", ["latency", "full"])
+@pytest.mark.parametrize("protocol", ["pbft", "tendermint", "streamlet"])
+def test_the_held_votes_of_busy_replicas_are_batched(protocol, model, count, monkeypatch, polls):
+    """Two host groups make the run count missed signatures, and over 60 replicas make it sample its messages."""
+    tables = {
+        "duration_s": 1.5,
+        "constellation": "iridium",
+        "ground_stations": ["London"],
+        "consensus": {"protocol": protocol, "delta_ms": 150},
+        "committee": [{"on": "s1", "select": "random", "count": count, "name": name} for name in ("one", "other")],
+        "network": {"model": model, "transport": {"kind": "tcp", "warm": True}},
+        "client": [{"at": "gs/London", "transactions_per_s": 50}],
+        "compute": {"signatures": "modelled", "sign_us": 2000, "execute_us": 500},
+        "fault": [{"kind": "crash", "target": "replica/5", "window_s": [0.5, 0.9]}],
+    }
+    brought, counted = both(tables, monkeypatch)
+    assert polls.called
+    assert counted.consensus.committed_blocks
+    assert_same(brought, counted)
+    assert counted.messages == brought.messages
+
+
+@pytest.mark.validate
 def test_no_poll_is_opened_while_most_votes_cross_links_one_by_one(monkeypatch, polls):
     monkeypatch.setattr(assemble, "BATCH_VOTES_FROM", 2)
     tables = {

@@ -14,6 +14,7 @@ _SHORTER: Final = {
     "unscaled_peers": "gossip peers do not fit the number of hosts",
     "full_uplinks": "uplinks are full",
     "full_buffers": "buffers overflowed",
+    "heavy_loss": "times under heavy loss are too low",
     "silent_connections": "the transport's wait delays the recovery",
     "unreachable": "a replica was unreachable for a time",
     "missed_events": "the run ends before its events",
