@@ -17,6 +17,9 @@ from quorbit.network.clock import Actions, Cargo, Clock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 
+OnSent = Callable[[object, IntArray], None]
+"""Callback `on_sent(parcel, due_ns)` with the arrival times of a message that was held."""
+
 
 class InTimeOrder(Forwarding):
     """Holds each message that is sent ahead of the clock until its time, and returns `UNDER_WAY` for it."""
@@ -27,12 +30,12 @@ class InTimeOrder(Forwarding):
         clock: Clock,
         least_lead_ns: int,
         lost: Callable[[object, str, int], None],
-        on_sent: Callable[[object, IntArray], None] | None = None,
+        on_sent: OnSent | None = None,
     ) -> None:
         """Hold the messages that are at least `least_lead_ns` ahead, and those that would otherwise overtake them.
 
-        `lost` is called for each held copy that `inner` drops at once. `on_sent(parcel, due_ns)` gets the arrival times
-        of a held message that came through `carry`.
+        `lost` is called for each held copy that `inner` drops at once. `on_sent` is called for each held message that
+        came through `carry`.
         """
         self.held_copies = 0
         self._inner = inner
