@@ -78,7 +78,12 @@ class BlockTree:
         while block.height > height:
             parent = opened.get(block.parent)
             # Fast path for a non-final parent: longest-chain protocols walk down from every new block.
-            block = parent if parent is not None and parent.height == block.height - 1 else self.parent(block)
+            if parent is not None and parent.height == block.height - 1:
+                block = parent
+            elif height >= 0 and self.is_final(block):
+                return self._final[height]  # a replica that catches up asks this for thousands of old messages
+            else:
+                block = self.parent(block)
         return block
 
     def extends(self, block: Block, ancestor: Block) -> bool:

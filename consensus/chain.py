@@ -33,12 +33,15 @@ from quorbit.consensus.messages import Ancestors, Block, Fetch, Message, PeerTip
 from quorbit.consensus.replica import Recovered, Replica, Seat
 from quorbit.consensus.types import BlockId, Height, ReplicaId
 
-BLOCKS_PER_ANSWER = 64
 MISSING_LIMIT = 1024
 """Limit on the number of missing blocks that are tracked, and on the messages buffered for each."""
 ORPHAN_LIMIT = 16 * MISSING_LIMIT
 """Limit on the number of blocks kept without their parents. A longer gap is fetched in parts, lowest first: the evicted
 higher blocks are fetched again when a message next refers to them."""
+BLOCKS_PER_ANSWER = ORPHAN_LIMIT // 2
+"""Bytes limit an answer. This only keeps it within the table of orphans, so that it does not evict its own blocks."""
+FORK_STEP = 64
+"""How far a request reaches down a branch that forks below the final block, at a height that is still unknown."""
 EVICTION_DIVISOR = 16
 """A full table evicts 1 in this many entries at once, because choosing them requires a scan of the whole table."""
 
@@ -333,7 +336,7 @@ class ChainReplica(Replica):
         """Return the height above which the ancestors of a missing block at `height` are requested."""
         final = self.tree.final.height
         # A branch that forks below our final block is fetched in pieces, each lower than the last.
-        above = final if height > final else max(0, height - BLOCKS_PER_ANSWER)
+        above = final if height > final else max(0, height - FORK_STEP)
         if missing.above is not None and above < missing.above < height:
             above = missing.above
         return Height(above)
@@ -384,7 +387,7 @@ class ChainReplica(Replica):
             self.emit(Persist(block.id, block))
             self._keep_orphan(sender, block)
             kept.append(missing)
-        if len(self._orphans) > ORPHAN_LIMIT:
+        while len(self._orphans) > ORPHAN_LIMIT:
             self._drop_orphans()
         if kept:
             self._pass_fetch_down(kept)

@@ -13,7 +13,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from itertools import islice
 from typing import ClassVar
 
 from quorbit.consensus.added_messages import declare_added
@@ -36,7 +35,8 @@ from quorbit.consensus.types import ReplicaId, View
 _FETCH = "fetch"
 ASKED_AT_ONCE = 64
 """The largest number of vertices that one message asks for."""
-ROUNDS_PER_ANSWER = 16
+HISTORY_ROUNDS = 16
+"""Number of rounds that a request reaches back for an author's earlier vertices."""
 WAITING_LIMIT = 4096
 """Limit on the vertices that wait for missing references. Beyond it, vertices of the author with most are evicted."""
 SPARE_LIMIT = 16
@@ -216,7 +216,7 @@ class DagReplica(Replica):
         name, wanted, before = above.name, self._wanted.get(missing), self._wanted.get(above.name.vertex)
         if wanted is None:
             # An author that shows each replica a different history reveals more with each answer: double the depth.
-            depth = min(2 * before.depth, ROUNDS_PER_ANSWER) if before and before.fetcher.has_asked else 2
+            depth = min(2 * before.depth, HISTORY_ROUNDS) if before and before.fetcher.has_asked else 2
             fetcher = Fetcher.among(self._seat, name.author, self.now_ns)
             wanted = self._wanted[missing] = _Wanted(fetcher, name.round, depth)
         wanted.named_by[name.author] = None
@@ -303,7 +303,7 @@ class DagReplica(Replica):
             fetcher.peers = list(dict.fromkeys((*ahead, *fetcher.peers)))  # these are up, and have the rounds
         # Ask for each author's vertices between the last one in the graph and the first buffered one.
         if fetcher.due_ns <= self.now_ns:
-            lowest, highest = max(0, self._round - ROUNDS_PER_ANSWER), max(first.values())
+            lowest, highest = max(0, self._round - HISTORY_ROUNDS), max(first.values())
             last = {author: number for number in range(lowest, self.graph.top + 1) for author in self.graph.at(number)}
             authors = map(ReplicaId, range(self.committee.n))
             gaps = tuple((View(last.get(author, lowest)), first.get(author, highest)) for author in authors)
@@ -340,8 +340,7 @@ class DagReplica(Replica):
         # The answer to an earlier request begins below the gaps of this one.
         first = answer.vertices[0].name
         fits = 0 <= first.author < len(gaps) and gaps[first.author][0] < first.round < gaps[first.author][1]
-        complete = len(answer.vertices) == ROUNDS_PER_ANSWER * self.committee.n
-        return rounds.answered(sender, self.now_ns, size_bytes, gaps if fits else None, complete=complete)
+        return rounds.answered(sender, self.now_ns, size_bytes, gaps if fits else None)
 
     def _ask_at(self, at_ns: int) -> None:
         self._ask_ns = at_ns
@@ -355,7 +354,7 @@ class DagReplica(Replica):
         for vertex in chains:
             for each in vertex.references[:1]:
                 own = each.author == vertex.name.author and each.round > request.above
-                if own and each.vertex not in found and len(chains) < ROUNDS_PER_ANSWER * ASKED_AT_ONCE:
+                if own and each.vertex not in found and len(chains) < HISTORY_ROUNDS * ASKED_AT_ONCE:
                     chains.append(found.setdefault(each.vertex, held[each.vertex]))
         if taken := self._quota.take(sender, self.now_ns, chains, _vertex_bytes, max_bytes):
             self.emit(Send(sender, Vertices(tuple(sorted(taken, key=lambda each: each.name.round)))))
@@ -372,6 +371,5 @@ class DagReplica(Replica):
             for author, vertices in self.graph.at(number).items()
             if gaps[author][0] < number < gaps[author][1]
         )
-        first = islice(found, ROUNDS_PER_ANSWER * self.committee.n)
-        if taken := self._quota.take(sender, self.now_ns, first, _vertex_bytes, request.max_bytes):
+        if taken := self._quota.take(sender, self.now_ns, found, _vertex_bytes, request.max_bytes):
             self.emit(Send(sender, Vertices(taken, of_rounds=True)))

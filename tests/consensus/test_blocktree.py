@@ -117,3 +117,23 @@ def test_whatever_is_held_has_its_ancestors_whatever_happens(parents: list[int],
             assert list(tree.ancestors(block, 0))[-1:] == ([] if block == GENESIS else [tree.ancestor(block, 1)])
         else:
             assert not tree.extends(block, chosen) if block.height <= chosen.height else True
+
+
+def test_a_final_ancestor_is_found_without_walking_the_final_chain() -> None:
+    class Counted(list):
+        reads = 0
+
+        def __getitem__(self, height):
+            Counted.reads += 1
+            return super().__getitem__(height)
+
+    tree, blocks = BlockTree(Counted), [GENESIS]
+    for _ in range(300):
+        blocks.append(child(blocks[-1], 1))
+        tree.insert(blocks[-1])
+    tree.finalise(blocks[290])
+    tree.prune(290)
+    assert [tree.ancestor(blocks[-1], height) for height in range(301)] == blocks
+    Counted.reads = 0
+    tree.ancestor(blocks[-1], 1)
+    assert Counted.reads < 10

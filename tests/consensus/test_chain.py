@@ -6,7 +6,7 @@ import pytest
 
 from quorbit.consensus import chain
 from quorbit.consensus.chain import BLOCKS_PER_ANSWER, MISSING_LIMIT, ORPHAN_LIMIT
-from quorbit.consensus.fetcher import ROUNDS
+from quorbit.consensus.fetcher import HEADER_BYTES, ROUNDS, block_bytes
 from quorbit.consensus.messages import MIN_ANSWER_BYTES
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters, Mined
 from quorbit.protocol import (
@@ -105,7 +105,7 @@ def fetch_all(late: LongestChain, source: LongestChain, now_ns: int = DELTA_NS) 
     while requests := [e for e in effects if isinstance(e, Send)]:
         assert len(requests) == 1, "one piece at a time"
         (answer,) = [e.message for e in tell(source, 0, requests[0].message) if isinstance(e, Send)]
-        assert len(answer.blocks) <= BLOCKS_PER_ANSWER
+        assert sum(map(block_bytes, answer.blocks[:-1])) < requests[0].message.max_bytes
         answers += 1
         effects = tell(late, requests[0].to, answer, now_ns)
     return answers, effects
@@ -121,13 +121,20 @@ def test_a_long_gap_is_fetched_in_pieces_and_held_lowest_first() -> None:
     tell(late, 1, Mined(blocks[-1]))
     answers, effects = fetch_all(late, source)
     assert held(effects) == blocks
-    assert answers == -(-(length - 1) // BLOCKS_PER_ANSWER)
+    assert answers == 3, "500, 1,000 and 2,000 headers fill the requested bytes"
     assert not late._missing
     assert not late._orphans
 
 
+@pytest.mark.parametrize("size_bytes", [0, 250, 4000])
+def test_an_answer_has_the_requested_bytes_whatever_the_size_of_its_blocks(size_bytes: int) -> None:
+    blocks = line(600, size_bytes=size_bytes)
+    (sent,) = tell(holding(blocks), 0, Fetch(blocks[-1].id, blocks[-1].height, Height(0)))
+    assert 0 <= sum(map(block_bytes, sent.message.blocks)) - MIN_ANSWER_BYTES < block_bytes(blocks[0])
+
+
 def test_while_a_gap_is_fetched_only_its_lower_end_is_asked_for() -> None:
-    blocks = line(200)
+    blocks = line(200, size_bytes=500)
     source, late = replica(1), replica(0)
     for block in blocks:
         tell(source, 1, Mined(block))
@@ -135,7 +142,7 @@ def test_while_a_gap_is_fetched_only_its_lower_end_is_asked_for() -> None:
     (request,) = [e.message for e in late.fire("fetch", DELTA_NS) if isinstance(e, Send)]
     (answer,) = [e.message for e in tell(source, 0, request) if isinstance(e, Send)]
     assert len(asked(tell(late, 1, answer, DELTA_NS))) == 1
-    # The answer to that was lost: one question again, not one for each of the 64 blocks that came.
+    # The answer to that was lost: one question again, not one for each of the blocks that came.
     assert len(asked(list(late.fire("fetch", 4 * DELTA_NS)))) == 1
     # The same answer once more changes nothing.
     assert tell(late, 1, answer, 4 * DELTA_NS) == []
@@ -216,6 +223,7 @@ def test_a_chain_without_an_end_does_not_fill_memory_and_keeps_nobody_else_from_
 
 def test_a_gap_longer_than_the_room_is_fetched_in_parts(monkeypatch):
     monkeypatch.setattr(chain, "ORPHAN_LIMIT", 300)
+    monkeypatch.setattr(chain, "BLOCKS_PER_ANSWER", 300 * BLOCKS_PER_ANSWER // ORPHAN_LIMIT)
     blocks, source, late = line(1000), replica(1), replica(0)
     for block in blocks:
         tell(source, 1, Mined(block))
@@ -232,11 +240,11 @@ def test_an_answer_longer_than_any_honest_one_is_malformed():
 
 
 def test_who_answers_little_is_not_asked_next():
-    late, blocks = replica(), line(200, by=2)
+    late, blocks = replica(), line(600, by=2)
     tell(late, 2, Mined(blocks[-1]))
     (first,) = [e.to for e in late.fire("fetch", DELTA_NS) if isinstance(e, Send)]
     (after_little,) = [e.to for e in tell(late, 2, Ancestors((blocks[-2],)), DELTA_NS) if isinstance(e, Send)]
-    much = Ancestors(tuple(reversed(blocks[-2 - BLOCKS_PER_ANSWER : -2])))
+    much = Ancestors(tuple(reversed(blocks[-2 - MIN_ANSWER_BYTES // HEADER_BYTES : -2])))
     (after_much,) = [e.to for e in tell(late, 3, much, DELTA_NS) if isinstance(e, Send)]
     assert (first, after_little, after_much) == (2, 3, 3)
 
