@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorbit.consensus.messages import LanePayload
-from quorbit.node.transactions.client_mempools import KnownRanges, Lanes, end_of
+from quorbit.node.transactions.client_mempools import Gap, KnownRanges, Lanes, end_of
 from quorbit.protocol import GENESIS, AnyPayload, Block, Height, ReplicaId, View
 
 EVERYTHING = 10**9
@@ -157,9 +157,17 @@ def test_a_gap_is_seen_and_closed() -> None:
     ranges = KnownRanges()
     ranges.add(0, 3)
     ranges.add(5, 8)
-    assert (ranges.gap(), ranges.end_from(2), ranges.end_from(4), ranges.end_from(6)) == ((3, 5), 3, 4, 8)
+    assert (ranges.gaps, ranges.end_from(2), ranges.end_from(4), ranges.end_from(6)) == ([Gap(3, 5)], 3, 4, 8)
     ranges.add(3, 5)
-    assert (ranges.gap(), ranges.end_from(0)) == (None, 8)
+    assert (ranges.gaps, ranges.end_from(0)) == ([], 8)
+
+
+def test_what_is_left_of_a_gap_stays_requested() -> None:
+    ranges = KnownRanges()
+    ranges.add(9, 10)
+    ranges.gaps[0].requested_ns = 7
+    ranges.add(3, 5)
+    assert ranges.gaps == [Gap(0, 3, 7), Gap(5, 9, 7)]
 
 
 @given(st.lists(st.tuples(st.integers(0, 30), st.integers(1, 6)), max_size=12))
@@ -174,5 +182,4 @@ def test_ranges_are_a_set_of_numbers(told: list[tuple[int, int]]) -> None:
             end += 1
         assert ranges.end_from(first) == end
     lacking = sorted(set(range(max(numbers, default=0))) - numbers)
-    gap = ranges.gap()
-    assert (gap and gap[0]) == (lacking[0] if lacking else None)
+    assert [number for gap in ranges.gaps for number in range(gap.first, gap.end)] == lacking
