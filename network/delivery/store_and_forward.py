@@ -8,6 +8,7 @@ Rules of this file:
 - A message that does not fit into a contact of its route is split (RFC 9171, section 5.8). The first fragment fills
   that contact, and the rest is routed anew. The message arrives with its last fragment, and is lost if any is lost.
 - Routing treats a failed link as failed until it recovers. All nodes learn of failures at once, as in the other models.
+  If every route has a failed link, a message goes as far as that link, unless the link never recovers.
 - Messages between endpoints that a partition separates stay where they are until it ends.
 - Every other fault applies at most once to a message, when the message crosses a link inside the fault's window.
   A fault that adds a delay applies once to each fragment.
@@ -21,6 +22,7 @@ from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field
+from itertools import takewhile
 
 import numpy as np
 
@@ -65,7 +67,7 @@ class _Outages:
         self.edges_ns = sorted(edges)
         self._rules = rules
         self._links = {(contact.tail, contact.head) for contact in rules.plan.contacts}
-        self._known: dict[int, frozenset[Edge]] = {}
+        self._known: dict[tuple[int, bool], frozenset[Edge]] = {}
 
     def phase(self, now_ns: int) -> int:
         """Return the index of the phase that contains `now_ns`."""
@@ -75,23 +77,27 @@ class _Outages:
         """Return the end time of `phase`, or `FAR_NS` if it never ends."""
         return self.edges_ns[phase] if phase < len(self.edges_ns) else FAR_NS
 
-    def out(self, phase: int) -> frozenset[Edge]:
-        """Return the links (from node, to node) that are down in `phase`; (node, node) is the node itself."""
+    def out(self, phase: int, *, for_ever: bool = False) -> frozenset[Edge]:
+        """Return the links (from node, to node) that are down in `phase`; (node, node) is the node itself.
+
+        With `for_ever`, return only those that never recover.
+        """
         # No outage begins or ends within a phase.
         if not self._rules.outages:
             return frozenset()
-        if phase not in self._known:
+        if (phase, for_ever) not in self._known:
             at_ns = self.edges_ns[phase - 1] if phase else 0
             names = self._rules.plan.names
             active = [outage for outage in self._rules.outages if outage.active(at_ns)]
+            active = [outage for outage in active if outage.end_ns is None or not for_ever]
             down = frozenset().union(*(outage.endpoints for outage in active))
             cut = {frozenset(link) for outage in active for link in outage.links}
-            self._known[phase] = frozenset(
+            self._known[phase, for_ever] = frozenset(
                 (tail, head)
                 for tail, head in (*self._links, *((node, node) for node in range(len(names))))
                 if names[tail] in down or names[head] in down or frozenset((names[tail], names[head])) in cut
             )
-        return self._known[phase]
+        return self._known[phase, for_ever]
 
     def interrupts(self, leg: Leg, phase: int) -> bool:
         """Return True if an outage after `phase` cuts the link of `leg` before the transmission ends."""
@@ -272,7 +278,7 @@ class _Journey:
         """
         outages, graph, size_bytes, limit = self._channel.outages, self._channel.graph, self._size_bytes, None
         changes_ns = outages.end_ns(phase)
-        route = graph.route(self._node, self._goal, self._now_ns, size_bytes, out, self._used_up)
+        route = self._plan_route(phase, out)
         if not all(leg.complete for leg in route):
             size_bytes, route, limit = graph.largest_fragment(route, self._now_ns, size_bytes)
         for leg in route:
@@ -295,6 +301,20 @@ class _Journey:
         if not route:
             self._now_ns = changes_ns
         return None
+
+    def _plan_route(self, phase: int, out: frozenset[Edge]) -> list[Leg]:
+        """Return the hops to take while the links `out` are down: a whole route, or else the working start of one."""
+        graph = self._channel.graph
+        route = graph.route(self._node, self._goal, self._now_ns, self._size_bytes, out, self._used_up)
+        if route or not out:
+            return route
+        # A message that stayed would miss its sender's pass. One for a receiver that never returns would waste storage.
+        lasting = self._channel.outages.out(phase, for_ever=True)
+        elsewhere = lasting | {link for link in out if self._goal not in link}
+        for avoided in dict.fromkeys((elsewhere, lasting)):
+            if avoided != out and not route:
+                route = graph.route(self._node, self._goal, self._now_ns, self._size_bytes, avoided, self._used_up)
+        return list(takewhile(lambda leg: (leg.before, leg.node) not in out, route))
 
     def _split(self, size_bytes: int, limit: Contact) -> _Journey:
         """Keep `size_bytes`, and return a new journey for the rest, for which the contact `limit` is too short."""

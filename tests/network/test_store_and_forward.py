@@ -223,6 +223,34 @@ def test_an_outage_is_not_foreseen() -> None:
     assert due_s(stack(*RELAYED, outages=(Outage(25 * SECOND_NS, 33 * SECOND_NS, links=link),))) == 33
 
 
+def off(node: int, begin_s: int, end_s: int | None) -> Outage:
+    return Outage(begin_s * SECOND_NS, end_s and end_s * SECOND_NS, frozenset({f"sat/s/{node}"}))
+
+
+@pytest.mark.parametrize(
+    "outages",
+    [
+        (off(2, 5, 25),),
+        (Outage(5 * SECOND_NS, 25 * SECOND_NS, links=frozenset({("sat/s/1", "sat/s/2")})),),
+        (off(2, 5, 25), off(2, 90, None)),
+    ],
+    ids=["receiver", "last link", "receiver that fails for good later"],
+)
+def test_an_outage_that_meets_no_contact_changes_nothing(outages: tuple[Outage, ...]) -> None:
+    assert due_s(stack(*RELAYED, outages=outages), 6) == due_s(stack(*RELAYED), 6) == 30
+
+
+def test_a_message_for_a_receiver_that_is_off_avoids_a_failed_relay() -> None:
+    contacts = *RELAYED, contact(0, 3, 12, 15), contact(3, 2, 45, 48)
+    assert due_s(stack(*contacts, nodes=4, outages=(off(1, 5, 95), off(2, 5, 25))), 6) == 45
+
+
+def test_a_message_for_a_receiver_that_never_returns_takes_no_storage_at_a_relay() -> None:
+    made = stack(*RELAYED, outages=(off(2, 5, None),))
+    assert due_s(made, 6) == FAR_NS
+    assert list(made.channel.waiting()) == ["sat/s/0"]
+
+
 def test_an_outage_cuts_off_what_is_being_sent() -> None:
     slow = contact(0, 2, 10, 20, ns_per_byte=1e6), contact(0, 2, 50, 60, ns_per_byte=1e6)
     out = Outage(12 * SECOND_NS, 18 * SECOND_NS, links=frozenset({("sat/s/0", "sat/s/2")}))
