@@ -52,7 +52,7 @@ from quorbit.world.fault_windows import (
 )
 from quorbit.world.file_warnings import file_warnings, trace_warnings
 from quorbit.world.gossip_peers import peer_mistakes
-from quorbit.world.link_limits import detour_warning, isl_limit_warning
+from quorbit.world.link_limits import default_range_warning, detour_warning, isl_limit_warning
 from quorbit.world.missing_routes import missing_routes
 from quorbit.world.network_objects import (
     build_delay_map,
@@ -393,8 +393,10 @@ def build_world(
     network = network_model_of(scenario, all_delays)
     warnings += [*unnoticed_warnings(scenario, episodes), *(booking_warnings(scenario, network.orbits) if warn else ())]
     routes = _RouteWarnings([])
-    if not warn or (members and network.contacts is not None):
-        pass  # messages that wait for contacts need no route at any time
+    if not warn:
+        pass
+    elif members and network.contacts is not None:  # messages that wait for contacts need no route at any time
+        warnings += default_range_warning(scenario, topology, members) if topology else ()
     elif members:
         routes = _route_warnings(scenario, delays, network, topology, members, outages_of(scenario, episodes))
     elif topology is not None:
