@@ -1,5 +1,4 @@
-"""Warnings that explain why clients' transactions did not become final: they reached no replica, or no leader proposed
-them."""
+"""Warnings about clients' transactions: they reached no replica, no leader proposed them, or no link carried them."""
 
 from __future__ import annotations
 
@@ -55,7 +54,7 @@ def warn_of_clients(setup: Setup, pool: Pool, effects: Sequence[FaultEffect], un
     """
     if not isinstance(pool, Lanes):
         return ClientWarnings([], set())
-    warnings = list(_antenna_warning(setup))
+    warnings = [*_antenna_warning(setup), *_unshared_compact_warning(setup)]
     found, has_advised = list(_find_lost_clients(setup, pool, until_ns)), False
     for client, record, reason in found[:MOST_NAMED]:
         at, late = setup.scenario.client[client].at, reason == "late"
@@ -67,6 +66,7 @@ def warn_of_clients(setup: Setup, pool: Pool, effects: Sequence[FaultEffect], un
             gap = "" if has_advised or late else next(coverage_warning(setup, until_ns, [at]), "")
             has_advised = has_advised or bool(gap)
             why = _why_no_route(setup, client, record, effects, gap, late=late)
+            why += _crashed_suspect(setup, client, until_ns) if late else ""
         sent = len(record.submitted_ns)
         share = f"{sent - record.arrived:,} of {sent:,}"
         warnings.append(f"{share} transactions of client[{client}] at {at} reached no replica: {why}")
@@ -103,6 +103,31 @@ def _antenna_warning(setup: Setup) -> Iterator[str]:
                 f" give it a [[ground_station]] with customer = true, and otherwise put the client at gs/{station.name}"
             )
             return
+
+
+def _unshared_compact_warning(setup: Setup) -> Iterator[str]:
+    """Yield a warning if compact blocks assume that their receivers have transactions which nobody sent to them."""
+    rules, compact = setup.submissions, setup.messaging.compact
+    if compact is None or rules is None or rules.share_interval_ns is not None or rules.batches is not None:
+        return
+    if rules.clients and any(each is not None and not each.misses for each in compact.receivers):
+        why = f"{setup.facts.name} shares none" if rules.side_by_side else 'workload.share = "none"'
+        yield (
+            f"compact blocks with misses = 0 assume that replicas already have the clients' transactions, but {why},"
+            " so their bytes cross no link between replicas, and throughput can be too high; set"
+            " network.compact.enabled = false" + ("" if rules.side_by_side else ', or workload.share = "all"')
+        )
+
+
+def _crashed_suspect(setup: Setup, client: int, until_ns: int) -> str:
+    """Return a clause if a client's transactions may wait for a replica that is down at `until_ns`, or else ""."""
+    if setup.world.network.contacts is None:
+        return ""  # only store and forward keeps messages for a replica that is down
+    chosen = setup.scenario.client[client].replica
+    for replica in range(setup.hosts) if chosen is None else [chosen]:
+        if any(begin < until_ns and (end is None or until_ns <= end) for begin, end in setup.down[replica]):
+            return f"; they may also lie at a crashed replica, such as replica {replica}"
+    return ""
 
 
 def _needs_hybrid(setup: Setup, client: int) -> bool:
