@@ -393,13 +393,9 @@ def build_world(
     network = network_model_of(scenario, all_delays)
     warnings += [*unnoticed_warnings(scenario, episodes), *(booking_warnings(scenario, network.orbits) if warn else ())]
     routes = _RouteWarnings([])
-    if not warn:
-        pass
-    elif members and network.contacts is not None:  # messages that wait for contacts need no route at any time
-        warnings += default_range_warning(scenario, topology, members) if topology else ()
-    elif members:
+    if warn and members:
         routes = _route_warnings(scenario, delays, network, topology, members, outages_of(scenario, episodes))
-    elif topology is not None:
+    elif warn and topology is not None:
         warnings += isl_limit_warning(scenario, topology, (), ())
     if constellation is not None:
         # Record the start time, which may come from the element sets, so that the run can be repeated.
@@ -462,6 +458,8 @@ def _route_warnings(
 
     `delays` has the delays between the replicas, and `network` also includes the clients.
     """
+    if network.contacts is not None:  # messages that wait for contacts need no route at any time
+        return _RouteWarnings([*default_range_warning(scenario, topology, members)] if topology else [])
     # Flooding needs no routes, and computing all of them can take longer than the run.
     detour_ns = delays.detour_ns()
     missing = missing_routes(scenario, delays, topology) if detour_ns is None else None
