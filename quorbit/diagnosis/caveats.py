@@ -50,6 +50,7 @@ if TYPE_CHECKING:
 CLUSTERED: Final = "clustered"
 UNREACHABLE_REPLICA: Final = "unreachable"
 UNDELIVERED: Final = "undelivered"
+STRANDED_LOAD: Final = "stranded_load"
 NETWORK_KINDS: Final = ("no_transport", "overloaded_link", "handover_gaps")
 """The kinds of the caveats that a transport and queues remove."""
 OVER_ITS_RATE: Final = "a link carries more than its rate"
@@ -84,7 +85,7 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
     """One of overloaded_link, no_transport, handover_gaps, cold_connections, warm_connections, slow_start,
     clustered, no_access_delay, unlimited_antennas, unreachable, undelivered, split_gossip, unscaled_peers,
     full_uplinks, full_buffers, heavy_loss, silent_connections, short_timeout, missed_events, few_blocks,
-    stalled_lead_in, late_execution, derived_pace, real_time_uplinks and forked_group."""
+    stalled_lead_in, stranded_load, late_execution, derived_pace, real_time_uplinks and forked_group."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import numpy as np
 
 from quorbit.consensus.messages import LanePayload
+from quorbit.diagnosis.caveats import STRANDED_LOAD, RunCaveat
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import PartitionedMempool
@@ -28,14 +29,19 @@ NOTABLE_FACTOR: Final = 1.25
 """The wait is named if it raises the mean transaction latency by this factor."""
 NOTABLE_SHARE: Final = 0.05
 """It is also named if it keeps this share of the transactions from becoming final."""
-ADVICE: Final = (
-    "a load without clients waits there only under a DAG or batches, so use [[client]] tables for a fair comparison"
-)
 
 _Period = tuple[int, int]
 
 
-class StrandedLoad(NamedTuple):
+class _Share(NamedTuple):
+    """The transactions of one replica, in their order."""
+
+    submitted_ns: IntArray
+    final_ns: IntArray
+    """`NEVER_NS` for those that did not become final."""
+
+
+class _StrandedLoad(NamedTuple):
     """What the transactions that waited at cut-off replicas did to a run."""
 
     transactions: int
@@ -47,30 +53,35 @@ class StrandedLoad(NamedTuple):
     is_most_of_backlog: bool
     """True if they made up most of the backlog in the run's second half, in which its growth is measured."""
 
-    def describe(self) -> str:
-        names = in_short([f"replica/{each}" for each in self.replicas], 4)
-        return f"{self.transactions:,} transactions waited at cut-off replicas ({names}), which is no overload"
 
-    def warnings(self) -> Iterator[str]:
-        """Yield a warning if the wait changed the run's figures notably."""
-        if self.latency_factor >= NOTABLE_FACTOR:
-            effect = f"the mean transaction latency is {self.latency_factor:.1f} times that of the others"
-        elif self.unfinished_share >= NOTABLE_SHARE:
-            effect = f"{100 * self.unfinished_share:.0f} % of the load stayed there"
-        else:
-            return
-        yield f"{self.describe()}, and {effect}; {ADVICE}"
+def stranded_load_caveats(
+    setup: Setup, pool: Pool, metrics: BlockMetrics, *, lacked_routes: bool, backlog_grew: bool
+) -> Iterator[RunCaveat]:
+    """Yield a caveat if the wait changed the run's figures notably, unless the backlog grew for another reason.
+
+    `lacked_routes` is True if the network dropped messages for lack of a route.
+    """
+    found = _find_stranded_load(setup, pool, metrics, lacked_routes=lacked_routes)
+    if found is None or (backlog_grew and not found.is_most_of_backlog):
+        return
+    if found.latency_factor >= NOTABLE_FACTOR:
+        effect = f"the mean transaction latency is {found.latency_factor:.1f} times that of the others"
+    elif found.unfinished_share >= NOTABLE_SHARE or backlog_grew:
+        effect = f"{100 * found.unfinished_share:.0f} % of the load stayed there"
+    else:
+        return
+    names = in_short([f"replica/{each}" for each in found.replicas], 4)
+    yield RunCaveat(
+        kind=STRANDED_LOAD,
+        summary="a part of the load waited at cut-off replicas, which is no overload",
+        detail=f"{found.transactions:,} transactions at {names}, and {effect}",
+        remedy="it waits there only under a DAG or batches, so use [[client]] tables for a fair comparison",
+    )
 
 
-class _Share(NamedTuple):
-    """The transactions of one replica, in their order."""
-
-    submitted_ns: IntArray
-    final_ns: IntArray
-    """`NEVER_NS` for those that did not become final."""
-
-
-def find_stranded_load(setup: Setup, pool: Pool, metrics: BlockMetrics, *, lacked_routes: bool) -> StrandedLoad | None:
+def _find_stranded_load(
+    setup: Setup, pool: Pool, metrics: BlockMetrics, *, lacked_routes: bool
+) -> _StrandedLoad | None:
     """Return what waited at cut-off replicas, or None if nothing did.
 
     A replica counts as cut off while the chain goes on without its transactions, if it is honest and up, and if a fault
@@ -96,7 +107,7 @@ def find_stranded_load(setup: Setup, pool: Pool, metrics: BlockMetrics, *, lacke
         return None
     latency_ns, late_wait_ns = left_ns - submitted_ns, (left_ns - np.maximum(submitted_ns, end_ns // 2)).clip(0)
     others_ns = latency_ns[counted & is_final & ~stranded]
-    return StrandedLoad(
+    return _StrandedLoad(
         transactions=int((stranded & counted).sum()),
         replicas=[replica for replica, mask in enumerate(masks) if mask.any()],
         latency_factor=float(latency_ns[counted & is_final].mean() / others_ns.mean()) if others_ns.any() else 1.0,

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from quorbit.report.run_tables import is_overloaded
 from quorbit.scenario import load_scenario
 from quorbit.virtual.simulation import simulate
 from tests.simulation.client_runs import run
@@ -30,10 +31,10 @@ def test_a_load_at_a_replica_that_stays_cut_off_is_no_overload(protocol, workloa
     result = loaded(protocol, workload, partition([3], 0))
     assert result.workload.stable is False
     (warning,) = told(result)
-    assert "grows by" in warning
+    assert not is_overloaded(result)
     assert "[[client]]" in warning
     assert not told(result, "cannot keep up")
-    count = int(re.search(r"(\d+) transactions waited at cut-off replicas \(replica/3\)", warning)[1])
+    count = int(re.search(r"(\d+) transactions at replica/3,", warning)[1])
     assert count == pytest.approx(result.workload.submitted / 4, abs=1)
 
 
@@ -52,7 +53,7 @@ def test_the_factor_of_a_passing_cut_is_that_over_a_crash(fault):
 def test_the_side_with_the_stake_is_not_called_cut_off():
     committee = [{"on": "laboratory", "count": 5, "weight": [10, 10, 10, 1, 1]}]
     (warning,) = told(loaded("mysticeti", {}, partition([0, 1, 2], 1, 5), committee=committee))
-    assert "(replica/3, replica/4)" in warning
+    assert "at replica/3, replica/4, and" in warning
 
 
 @pytest.mark.parametrize(
@@ -75,6 +76,7 @@ def test_other_waits_are_not_blamed_on_a_cut(protocol, faults, clients):
 def test_an_overload_beside_a_cut_is_still_named():
     result = loaded("mysticeti", {"transactions_per_s": 1000, "block_max_bytes": 1000}, partition([3], 1, 2))
     assert told(result, "cannot keep up")
+    assert is_overloaded(result)
 
 
 @pytest.mark.parametrize(

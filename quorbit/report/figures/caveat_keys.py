@@ -20,6 +20,7 @@ _SHORTER: Final = {
     "missed_events": "the run ends before its events",
     "few_blocks": "too few blocks",
     "stalled_lead_in": "the window began with a stall",
+    "stranded_load": "the load waited at cut-off replicas",
     "derived_pace": "blocks wait for a default pace",
     "real_time_uplinks": "uplinks follow a simpler rule",
     "failed": "some runs have no value",
