@@ -30,3 +30,12 @@ def test_requests_do_not_pile_up_at_a_replica_that_nobody_hears():
     _, diary = run([CLIENT], duration_s=10, fault=faults, consensus={"parameters": {"block_interval_ms": 100}})
     batches, repetitions = len(diary.of_kind("batch")), 10 / (2 * 0.05)
     assert repetitions / 2 < len(diary.of_kind("batch_request")) <= 0.3 * batches + repetitions
+
+
+def test_a_lost_request_is_repeated_once_a_later_one_is_answered():
+    """A tenth of the requests or answers is lost, so the timeout of 2Δ alone would hold up most transactions."""
+    consensus = {"delta_ms": 2000, "parameters": {"block_interval_ms": 100}}
+    fault = {"kind": "outgoing_loss", "target": "replica/3", "rate": 0.1}
+    result, _ = run([CLIENT], protocol="raft", duration_s=20, consensus=consensus, fault=[fault])
+    assert result.workload.final > 1500
+    assert result.consensus.transaction_latency_ms.p90 < 2000
