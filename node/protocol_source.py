@@ -19,7 +19,7 @@ from importlib.metadata import packages_distributions
 from importlib.util import find_spec, resolve_name
 from pathlib import Path
 from types import ModuleType
-from typing import Final
+from typing import Final, NamedTuple
 
 KEPT: Final = "quorbit_kept-0.dist-info"
 """The name of a marker folder. A folder that contains it is a copy of a protocol that was stored with a run."""
@@ -169,18 +169,42 @@ def pinned_sources() -> Iterator[None]:
         _SOURCES.update(before)
 
 
-def unload_modules(folder: Path) -> None:
-    """Forget the modules and packages that were imported from below `folder`, so that their names are free again."""
+def follow_loaded_modules() -> None:
+    """Let the recorded sources stand for the modules that are loaded now, which were imported from them."""
+    for source in _SOURCES.values():
+        if not source.is_pinned:
+            source.specs = {name: sys.modules[name].__spec__ for name in source.files if name in sys.modules}
+
+
+class UnloadedModules(NamedTuple):
+    """Modules that a process has forgotten, with their sources."""
+
+    modules: Mapping[str, ModuleType]
+    sources: Mapping[str, Source]
+
+    def restore(self) -> None:
+        """Load them again, without executing them."""
+        sys.modules.update(self.modules)
+        record_sources(self.sources)
+
+
+def unload_modules(*folders: Path) -> UnloadedModules:
+    """Forget the modules and packages that were imported from below `folders`, so that their names are free."""
+    prefixes = tuple(f"{folder}{os.sep}" for folder in folders)
 
     def is_inside(module: ModuleType) -> bool:
         # A package without `__init__.py` has no file, but keeps its modules as attributes.
         spec = getattr(module, "__spec__", None)
         places = () if spec is None else (spec.origin, *(spec.submodule_search_locations or ()))
-        return any(str(place).startswith(f"{folder}{os.sep}") for place in places)
+        return any(str(place).startswith(prefixes) for place in places)
 
-    for name in [name for name, module in sys.modules.copy().items() if is_inside(module)]:
+    modules = {name: module for name, module in sys.modules.copy().items() if is_inside(module)}
+    for name in modules:
         del sys.modules[name]
-        _SOURCES.pop(name, None)
+    sources = [
+        name for name, source in _SOURCES.items() if name in modules or f"{source.root}{os.sep}".startswith(prefixes)
+    ]
+    return UnloadedModules(modules, {name: _SOURCES.pop(name) for name in sources})
 
 
 def any_imported() -> bool:

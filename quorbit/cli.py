@@ -21,7 +21,7 @@ from typing import Annotated, Any, Final, NamedTuple
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from quorbit.commands.terminal import INTERRUPTED, MISTAKE, enable_ascii_fallback
+from quorbit.commands.terminal import INTERRUPTED, MISTAKE, enable_ascii_fallback, warn
 from quorbit.ctrl_c import stopped
 from quorbit.node.run_isolation import isolating_runs
 
@@ -199,6 +199,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         with isolating_runs():
             code = app(args=words, prog_name="quorbit", standalone_mode=False)
+        if "quorbit.node.fresh_modules" in sys.modules:  # only then can a run have imported anything anew
+            warn(sys.modules["quorbit.node.fresh_modules"].sharing_warnings())
         sys.stdout.flush()
     except typer.TyperException as error:
         return _usage_mistake(error)

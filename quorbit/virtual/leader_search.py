@@ -6,13 +6,13 @@ next proposal, whose proposer is the leader. This needs no help from the protoco
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, redirect_stdout
+from collections.abc import Callable
+from contextlib import redirect_stdout
 from dataclasses import replace
 from io import StringIO
 from typing import TYPE_CHECKING
 
-from quorbit.node.run_isolation import isolated_run
+from quorbit.node.run_isolation import Purpose, isolated
 from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
 from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
@@ -67,28 +67,25 @@ def find_leaders(
     begins_ns = {
         number: seconds(fault.begin_s) for number, fault in faults if fault.is_on_leader and number not in world.leaders
     }
-    for begin_ns in sorted(set(begins_ns.values())):
+
+    def run_trial(world: World, begin_ns: int) -> Leader:
         watch = _ProposerWatch(begin_ns)
         if begin_ns < world.network.duration_ns:
-            # The run itself shows what a protocol prints.
-            with redirect_stdout(StringIO()), _isolated_trial(world, protocol):
+            with redirect_stdout(StringIO()):  # the run itself shows what a protocol prints
+                if protocol is None:
+                    load_scenario_protocol(world.scenario)
+                    load_scenario_attacks(world.scenario)
                 machine = assemble(_without_external_application(world), protocol, [watch])
                 run_events(machine, progress, watch.has_leader, patience_s, last_resort)
-        found = {number: watch.leader for number, at_ns in begins_ns.items() if at_ns == begin_ns}
+        return watch.leader
+
+    # A trial must not change the user's modules for the run. But a given class belongs to those that are loaded.
+    find_leader = isolated(Purpose.TRIAL)(run_trial) if protocol is None else run_trial
+    for begin_ns in sorted(set(begins_ns.values())):
+        leader = find_leader(world, begin_ns)
+        found = {number: leader for number, at_ns in begins_ns.items() if at_ns == begin_ns}
         world = world.with_leaders({**world.leaders, **found})
     return world
-
-
-@contextmanager
-def _isolated_trial(world: World, protocol: type[Replica] | None) -> Iterator[None]:
-    """Keep a trial from changing the user's modules for the run. Raises ScenarioError if they cannot be imported."""
-    if protocol is not None:  # a given class belongs to the modules that are loaded
-        yield
-        return
-    with isolated_run():
-        load_scenario_protocol(world.scenario)
-        load_scenario_attacks(world.scenario)
-        yield
 
 
 def _without_external_application(world: World) -> World:

@@ -2,6 +2,9 @@
 
 Each kind of user's code here keeps state in its module. Every run must equal the one in a process that has just
 imported that code.
+
+The one declared exception: if a module cannot be imported a second time, the runs of a worker share the first import of
+all modules, and the study says so. Earlier releases ran such code, and no run could be made otherwise.
 """
 
 import sys
@@ -85,6 +88,18 @@ class Forgetful(Pbft):
         if law_memory.is_new(self.me, sender, repr(message)):
             super().on_message(sender, message)
 """,
+    "law_once": """
+import sys
+
+import law_memory
+from quorbit.consensus.protocols.pbft import Pbft
+
+if vars(sys).setdefault("law_registered", sys.modules[__name__]) is not sys.modules[__name__]:
+    raise ValueError("the name is already registered")
+
+class Once(Pbft):
+    mark = law_memory.Mark()
+""",
 }
 PROTOCOL = "consensus.protocol=law_protocol:Forgetful"
 CASES = {
@@ -103,11 +118,13 @@ def folder(tmp_path, monkeypatch):
     (tmp_path / "lab.toml").write_text(SCENARIO)
     start_anew(tmp_path)
     yield tmp_path
+    vars(sys).pop("law_registered", None)
     unload_modules(tmp_path)
 
 
 def start_anew(folder):
     unload_modules(folder)
+    vars(sys).pop("law_registered", None)
     for name, text in MODULES.items():
         (folder / f"{name}.py").write_text(text)
 
@@ -173,3 +190,41 @@ def test_an_import_during_a_run_is_no_edit_of_its_metric(folder):
 def test_the_trial_that_finds_a_leader_leaves_nothing_to_its_run(folder):
     runs = sweep([PROTOCOL, "fault.0.target=leader", "fault.0.window_s=[0.1]"], "--workers=1")
     assert_each_as_alone(folder, [PROTOCOL, "fault.0.window_s=[0.1]"], runs)
+
+
+# -- the declared exception -------------------------------------------------------------------------------------------
+
+ONCE = ["consensus.protocol=law_once:Once", "fault.0.behaviour=law_attacks:Knowing"]
+
+
+def assert_shared_with_one_warning(runs, printed):
+    """`Knowing` fails unless it has the protocol's copy of `law_memory`."""
+    assert all(run["ok"] for run in runs)
+    assert " ".join("".join(printed).split()).count("law_once cannot be imported a second time") == 1
+    assert sum("share the state" in each for each in load_study("study").warnings) == 1
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_local_workers_share_all_modules_if_one_cannot_be_imported_again(capfd, workers):
+    runs = sweep(ONCE, f"--workers={workers}", "--metric=law_attacks:seen")
+    assert_shared_with_one_warning(runs, capfd.readouterr())
+
+
+def test_a_dask_worker_shares_them_only_among_the_studies_that_need_that_module(folder, capfd):
+    with local_cluster(n_workers=1, threads_per_worker=1) as cluster:
+        scheduler = f"--scheduler={cluster.scheduler_address}"
+        assert_shared_with_one_warning(sweep(ONCE, scheduler), capfd.readouterr())
+        start_anew(folder)
+        independent = sweep(CASES["together"], scheduler)
+        assert "share the state" not in "".join(capfd.readouterr())
+        assert_shared_with_one_warning(sweep([*ONCE, "duration_s=0.5"], scheduler), capfd.readouterr())
+    assert_each_as_alone(folder, CASES["together"], independent)
+
+
+def test_a_module_that_writes_a_file_on_import_is_no_exception(folder, monkeypatch, capfd):
+    logged = MODULES["law_memory"] + "open('law.log', 'w').close()"
+    monkeypatch.setitem(MODULES, "law_memory", logged)
+    start_anew(folder)
+    runs = sweep(CASES["together"], "--workers=2")
+    assert " ".join("".join(capfd.readouterr()).split()).count("overwrites law.log") == 1
+    assert_each_as_alone(folder, CASES["together"], runs)

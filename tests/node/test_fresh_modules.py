@@ -2,15 +2,16 @@
 
 import gc
 import pkgutil
+import re
 import sys
 import weakref
 from importlib import import_module, resources
 
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.cli import main
-from quorbit.node import protocol_source
+from quorbit.node import isolated_calls, protocol_source
 from quorbit.node.fresh_modules import fresh_modules
 from quorbit.node.protocol_source import import_protocol, loaded_source, unload_modules
 from quorbit.study.runs.row import run_jobs, run_jobs_in_worker
@@ -22,6 +23,7 @@ def write(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "dont_write_bytecode", True)
     monkeypatch.setattr(protocol_source, "_SCRIPT_IN_USE", set())
+    monkeypatch.setattr(isolated_calls, "_TRIED", set())
 
     def write(files):
         for name, text in files.items():
@@ -115,6 +117,7 @@ def test_modules_stay_if_the_script_has_a_class_that_may_depend_on_them(write):
 
 
 COUNTING = """
+import sys
 from quorbit.consensus.protocols.pbft import Pbft
 
 class Counting(Pbft):
@@ -122,50 +125,97 @@ class Counting(Pbft):
 
     def on_start(self, recovered):
         self.started.append(self.me)
-        with open("starts.txt", "a") as file:
-            print(len(self.started), file=file)
+        print("started", len(self.started), file=sys.stderr)
         super().on_start(recovered)
 """
 SETTINGS = ["consensus.protocol=counting:Counting", "committee.0.count=4"]
 
 
-def take_starts(folder):
-    starts = list(map(int, (folder / "starts.txt").read_text().split()))
-    (folder / "starts.txt").unlink()
-    return starts
+def take_starts(capsys):
+    return list(map(int, re.findall(r"started (\d+)", capsys.readouterr().err)))
 
 
 @pytest.mark.validate
 @pytest.mark.cross_check
-def test_the_reruns_of_the_command_share_nothing_and_those_of_simulate_do(write, tmp_path):
+def test_the_reruns_of_the_command_share_nothing_and_those_of_simulate_do(write, capsys):
     write({"counting.py": COUNTING})
     settings = [*SETTINGS]
     assert main(["run", "smoke", "--set", *settings, "--cross-check"]) == 0
-    starts = take_starts(tmp_path)
+    starts = take_starts(capsys)
     assert len(starts) >= 12
     assert starts == [1, 2, 3, 4] * (len(starts) // 4)
     assert len(sys.modules["counting"].Counting.started) == 4
 
     simulate(load_scenario("smoke", settings), cross_check=True)
-    assert take_starts(tmp_path) == list(range(5, 5 + len(starts)))
+    assert take_starts(capsys) == list(range(5, 5 + len(starts)))
 
 
 @pytest.mark.validate
-def test_jobs_share_modules_only_in_the_users_own_process(write, tmp_path):
+def test_jobs_share_modules_only_in_the_users_own_process(write, capsys):
     write({"counting.py": COUNTING})
     jobs = Sweep.of({"one": load_scenario("smoke", [*SETTINGS, "duration_s=0.5"])}).jobs(1) * 2
     run_jobs_in_worker(jobs)
-    assert take_starts(tmp_path) == [1, 2, 3, 4] * 2
+    assert take_starts(capsys) == [1, 2, 3, 4] * 2
     run_jobs(jobs)
-    assert take_starts(tmp_path) == list(range(1, 9))
+    assert take_starts(capsys) == list(range(1, 9))
 
 
 @pytest.mark.validate
-def test_a_module_that_fails_at_its_second_import_is_a_mistake(write, capsys):
-    write({"counting.py": f"{COUNTING}\nopen('once', 'x').close()"})
-    crash = 'fault=[{kind="crash", target="leader", window_s=[0.5]}]'
-    assert main(["run", "smoke", "--set", *SETTINGS, crash]) == 2
+def test_a_module_that_fails_at_its_first_import_is_a_mistake(write, capsys):
+    write({"counting.py": f"{COUNTING}\nopen('once', 'x').close()", "once": ""})
+    assert main(["run", "smoke", "--set", *SETTINGS]) == 2
     assert "cannot be loaded: FileExistsError" in capsys.readouterr().err
+
+
+ONCE = "open('once', 'x').close()"
+LAZY = """
+class Lazy(Counting):
+    def on_start(self, recovered):
+        import late
+        assert late.Counting is Counting
+        super().on_start(recovered)
+"""
+FAILURES = {
+    "the protocol": ("Counting", {"counting.py": COUNTING + ONCE}),
+    "beside it": ("Counting", {"counting.py": f"{COUNTING}import late", "late.py": ONCE}),
+    "caught": ("Counting", {"counting.py": f"{COUNTING}try:\n import late\nexcept:\n pass", "late.py": ONCE}),
+    "in a function": ("Lazy", {"counting.py": COUNTING + LAZY, "late.py": f"from counting import Counting\n{ONCE}"}),
+}
+
+
+@pytest.mark.validate
+@pytest.mark.cross_check
+@pytest.mark.parametrize("target", ["leader", "replica/0"])
+@pytest.mark.parametrize("failure", FAILURES)
+def test_a_run_keeps_the_first_import_if_the_second_fails(write, capsys, failure, target):
+    protocol, files = FAILURES[failure]
+    write(files)
+    settings = [f"consensus.protocol=counting:{protocol}", "committee.0.count=4", "duration_s=1"]
+    crash = f'fault=[{{kind="crash", target="{target}", window_s=[0.5]}}]'
+    assert main(["run", "smoke", "--set", *settings, crash, "--out=run", "--cross-check"]) == 0
+    assert capsys.readouterr().err.count("cannot be imported a second time (FileExistsError") == 1
+    result = Result.read("run")
+    assert sum("share the state" in each for each in result.warnings) == 1
+    assert result.fault_costs[0].figures
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("failure", FAILURES)
+def test_a_worker_keeps_the_first_import_if_the_second_fails(write, capsys, failure):
+    protocol, files = FAILURES[failure]
+    write(files)
+    settings = [f"consensus.protocol=counting:{protocol}", "committee.0.count=4", "duration_s=0.5"]
+    rows = run_jobs_in_worker(Sweep.of({"one": load_scenario("smoke", settings)}).jobs(1) * 3)
+    assert [(row.ok, sum("share the state" in each for each in row.warnings)) for row in rows] == [(True, 1)] * 3
+    assert take_starts(capsys) == list(range(1, 13))
+
+
+@pytest.mark.validate
+def test_a_circular_import_that_works_from_one_side_stays_fresh(write, capsys):
+    write({"counting.py": f"{COUNTING}from late import LATE", "late.py": "from counting import Counting\nLATE = 1"})
+    rows = run_jobs_in_worker(Sweep.of({"one": load_scenario("smoke", [*SETTINGS, "duration_s=0.5"])}).jobs(1) * 2)
+    assert take_starts(capsys) == [1, 2, 3, 4] * 2
+    assert not any("import" in each for row in rows for each in row.warnings)
 
 
 TABLE = """

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from quorbit.node.handler_timeout import patience_s
-from quorbit.node.run_isolation import isolated_run
+from quorbit.node.run_isolation import Purpose, isolated
 from quorbit.report.replay import check_other_code_loaded, loaded_protocol
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.bundle_files import SCENARIO_FILE, Portable
@@ -93,7 +93,7 @@ def check_repeatable(scenario: Scenario) -> None:
 
 
 @raising_on_ctrl_c()
-@isolated_run()
+@isolated(Purpose.RUN)
 def repeat_run(scenario: Scenario, row: Row, progress: Callable[[Progress], None] | None = None) -> Result:
     """Repeat the run of `row`, once `check_repeatable` has passed. Raises KeyboardInterrupt if Ctrl-C stops it."""
     result = simulate(scenario, progress=progress, patience_s=patience_s(os.environ))

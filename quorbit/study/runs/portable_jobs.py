@@ -8,9 +8,12 @@ from __future__ import annotations
 import os
 import re
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import reduce
+from multiprocessing.util import Finalize
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -19,7 +22,8 @@ from quorbit.launch.dask_client import check_same_code
 from quorbit.launch.source_digest import source_digest
 from quorbit.node.contract import error_text
 from quorbit.node.external.process import stop_programs
-from quorbit.node.protocol_source import unload_modules
+from quorbit.node.fresh_modules import imported_once
+from quorbit.node.protocol_source import UnloadedModules, unload_modules
 from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, Portable
 from quorbit.study.runs.row import Job, Row, run_jobs_in_worker
@@ -47,6 +51,30 @@ class PortableJob(msgspec.Struct, frozen=True):
     cross_check: CrossCheckPlan | None = None
 
 
+class _FirstImport(NamedTuple):
+    """Modules of which one cannot be imported again, so that a worker keeps them all for later jobs with their code."""
+
+    code: UnloadedModules
+    once: Collection[str]
+    """The names of those that cannot."""
+    folders: Sequence[Path]
+    """Where their files are. These stay until the worker ends, because a function may import further modules."""
+
+    def serves(self, parcels: Sequence[PortableJob]) -> bool:
+        """Return True if the jobs need a module that cannot be imported again, and have no other text for any."""
+        sent = {
+            name: parcel.files[path] == content
+            for source in self.code.sources.values()
+            for name, (file, content) in source.files.items()
+            for parcel in parcels
+            if (path := f"{PROTOCOL_FOLDER}/{file.relative_to(source.root).as_posix()}") in parcel.files
+        }
+        return all(sent.values()) and any(name in sent for name in self.once)
+
+
+_FIRST_IMPORTS: Final[list[_FirstImport]] = []
+
+
 def pack(job: Job) -> PortableJob:
     """Bundle a job with the files that its scenario refers to."""
     text, files = Portable.of(job.scenario)
@@ -58,10 +86,30 @@ def run_portable_jobs(parcels: Sequence[PortableJob]) -> list[Row]:
     """Unpack jobs and their bundled files on a cluster worker, run the jobs, and return a result row for each."""
     check_same_code("a worker that joined later", source_digest(), parcels[0].source)
     try:
-        with _ONE_AT_A_TIME, scratch_folder() as folder:
-            return [_without_folder(row, folder) for row in _run_in(folder, parcels)]
+        with _ONE_AT_A_TIME, _workplace(parcels) as folders:
+            return [reduce(_without_folder, folders, row) for row in _run_in(folders[0], parcels)]
     except (OSError, MemoryError) as error:  # such as a full disk
         return [_refused(parcel, error_text(error)) for parcel in parcels]
+
+
+@contextmanager
+def _workplace(parcels: Sequence[PortableJob]) -> Iterator[list[Path]]:
+    """Yield a temporary folder for the jobs' files, followed by those of the modules that were kept for these jobs."""
+    with ExitStack() as cleanup:
+        folders = [cleanup.enter_context(scratch_folder())]
+        if (kept := next((each for each in _FIRST_IMPORTS if each.serves(parcels)), None)) is not None:
+            _FIRST_IMPORTS.remove(kept)
+            kept.code.restore()
+            folders += kept.folders
+        try:
+            yield folders
+        finally:
+            once = imported_once()
+            code = unload_modules(*folders)  # the worker is reused, and the next protocol may have the same name
+            if once:
+                if is_new := any(each.root.is_relative_to(folders[0]) for each in code.sources.values()):
+                    Finalize(None, cleanup.pop_all().close, exitpriority=0)  # forked workers skip `atexit`
+                _FIRST_IMPORTS.append(_FirstImport(code, once, folders if is_new else folders[1:]))
 
 
 def _run_in(folder: Path, parcels: Sequence[PortableJob]) -> list[Row]:
@@ -75,7 +123,6 @@ def _run_in(folder: Path, parcels: Sequence[PortableJob]) -> list[Row]:
         return [*run_jobs_in_worker(jobs), *refused]
     finally:
         stop_programs()
-        unload_modules(folder)  # the worker is reused, and the next protocol may have the same name
 
 
 def _unpack(parcel: PortableJob, folder: Path) -> Job:

@@ -19,8 +19,10 @@ from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.applications.registry import load_application
 from quorbit.node.contract import ProtocolError
+from quorbit.node.fresh_modules import sharing_warnings
 from quorbit.node.handler_timeout import patience_s
-from quorbit.node.run_isolation import isolated_run, isolating_runs
+from quorbit.node.isolated_calls import overwrite_warnings
+from quorbit.node.run_isolation import Purpose, is_isolating, isolated, isolating_runs
 from quorbit.report.run_tables import is_overloaded
 from quorbit.result.model import Result
 from quorbit.result.outcome import UNDECIDED
@@ -212,6 +214,7 @@ def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
         except (ScenarioError, ProtocolError, TimeStandsStillError, MemoryError, OSError) as error:
             why = " ".join(str(error).split()) or type(error).__name__
             row = error_row(job, why, outside=is_outside(error, job.scenario))
+        row = _with_warnings(row, sharing_warnings() if is_isolating() else ())
         rows.append(row)
         if file is not None:
             append_rows(file, [row])
@@ -264,7 +267,7 @@ def _edited_module(job: Job) -> str | None:
     return next((module for module, digest in job.code.items() if loaded.get(module, digest) != digest), None)
 
 
-@isolated_run()
+@isolated(Purpose.RUN)
 def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
     if job.probe is None:
         result, probed = simulate(job.scenario, sky=world, progress=progress, patience_s=patience_s(os.environ)), {}
@@ -274,7 +277,12 @@ def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
     if result.engine.out_of_memory:
         return error_row(job, OUT_OF_MEMORY, outside=True)
     row = row_of(result, job.key, job.variant, job.repetition)
-    return with_functions(msgspec.structs.replace(row, numbers={**row.numbers, **probed}), result, job.functions)
+    row = with_functions(msgspec.structs.replace(row, numbers={**row.numbers, **probed}), result, job.functions)
+    return _with_warnings(row, overwrite_warnings())
+
+
+def _with_warnings(row: Row, warnings: Sequence[str]) -> Row:
+    return msgspec.structs.replace(row, warnings=[*row.warnings, *warnings]) if warnings else row
 
 
 def with_functions(row: Row, result: Result, functions: Sequence[MetricFunction]) -> Row:

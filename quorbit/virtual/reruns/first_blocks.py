@@ -11,7 +11,7 @@ import numpy as np
 
 from quorbit.measure.block_log import NOT_YET
 from quorbit.network.arrays import FloatArray
-from quorbit.node.run_isolation import isolated_run
+from quorbit.node.run_isolation import Purpose, isolated
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.event_loop import free_earlier_runs, result_of, run_events
@@ -58,7 +58,7 @@ def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: 
     return FirstBlocks(*rerun_until(world, is_over))
 
 
-@isolated_run()
+@isolated(Purpose.RERUN)
 def rerun_until(world: World, is_over: Callable[[Machine], bool], draw: int = 0) -> tuple[Machine, EngineReport]:
     """Run a world's scenario until `is_over(machine)`, or to its end. `draw` is that of `assemble`.
 

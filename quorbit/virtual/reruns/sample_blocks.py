@@ -28,7 +28,7 @@ from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.throughput import FULL
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.node.random_streams import python_random
-from quorbit.node.run_isolation import isolated_run
+from quorbit.node.run_isolation import Purpose, isolated
 from quorbit.scenario import Fault, ScenarioError
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.virtual.assemble import assemble
@@ -374,7 +374,7 @@ def _in_slots(planned: Sequence[_Planned], rules: MiningRules) -> Iterator[_Plan
         yield each._replace(at_ns=round(at_s * SECOND_NS) + number)
 
 
-@isolated_run()
+@isolated(Purpose.RERUN)
 def _send_samples(
     world: World,
     setup: Setup,

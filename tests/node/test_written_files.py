@@ -1,0 +1,228 @@
+"""The files that a user's module writes have the lines of the runs that the user asked for, and of no others.
+
+Commands run in processes of their own, because loggers and buffers outlive a run.
+"""
+
+import os
+import signal
+import sqlite3
+import sys
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+
+from quorbit import Result, load_study
+from quorbit.node.written_files import DivertedFiles, WrittenFiles, intercepting
+from tests.releases.forked_commands import command_server
+from tests.releases.played_commands import play as play_alone
+
+SCENARIO = """
+duration_s = 1.5
+consensus = { protocol = "logged:Logged", delta_ms = 50 }
+network = { model = "fixed", delay_ms = 25 }
+workload.transactions_per_s = 0
+committee = [{ on = "laboratory", count = 4 }]
+fault = [{ kind = "crash", target = "leader", window_s = [0.5] }]
+"""
+PROTOCOL = """
+import csv, logging, logging.config, os, shutil, sys
+from pathlib import Path
+from quorbit.consensus.protocols.pbft import Pbft
+from quorbit.protocol import Committed
+
+{log}
+
+write("height")
+
+class Logged(Pbft):
+    def emit(self, *effects):
+        for effect in effects:
+            if self.me == 3 and isinstance(effect, Committed):
+                write(str(effect.block.height))
+        super().emit(*effects)
+"""
+PRINT = "\ndef write(line): print(line, file=LOG)"
+APPEND = "\ndef write(line):\n    with open('out/log', 'a') as file: print(line, file=file)"
+WARN = "\nwrite = logging.getLogger('mine').warning"
+HANDLER = "logging.getLogger('mine').addHandler(logging.FileHandler('out/log', 'MODE'))"
+CONFIG = {"version": 1, "root": {"handlers": ["file"]}}
+CONFIG["handlers"] = {"file": {"class": "logging.FileHandler", "filename": "out/log", "mode": "MODE"}}
+WITH_MODE = {
+    "buffered": "LOG = open('out/log', 'MODE')" + PRINT,
+    "by line": "LOG = Path(__file__).with_name('out').joinpath('log').open('MODE', buffering=1)" + PRINT,
+    "csv": "LOG = csv.writer(open('out/log', 'MODE', newline=''))\ndef write(line): LOG.writerow([line])",
+    "handler": HANDLER + WARN,
+    "forced": "logging.basicConfig(filename='out/log', filemode='MODE', format='%(message)s', force=True)" + WARN,
+    "dictConfig": f"logging.config.dictConfig({CONFIG})" + WARN,
+}
+LOGS = {name: text.replace("MODE", "w") for name, text in WITH_MODE.items()} | {
+    "appended": WITH_MODE["buffered"].replace("MODE", "a"),
+    "reopened": APPEND,
+    "write_text": "Path('out/log').write_text('')" + APPEND,
+    "unlinked": "Path('out/log').unlink(missing_ok=True)" + APPEND,
+    "new folder": "shutil.rmtree('out')\nos.mkdir('out')" + APPEND,
+    "basicConfig": "logging.basicConfig(filename='out/log', filemode='w', format='%(message)s')" + WARN,
+}
+ONCE = "\nopen(f'once-{os.getpid()}', 'x').close()"
+STUDY = "quorbit sweep lab.toml --vary consensus.delta_ms=50,60 --over chance --repeat 2 --workers 1 --out study"
+
+
+@pytest.fixture(scope="module")
+def play():
+    with command_server() as run_command:
+        yield run_command
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("lab.toml").write_text(SCENARIO)
+    Path("out").mkdir()
+
+
+def write_protocol(log):
+    Path("logged.py").write_text(PROTOCOL.format(log=log))
+
+
+def own_lines(blocks):
+    assert blocks > 5
+    return ["height", *map(str, range(1, int(blocks) + 1))]
+
+
+def assert_log_is_the_runs():
+    result = Result.read("run")
+    assert result.fault_costs[0].figures
+    assert Path("out/log").read_text().split() == own_lines(result.consensus.committed_blocks)
+
+
+@pytest.mark.validate
+@pytest.mark.ci_cases("buffered", "dictConfig", "write_text")
+@pytest.mark.parametrize("log", LOGS)
+def test_a_log_has_nothing_from_the_search_for_the_leader_or_the_reruns(log):
+    write_protocol(LOGS[log])
+    code, _, err = play_alone("quorbit run lab.toml --out run")  # only a real exit flushes the run's buffer
+    assert (code, "import" in err) == (0, False), err
+    assert_log_is_the_runs()
+
+
+@pytest.mark.validate
+@pytest.mark.ci_cases("buffered")
+@pytest.mark.parametrize("log", ["buffered", "handler", "write_text"])
+def test_nor_has_that_of_a_module_that_is_imported_once_anything_from_the_reruns(log):
+    write_protocol(LOGS[log] + ONCE)
+    code, _, err = play_alone("quorbit run lab.toml --out run --set fault.0.target=replica/0")
+    assert (code, err.count("share the state")) == (0, 1), err
+    assert_log_is_the_runs()
+
+
+@pytest.mark.validate
+def test_a_log_goes_on_if_the_modules_of_the_search_for_the_leader_must_stay():
+    Path("late.py").write_text(f"import os{ONCE}")
+    write_protocol(LOGS["by line"].replace("print(", "line == 'height' or __import__('late'); print("))
+    code, _, err = play_alone("quorbit run lab.toml --out run")
+    assert (code, err.count("share the state")) == (0, 1), err
+    assert_log_is_the_runs()
+
+
+@pytest.mark.validate
+@pytest.mark.skipif(sys.platform == "win32", reason="it needs SIGKILL")
+def test_a_process_that_is_killed_in_a_rerun_leaves_the_runs_log(play, monkeypatch, tmp_path):
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    command = "quorbit run lab.toml --out run --set fault.0.target=replica/0"
+    write_protocol(LOGS["by line"])
+    assert play(f"{command} --no-cross-check")[0] == 0
+    write_protocol(f"{LOGS['by line']}\nif hasattr(sys, 'seen'): os.kill(os.getpid(), 9)\nsys.seen = True")
+    assert play_alone(command)[0] == -signal.SIGKILL
+    assert os.listdir("out") == ["log"]
+    assert Path("out/log").read_text().split() == own_lines(Result.read("run").consensus.committed_blocks)
+
+
+@pytest.mark.validate
+@pytest.mark.ci_cases("buffered", "handler")
+@pytest.mark.parametrize("log", WITH_MODE)
+def test_a_study_warns_of_an_overwritten_log_and_its_advice_works(log, play):
+    write_protocol(WITH_MODE[log].replace("MODE", "w"))
+    code, out, err = play(STUDY)
+    assert (code, " ".join((out + err).split()).count(f"overwrites {Path('out/log')}; to keep")) == (0, 1), out + err
+
+    Path("out/log").unlink()
+    write_protocol(WITH_MODE[log].replace("MODE", "a"))
+    code, out, err = play(STUDY)
+    assert (code, "overwrites" in out + err) == (0, False)
+    blocks = load_study("study").runs["consensus.committed_blocks"].to_pylist()
+    heights = [line for line in Path("out/log").read_text().split() if line != "height"]
+    assert len(blocks) == 4
+    assert sorted(heights) == sorted(line for count in blocks for line in own_lines(count)[1:])
+
+
+def run_top_level(files, text):
+    """Execute `text` as the top level of a user's module, and return its variables."""
+    variables = {"__name__": "mine"}
+    with intercepting(files):
+        exec(f"import os, shutil, sqlite3, tempfile\nfrom pathlib import Path\n{text}", variables)
+    return variables
+
+
+def snapshot():
+    return {file: file.read_bytes() for file in Path().rglob("*") if file.is_file()}
+
+
+@pytest.mark.parametrize(
+    ("change", "seen"),
+    [
+        ("log.write_text('new')", "new"),
+        ("with log.open('a') as file: file.write('er')", "older"),
+        ("with log.open('r+') as file: file.write('c')", "cld"),
+        ("os.close(os.open(log, os.O_WRONLY | os.O_TRUNC))", ""),
+        ("log.unlink(); assert not log.exists(); log.touch()", ""),
+        ("log = Path('new')\nwith log.open('a') as file: file.write('new')\nassert log.stat().st_size == 3", "new"),
+        ("Path('next').write_text('new'); os.replace('next', log)", "new"),
+        ("log.rename('lab.toml'); log = Path('lab.toml')", "old"),
+        ("shutil.copy('lab.toml', log)", SCENARIO),
+        ("os.rename('out', 'before'); os.mkdir('out'); log.write_text('new')", "new"),
+        ("with tempfile.TemporaryDirectory(dir='.') as made: shutil.copy(log, made)", "old"),
+        ("with tempfile.NamedTemporaryFile(dir='.'): pass", "old"),
+    ],
+    ids=range(12),
+)
+def test_a_rerun_reads_what_it_wrote_and_changes_no_file(change, seen):
+    Path("out/log").write_text("old")
+    before, functions = snapshot(), (open, os.open, os.mkdir)
+    with ExitStack() as cleanup:
+        files = DivertedFiles({"mine"}, cleanup, before_run=False)
+        assert run_top_level(files, f"log = Path('out/log')\n{change}\nseen = log.read_text()")["seen"] == seen
+    assert snapshot() == before
+    assert (open, os.open, os.mkdir) == functions
+
+
+def test_a_rerun_has_its_own_database():
+    with closing(sqlite3.connect("log.db")) as database:
+        database.execute("create table commits (height)")
+    before = snapshot()
+    with ExitStack() as cleanup:
+        text = "os.remove('log.db')\nmade = sqlite3.connect('log.db')\nmade.execute('create table commits (view)')"
+        run_top_level(DivertedFiles({"mine"}, cleanup, before_run=False), text)["made"].close()
+    assert snapshot() == before
+
+
+def test_files_that_the_users_code_does_not_write_are_not_diverted():
+    with ExitStack() as cleanup, intercepting(DivertedFiles({"mine"}, cleanup, before_run=False)):
+        Path("lab.toml").write_text("ours")
+    assert Path("lab.toml").read_text() == "ours"
+
+
+@pytest.mark.parametrize(
+    ("text", "is_overwritten"),
+    [
+        ("Path('lab.toml').write_text('')", True),
+        ("os.remove('lab.toml'); open('lab.toml', 'a').close()", True),
+        ("open('lab.toml', 'a').close()", False),
+        ("open(os.devnull, 'w').close()", False),
+        ("Path('new').touch(); Path('new').write_text('')", False),
+        ("with tempfile.NamedTemporaryFile(): pass", False),
+    ],
+)
+def test_only_a_file_that_loses_earlier_content_counts_as_overwritten(text, is_overwritten):
+    run_top_level(files := WrittenFiles({"mine"}), text)
+    assert files.list_overwritten() == [os.path.realpath("lab.toml")] * is_overwritten
