@@ -6,24 +6,54 @@ import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, redirect_stdout, suppress
+from enum import Enum, auto
+from functools import partial, wraps
 from io import StringIO
-from typing import Final, TypeVar
+from typing import Final, ParamSpec, TypeVar
 
 from quorbit.node.fresh_modules import SecondImportError, fresh_modules, is_shared, keep_first_import
 from quorbit.node.log_handlers import logging_once, muting_handlers
 from quorbit.node.protocol_source import import_protocol, pinned_copies, repeatable_files
-from quorbit.node.run_isolation import Purpose
+from quorbit.node.run_isolation import is_isolating
 from quorbit.node.written_files import DivertedFiles, WrittenFiles, active_files, intercepting, muting_open_logs
 
+_Arguments = ParamSpec("_Arguments")
 _Outcome = TypeVar("_Outcome")
 _TRIED: Final[set[tuple[str, bytes]]] = set()
 """The names and texts of the modules that have been imported a second time."""
 
 
-def call_isolated(run: Callable[[], _Outcome], purpose: Purpose) -> _Outcome:
+class Purpose(Enum):
+    """Why a scenario is simulated. That decides what becomes of the files that the user's modules write."""
+
+    RUN = auto()
+    """The user has asked for it, so it writes them."""
+    TRIAL = auto()
+    """It prepares a run, and leaves them to that."""
+    RERUN = auto()
+    """It explains a finished run, and leaves them as that has written them."""
+
+
+def isolated(purpose: Purpose) -> Callable[[Callable[_Arguments, _Outcome]], Callable[_Arguments, _Outcome]]:
+    """Give each call of the decorated function its own import of the user's modules, if runs are being isolated.
+
+    If that import fails, the function is called again with the loaded modules. So it must not change its arguments.
+    """
+
+    def decorate(run: Callable[_Arguments, _Outcome]) -> Callable[_Arguments, _Outcome]:
+        @wraps(run)
+        def call(*arguments: _Arguments.args, **options: _Arguments.kwargs) -> _Outcome:
+            if not is_isolating() or not repeatable_files():
+                return run(*arguments, **options)
+            return _call_isolated(partial(run, *arguments, **options), purpose)
+
+        return call
+
+    return decorate
+
+
+def _call_isolated(run: Callable[[], _Outcome], purpose: Purpose) -> _Outcome:
     """Return `run()`, with new modules if possible. If their import fails, `run` begins again with the loaded ones."""
-    if not repeatable_files():
-        return run()
     if purpose is Purpose.RUN:
         _try_second_import()  # an import that fails halfway must not have emptied the first one's files
     if not is_shared():

@@ -6,6 +6,7 @@ Loggers belong to the process. So each import adds its handlers to those of the 
 from __future__ import annotations
 
 import logging
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -44,9 +45,10 @@ def logging_once(is_in_use: Callable[[], bool]) -> Iterator[None]:
 def muting_handlers(is_in_use: Callable[[], bool]) -> Iterator[None]:
     """Keep this thread's records from the present handlers during the `with` block, and then restore those.
 
-    The handlers that the block adds are removed, unless `is_in_use()` says that its modules stay.
+    The handlers that the block adds are removed, unless `is_in_use()` says that its modules stay. A library that the
+    block is the first to import also keeps its own.
     """
-    earlier, thread = _list_handlers(), get_ident()
+    earlier, thread, loaded = _list_handlers(), get_ident(), set(sys.modules)
     with logging_once(is_in_use), ExitStack() as afterwards:
         for handler in {each for handlers in earlier.values() for each in handlers}:
             _add_filter(afterwards, handler, lambda record: record.thread != thread)
@@ -56,11 +58,10 @@ def muting_handlers(is_in_use: Callable[[], bool]) -> Iterator[None]:
         try:
             yield
         finally:
+            libraries = sys.modules.keys() - loaded
             for logger in () if is_in_use() else _list_handlers():
-                before = earlier.get(logger, [])
-                for handler in [each for each in logger.handlers if each not in before]:
-                    _drop(logger, handler)
-                logger.handlers = [*before]
+                if logger.name.partition(".")[0] not in libraries:
+                    _reset(logger, earlier.get(logger, []))
 
 
 @contextmanager
@@ -88,6 +89,12 @@ def _destination(handler: logging.Handler) -> tuple[str, object]:
 def _add_filter(afterwards: ExitStack, handler: logging.Handler, passes: Callable[[logging.LogRecord], bool]) -> None:
     handler.addFilter(passes)
     afterwards.callback(handler.removeFilter, passes)
+
+
+def _reset(logger: logging.Logger, handlers: list[logging.Handler]) -> None:
+    for added in [each for each in logger.handlers if each not in handlers]:
+        _drop(logger, added)
+    logger.handlers = [*handlers]
 
 
 def _drop(logger: logging.Logger, handler: logging.Handler) -> None:

@@ -30,7 +30,7 @@ class _Caller(NamedTuple):
     """How the user's code takes part in a call."""
 
     is_importing: bool
-    """True if the top level of one of the user's modules is running."""
+    """True if the innermost import in progress is that of one of the user's modules."""
     is_direct: bool
     """True if no library but Python's own stands between the user's code and the call."""
 
@@ -49,11 +49,12 @@ class WrittenFiles:
     def find_caller(self) -> _Caller | None:
         """Return None if the current call is Quorbit's own."""
         frames = [(str(each.f_globals.get("__name__")), each.f_code.co_name) for each in _stack()]
-        if not (functions := [function for module, function in frames if module in self._modules]):
+        if not any(module in self._modules for module, _ in frames):
             return None
         outside = (module for module, _ in frames if module != __name__)
         nearest = next(each for each in outside if each in self._modules or not _is_standard(each))
-        return _Caller("<module>" in functions, nearest in self._modules)
+        importing = next((module for module, function in frames if function == "<module>"), None)
+        return _Caller(importing in self._modules, nearest in self._modules)
 
     def redirect(self, path: str, flags: int) -> str | None:
         """Return the file to open with `flags` in place of the real `path`, or None to open that."""

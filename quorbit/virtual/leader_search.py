@@ -12,7 +12,7 @@ from dataclasses import replace
 from io import StringIO
 from typing import TYPE_CHECKING
 
-from quorbit.node.run_isolation import Purpose, isolated
+from quorbit.node.isolated_calls import Purpose, isolated
 from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
 from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol

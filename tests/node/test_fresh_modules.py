@@ -208,6 +208,8 @@ def test_a_worker_keeps_the_first_import_if_the_second_fails(write, capsys, fail
     rows = run_jobs_in_worker(Sweep.of({"one": load_scenario("smoke", settings)}).jobs(1) * 3)
     assert [(row.ok, sum("share the state" in each for each in row.warnings)) for row in rows] == [(True, 1)] * 3
     assert take_starts(capsys) == list(range(1, 13))
+    (built_in,) = run_jobs_in_worker(Sweep.of({"one": load_scenario("smoke", ["duration_s=0.5"])}).jobs(1))
+    assert not any("share the state" in each for each in built_in.warnings)
 
 
 @pytest.mark.validate

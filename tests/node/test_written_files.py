@@ -97,7 +97,7 @@ def assert_log_is_the_runs():
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases("buffered", "dictConfig", "write_text")
+@pytest.mark.ci_cases("buffered", "basicConfig", "dictConfig", "write_text")
 @pytest.mark.parametrize("log", LOGS)
 def test_a_log_has_nothing_from_the_search_for_the_leader_or_the_reruns(log):
     write_protocol(LOGS[log])
@@ -123,6 +123,16 @@ def test_a_log_goes_on_if_the_modules_of_the_search_for_the_leader_must_stay():
     code, _, err = play_alone("quorbit run lab.toml --out run")
     assert (code, err.count("share the state")) == (0, 1), err
     assert_log_is_the_runs()
+
+
+@pytest.mark.validate
+def test_a_library_that_the_search_for_the_leader_imports_first_keeps_its_log():
+    Path("installed").mkdir()
+    Path("installed/mine.py").write_text(f"import logging\n{LOGS['handler']}")
+    write_protocol("def write(line): line == 'height' or __import__('mine').write(line)")
+    assert play_alone("quorbit run lab.toml --out run")[0] == 0
+    lines = own_lines(Result.read("run").consensus.committed_blocks)[1:]
+    assert Path("out/log").read_text().split()[-len(lines) :] == lines
 
 
 @pytest.mark.validate

@@ -22,18 +22,21 @@ def is_outside(error: BaseException, scenario: Scenario) -> bool:
     """Return True if the machine or Quorbit caused an error, rather than the scenario or the user's code."""
     if is_overdue(error):  # the limit is in wall time, which a faster machine or `QUORBIT_PATIENCE_S` may meet
         return True
-    has_other_code = scenario.application is not None or bool(attacks_of(scenario))
-    runs_only_our_code = scenario.consensus.protocol in BUILT_IN and not has_other_code
     for each in _with_causes(error):
         if isinstance(each, _OF_THE_MACHINE):
             return True
-        if isinstance(each, ProtocolError) and runs_only_our_code:
+        if isinstance(each, ProtocolError) and runs_only_our_code(scenario):
             return True
         if isinstance(each, ScenarioError) and isinstance(each.__cause__, LookupError):
             return True  # the user's code cannot be loaded, but it could when the study was planned
         if isinstance(each, ProgramError):
             break  # a broken pipe is only how the program's own exit was noticed
     return False
+
+
+def runs_only_our_code(scenario: Scenario) -> bool:
+    has_other_code = scenario.application is not None or bool(attacks_of(scenario))
+    return scenario.consensus.protocol in BUILT_IN and not has_other_code
 
 
 def _with_causes(error: BaseException | None) -> Iterator[BaseException]:

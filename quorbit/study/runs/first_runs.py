@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from quorbit.node.handler_timeout import patience_s
-from quorbit.node.run_isolation import Purpose, isolated
+from quorbit.node.isolated_calls import Purpose, isolated
 from quorbit.report.replay import check_other_code_loaded, loaded_protocol
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.bundle_files import SCENARIO_FILE, Portable

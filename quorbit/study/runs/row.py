@@ -21,8 +21,8 @@ from quorbit.node.applications.registry import load_application
 from quorbit.node.contract import ProtocolError
 from quorbit.node.fresh_modules import sharing_warnings
 from quorbit.node.handler_timeout import patience_s
-from quorbit.node.isolated_calls import overwrite_warnings
-from quorbit.node.run_isolation import Purpose, is_isolating, isolated, isolating_runs
+from quorbit.node.isolated_calls import Purpose, isolated, overwrite_warnings
+from quorbit.node.run_isolation import is_isolating, isolating_runs
 from quorbit.report.run_tables import is_overloaded
 from quorbit.result.model import Result
 from quorbit.result.outcome import UNDECIDED
@@ -36,7 +36,7 @@ from quorbit.study.metrics.functions import MetricFunction
 from quorbit.study.metrics.metric import SUCCESS, Metric, Numbers
 from quorbit.study.metrics.success import judge_success
 from quorbit.study.published_statistics import Probe
-from quorbit.study.runs.failure_causes import is_outside
+from quorbit.study.runs.failure_causes import is_outside, runs_only_our_code
 from quorbit.study.runs.run_costs import CostReporter
 from quorbit.study.runs.run_key import digest_of, user_code
 from quorbit.virtual.reruns.cross_check import run_cross_check
@@ -214,7 +214,8 @@ def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
         except (ScenarioError, ProtocolError, TimeStandsStillError, MemoryError, OSError) as error:
             why = " ".join(str(error).split()) or type(error).__name__
             row = error_row(job, why, outside=is_outside(error, job.scenario))
-        row = _with_warnings(row, sharing_warnings() if is_isolating() else ())
+        if is_isolating() and (job.functions or not runs_only_our_code(job.scenario)):
+            row = _with_warnings(row, sharing_warnings())
         rows.append(row)
         if file is not None:
             append_rows(file, [row])

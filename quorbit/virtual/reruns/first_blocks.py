@@ -11,7 +11,7 @@ import numpy as np
 
 from quorbit.measure.block_log import NOT_YET
 from quorbit.network.arrays import FloatArray
-from quorbit.node.run_isolation import Purpose, isolated
+from quorbit.node.isolated_calls import Purpose, isolated
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.event_loop import free_earlier_runs, result_of, run_events

@@ -27,8 +27,8 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.throughput import FULL
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
+from quorbit.node.isolated_calls import Purpose, isolated
 from quorbit.node.random_streams import python_random
-from quorbit.node.run_isolation import Purpose, isolated
 from quorbit.scenario import Fault, ScenarioError
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.virtual.assemble import assemble
