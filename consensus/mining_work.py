@@ -16,7 +16,7 @@ class MiningWork:
 
     def __init__(self) -> None:
         self.instant_ns: int | None = None
-        """The drawn time for which the mining timer is set; None without hash power, or without a true clock."""
+        """The drawn time for which the mining timer is set; None without hash power."""
         self._latest = GENESIS
         """The last block that the miner sent as soon as its timer fired."""
         self._found_ns = 0

@@ -10,7 +10,7 @@ import msgspec
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part
 from quorbit.consensus.effects import Effect, Execute, Persist, SetTimer
 from quorbit.consensus.messages import AnyPayload, Block, Message
-from quorbit.consensus.replica import Recovered
+from quorbit.consensus.replica import Lottery, Recovered
 from quorbit.consensus.types import ReplicaId
 
 FORGET = "forget"
@@ -54,8 +54,13 @@ class Amnesia(Byzantine):
 
 
 class ClockSkew(Byzantine):
+    """An adversary whose replica has a wrong clock.
+
+    A miner keeps the true one: its timers stand for its hash power or its stake, which no clock changes.
+    """
+
     name = "clock_skew"
-    does = "has a clock that is `delay_ms` ahead (by default a view's timeout) and runs twice as fast"
+    does = "has a clock that is `delay_ms` ahead (by default a view's timeout) and runs twice as fast; not for miners"
     takes = ("delay_ms",)
     groups_apart = False
 
@@ -66,9 +71,15 @@ class ClockSkew(Byzantine):
             # Use the true time: the replica cannot propose transactions that have not arrived.
             return honest(self.now_ns, max_bytes, parent)
 
-        super().__init__(part._replace(seat=replace(part.seat, payloads=payloads, skewed_clock=True)))
+        self._is_miner = isinstance(part.protocol.facts.shape, Lottery)
+        seat = part.seat if self._is_miner else replace(part.seat, payloads=payloads, skewed_clock=True)
+        super().__init__(part._replace(seat=seat))
         self._skew_ns = self.view_timeout_ns if self.delay_ns is None else self.delay_ns
         self._shown_ns = 0
+
+    @property
+    def active(self) -> bool:
+        return not self._is_miner and super().active
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
         return self.edit(self.inner.start(recovered, self._skewed_time_ns(now_ns)))

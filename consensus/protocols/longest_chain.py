@@ -250,8 +250,7 @@ class LongestChain(ChainReplica):
             return
         while self._instant_ns <= after_ns:
             self.draw_instant()
-        if not self._seat.skewed_clock:
-            self.__work.instant_ns = self._instant_ns
+        self.__work.instant_ns = self._instant_ns
         self.emit(SetTimer(_MINE, max(0, self._instant_ns - self.now_ns)))
 
     def draw_instant(self) -> int | None:

@@ -83,7 +83,9 @@ def test_a_clock_that_jumps_is_not_taken_for_a_busy_cpu():
     skew = {"kind": "byzantine", "behaviour": "clock_skew", "target": "replica/0", "delay_ms": 60_000, "window_s": [2]}
     result = simulate(miners(15, {"fault": [skew], "workload.transactions_per_s": 20}, count=3))
     assert result.ok, result.safety.violations
-    assert result.faults[0].effect.count
+    honest = simulate(miners(15, {"workload.transactions_per_s": 20}, count=3))
+    assert result.blocks.num_rows > 0
+    assert result.blocks["block"] == honest.blocks["block"]
 
 
 @pytest.mark.validate
