@@ -105,6 +105,8 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     """
     facts, honest, n = setup.facts, setup.honest, setup.committee.n
     block_log = BlockLog(n)
+    if facts.reverts:
+        block_log.attackers = setup.config.faulty
     if isinstance(mempool, BatchedLanes):
         block_log.transaction_bytes = mempool.transaction_bytes
     # If arrival times are not known when a message is sent, the recorder must record each arrival.

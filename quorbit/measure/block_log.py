@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from array import array
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from operator import attrgetter
 from typing import Final
 
@@ -37,6 +37,8 @@ class BlockLog(Observer):
 
     def __init__(self, n: int) -> None:
         self.n = n
+        self.attackers: Container[int | None] = ()
+        """The Byzantine miners. A block that they send only to each other is not published."""
         self.transaction_bytes: Callable[[AnyPayload], int] = attrgetter("size_bytes")
         """Function that returns the size of a payload's transactions. It is replaced if blocks only refer to
         batches."""
@@ -123,7 +125,7 @@ class BlockLog(Observer):
 
     @property
     def published(self) -> BoolArray:
-        """A mask of the blocks that left their proposer, whether or not they arrived anywhere."""
+        """A mask of the blocks that left their proposer and its accomplices, whether or not they arrived anywhere."""
         # A block can also travel in a message that does not propose it, such as the reply to a fetch.
         published: BoolArray = (self.held_ns != NOT_YET).sum(axis=1) > 1
         return published | np.array([block.id not in self._unsent for block in self.blocks], dtype=np.bool_)
@@ -185,7 +187,8 @@ class BlockLog(Observer):
             return
         self._row[block.id] = len(self.blocks)
         self.blocks.append(block)
-        if type(message) is not UnsentProposal:  # the messages that carry such a block need not declare it
+        # The messages that carry a block after an `UnsentProposal` need not declare it. But an attacker may send none.
+        if type(message) is not UnsentProposal or replica in self.attackers:
             self._unsent.add(block.id)
         self._proposed_ns.append(now_ns)
         self._base.append(len(self._up_masks) - 1)
@@ -237,7 +240,7 @@ class BlockLog(Observer):
         copies = len(due_ns)
         self.messages[kind] += copies
         self.bytes[kind] += copies * envelope.size_bytes
-        if self._unsent and (block := envelope.message.proposes()) is not None:
+        if self._unsent and (block := envelope.message.proposes()) is not None and not self._is_secret(envelope):
             self._unsent.discard(block.id)
         if type(envelope.message) in (Fetch, FetchVertices):
             self.fetches_ns.append(now_ns)
@@ -267,6 +270,9 @@ class BlockLog(Observer):
 
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
         self._record_up_change(now_ns, replica, up=True)
+
+    def _is_secret(self, envelope: Envelope) -> bool:
+        return envelope.sender in self.attackers and envelope.to in self.attackers
 
     def _record_up_change(self, now_ns: int, replica: ReplicaId, *, up: bool) -> None:
         self._times = None

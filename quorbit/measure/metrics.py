@@ -61,7 +61,8 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     that was sent to nobody counts only if it was mined, because its miner has lost that work."""
     fork_rate: Annotated[Rate, DW13, LESS]
     """Share of heights, up to the highest final one, that have two or more blocks, without blocks that were sent to
-    nobody. For a longest chain, `predicted` is 1-e^(-λD), or the estimate if host groups have one."""
+    nobody, or only between attacking miners. For a longest chain, `predicted` is 1-e^(-λD), or the estimate if host
+    groups have one."""
     stale_rate: Annotated[Rate, GERVAIS16, LESS]
     """Share of blocks, up to the highest final height, that are stale. For a longest chain, `predicted` is
     λD/(1+λD), or the estimate if host groups have one."""
