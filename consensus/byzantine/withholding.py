@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from quorbit.consensus.byzantine.wrapper import Byzantine
 from quorbit.consensus.effects import Broadcast, Effect, Send
-from quorbit.consensus.messages import QuorumCertificate, Vote
+from quorbit.consensus.messages import Message, QuorumCertificate, Vote
+from quorbit.consensus.replica import Dag, LaneCuts
+from quorbit.consensus.types import ReplicaId
 
 SLOW_DELAY_SHARE = 0.9
 """The default delay of a `slow` replica, as a fraction of the view timeout."""
@@ -22,13 +24,33 @@ class Silent(Byzantine):
 
 
 class SilentLeader(Byzantine):
+    """An adversary whose proposals reach nobody, and not even its own replica.
+
+    With its own block, the replica would vote for it, build on it or name it, and the others would fetch it. Only
+    in a DAG does it keep its vertices: each needs the one before, so it could not take part again after the fault.
+    """
+
     name = "silent_leader"
     does = "proposes nothing, but votes correctly"
+
+    @property
+    def _keeps_vertices(self) -> bool:
+        shape = self._part.protocol.facts.shape
+        return isinstance(shape, Dag) and not isinstance(shape, LaneCuts)  # a lane repeats its last batch
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
         if not self._is_proposal(outgoing.message):
             return (outgoing,)
+        if self.recipients(outgoing) == [self.me]:  # a relaying miner hands a new block only to itself
+            self.count_deviation()
+        # The copy for itself passes the host, which records the block as sent to nobody.
         return self.send_only_to(outgoing, lambda to: False)
+
+    def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
+        self.now_ns = now_ns
+        if sender == self.me and self.active and self._is_proposal(message) and not self._keeps_vertices:
+            return ()
+        return super().receive(sender, message, now_ns)
 
 
 class WithholdBlock(Byzantine):
