@@ -321,7 +321,9 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         attacks = {name: checked(attack) for name, attack in self.attacks(me).items()}
         behaviours = BEHAVIOURS | attacks
         honest = _honest_factory(protocol, self.cpu_of(me))
-        make = wrap_in_adversaries(honest, protocol, mine, misbehaviours, behaviours=behaviours)
+        make = wrap_in_adversaries(
+            honest, protocol, mine, misbehaviours, behaviours=behaviours, of_run=self.adversaries
+        )
         member = byzantine_member_factory(mine, misbehaviours, behaviours) if mine else honest_member
         scheduled, rounds = self.scheduled, self.rounds(protocol)
         if scheduled is not None and rounds is not None and me not in scheduled.replicas:

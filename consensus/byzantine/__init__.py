@@ -113,17 +113,20 @@ def wrap_in_adversaries(
     misbehaviours: Counter[int],
     within_group: bool = False,
     behaviours: Mapping[str, type[Byzantine]] = BEHAVIOURS,
+    of_run: Sequence[Adversary] = (),
 ) -> Callable[[Seat], StateMachine]:
     """Return a function that builds a replica with `make`, and makes it Byzantine by wrapping it in `adversaries`.
 
     Each adversary counts its misbehaving actions in `misbehaviours`. Set `within_group` if the replica runs inside a
-    subgroup of the committee. `behaviours` has the class of each adversary.
+    subgroup of the committee. `behaviours` has the class of each adversary. `of_run` has all replicas' adversaries.
     """
     # The first adversary becomes the innermost wrapper.
     for adversary in adversaries:
         # The outermost wrapper hides the facts, except in a subgroup, where the enclosing replica needs them.
         outermost = adversary is adversaries[-1] and not within_group
-        make = partial(_wrap, behaviours[adversary.behaviour], make, protocol, adversary, misbehaviours, outermost)
+        behaviour = behaviours[adversary.behaviour]
+        whole_fault = [each for each in of_run if each.number == adversary.number]
+        make = partial(_wrap, behaviour, make, protocol, adversary, misbehaviours, outermost, whole_fault)
     return make
 
 
@@ -157,9 +160,10 @@ def _wrap(
     adversary: Adversary,
     misbehaviours: Counter[int],
     outermost: bool,
+    whole_fault: Sequence[Adversary],
     seat: Seat,
 ) -> StateMachine:
-    part = Part(seat, protocol, adversary, misbehaviours, make, outermost)
+    part = Part(seat, protocol, adversary, misbehaviours, make, outermost, whole_fault=whole_fault)
     if adversary.schedule is None:
         return behaviour(part)
     return ScheduledTwins(part._replace(rounds=Rounds(adversary.schedule, protocol, seat.committee)))

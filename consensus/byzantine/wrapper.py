@@ -73,6 +73,8 @@ class Part(NamedTuple):
     """True if no other wrapper surrounds this one; it then hides the replica's facts."""
     rounds: Rounds | None = None
     """The adversary's schedule, if it has one."""
+    whole_fault: Sequence[Adversary] = ()
+    """The adversaries of all the fault's replicas, which differ in their windows; empty in a group or an epoch."""
 
     def passed_on(self, effect: Effect) -> tuple[Effect, ...]:
         """Return what leaves the wrapper of an effect of the honest replica that is not a message."""

@@ -209,6 +209,7 @@ def _race_of(setup: Setup, delays: float, revenues: Sequence[MinerRevenue], deep
     Returns None if theory does not cover the scenario.
     """
     # The theory covers a single Byzantine miner that uses selfish mining or a private-chain attack for the whole run.
+    # It leaves out pools, whose miners also lose blocks to each other, and rivals.
     # `delays` determines how much hash power the honest miners lose to forks.
     adversaries = setup.config.adversaries
     if len(revenues) != 1 or len(adversaries) != 1:

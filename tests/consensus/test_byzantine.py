@@ -449,9 +449,11 @@ def mined(height: int, miner: int, parent: Block = GENESIS) -> Block:
 class Mine(Stage):
     """A secret miner, and what it does when a block is found."""
 
+    parent = GENESIS
+
     def finds(self, height: int) -> list[int]:
         """Its own miner finds a block; which of its blocks others hear of, by height."""
-        block = mined(height, ME)
+        block = self.parent = mined(height, ME, self.parent)
         said = self.says(Broadcast(Mined(block)))
         assert Send(ME, Mined(block)) in said
         self.puppet.wants = [Adopted(block)]
@@ -461,6 +463,8 @@ class Mine(Stage):
 
     def others_find(self, height: int, adopted: bool = False) -> list[int]:
         block = mined(height, 2)
+        if adopted:
+            self.parent = block
         self.puppet.wants = [Adopted(block)] if adopted else NOTHING
         said = self.hears(2, Mined(block))
         self.puppet.wants = NOTHING
