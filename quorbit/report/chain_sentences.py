@@ -17,6 +17,7 @@ from quorbit.report.number_format import (
     format_percent,
     rate_parts,
 )
+from quorbit.report.unpublished_lead import describe_unpublished_lead
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
@@ -61,7 +62,7 @@ def describe_stale_blocks(result: Result) -> Iterator[Line]:
         if not _has_sampled_losses(consensus):
             yield from describe_counted_losses(result)
         return
-    groups = list(_describe_attackers(consensus)) or list(describe_counted_losses(result))
+    groups = list(_describe_attackers(result)) or list(describe_counted_losses(result))
     yield from groups
     figure, after = rate_parts(rate, "blocks")[0], f" of the blocks went stale{describe_interval(consensus)}."
     yield Line("In the whole chain, ", figure, after) if groups else Line("", figure.capitalize(), after)
@@ -69,14 +70,15 @@ def describe_stale_blocks(result: Result) -> Iterator[Line]:
         yield Line(f"The stale rate is not estimated: {consensus.why_not_estimated}.")
 
 
-def _describe_attackers(consensus: ConsensusMetrics) -> Iterator[Line]:
-    miners, total = consensus.byzantine_revenue, consensus.byzantine_revenue_total
+def _describe_attackers(result: Result) -> Iterator[Line]:
+    miners, total = result.consensus.byzantine_revenue, result.consensus.byzantine_revenue_total
     if not miners or total is None:
         return
     who = f"The {len(miners):,} attackers" if miners[1:] else "The attacker"
     power = format_percent(sum(each.power for each in miners))
     figure, evidence = _with_evidence(total)
     yield Line(f"{who} mined ", figure, f" of the final blocks ({evidence}), with {power} of the power.")
+    yield from describe_unpublished_lead(result)
 
 
 def _with_evidence(rate: Rate) -> tuple[str, str]:
