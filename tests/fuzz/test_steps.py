@@ -341,7 +341,10 @@ def test_a_lead_step_gives_away_one_turn():
     assert [run.leader(run.committee, view) for view in range(1, 6)] == [1, 2, 0, 0, 1]
 
 
-def test_a_proposal_that_leaves_its_leader_only_inside_a_timeout_is_valid():
+def test_a_proposal_that_leaves_its_leader_only_inside_a_timeout_is_valid(monkeypatch):
+    monkeypatch.delattr(
+        "quorbit.consensus.byzantine.withholding.SilentLeader.receive"
+    )  # so that it keeps its own block
     run = Run(script("monadbft", [], byzantine=1, behaviours=("silent_leader",)))
     trial = run.play([Step("fire", 1)])
     (hidden,) = run.progress.old

@@ -242,7 +242,7 @@ def test_byzantine_replicas_follow_the_chain(protocol, behaviour):
     if behaviour == "amnesia":  # by default it forgets every Δ, before any execution ends
         fault["delay_ms"] = 20_000
     result, _ = observed(chain(protocol, 30, 5, {"fault": [fault]}))
-    assert result.faults[0].effect.count
+    assert bool(result.faults[0].effect.count) == (behaviour != "clock_skew"), "a miner's clock stays true"
     blocks = {each["block"]: each for each in result.blocks.to_pylist()}
     children = (each for each in blocks.values() if each["proposer"] == 0 and each["height"] > 1)
     assert any(blocks[each["parent"]]["proposer"] != 0 for each in children)
