@@ -136,8 +136,9 @@ def test_a_restarted_miner_returns_to_the_secret_branch(behaviour, window_s):
 
 
 def test_a_restarted_miner_stays_on_a_branch_that_is_behind():
-    result = play([0, 9, 9, 1, 1, 1, 9, *HONEST_END], [attack("private_attack", 0, 1), crash(1, 15, 16)])
-    assert final_blocks(result)[:4] == [0, 3, 4, 5]
+    given_up = [9] * 4
+    result = play([*given_up, 0, 9, 9, 1, 1, 1, 9, *HONEST_END], [attack("private_attack", 0, 1), crash(1, 55, 56)])
+    assert final_blocks(result)[4:8] == [4, 7, 8, 9]
 
 
 def test_a_miner_that_missed_a_victory_keeps_the_next_branch_secret():
