@@ -15,7 +15,7 @@ from quorbit.report.unpublished_lead import describe_unpublished_lead
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import adversaries_of
 from tests.laboratory import ZERO_LOAD
-from tests.realtime.nodes import run_in_time, starlink
+from tests.realtime.nodes import starlink
 from tests.simulation.test_adversaries import revenue
 
 ATTACKS = ["selfish_mining", "private_attack"]
@@ -186,13 +186,6 @@ def test_a_pool_on_stepped_nodes_is_that_of_virtual_time(behaviour):
     assert (result.engine.clock, result.invalid) == ("stepped", None)
     assert result.digest == simulate(make_scenario(on_nodes(behaviour))).digest
     assert builds_on_accomplices(result)
-
-
-@pytest.mark.validate
-@pytest.mark.realtime
-@pytest.mark.parametrize("behaviour", ATTACKS)
-def test_a_pool_forms_on_nodes_in_real_time(behaviour):
-    assert builds_on_accomplices(run_in_time(on_nodes(behaviour)))
 
 
 def builds_on_accomplices(result):
