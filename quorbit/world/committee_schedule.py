@@ -20,7 +20,7 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation, positions_itrs_km
 from quorbit.network.space.links import Topology
 from quorbit.network.tables.table_files import TableError, TableFile
-from quorbit.node.random_streams import sample_indices
+from quorbit.node.random_streams import python_random, sample_indices
 from quorbit.scenario.checks.epochs import EPOCHS
 from quorbit.scenario.epoch_keys import Epochs
 from quorbit.scenario.mistakes import Mistake
@@ -115,6 +115,9 @@ def place_hosts(scenario: Scenario, constellation: Constellation | None) -> tupl
     # A network without geometry keeps all its endpoints, because its tables of delays have a row for each.
     kept = list(dict.fromkeys([*voting, *(range(len(candidates)) if scenario.network.laboratory else ())]))
     number = {candidate: ReplicaId(host) for host, candidate in enumerate(kept)}
+    if epochs is not None and epochs.file is epochs.near is None:
+        # The voters were drawn. They are numbered by now, so their seats do not decide which host replica/16 is.
+        committees = _shuffle_free_seats(scenario.seed, committees)
     hosts = [candidates[candidate] for candidate in kept]
     following, mistakes = choose_followers(scenario, constellation, len(candidates))
     taken = set(hosts)
@@ -165,6 +168,18 @@ def _assign_seats(voters: Sequence[int], previous: Sequence[int]) -> list[int]:
     staying = set(voters).intersection(previous)
     new = iter(voter for voter in voters if voter not in staying)
     return [voter if voter in staying else next(new) for voter in previous] or list(voters)
+
+
+def _shuffle_free_seats(seed: int, committees: Sequence[list[int]]) -> list[list[int]]:
+    """Give the new voters of each later epoch the free seats in random order.
+
+    Every epoch begins with the same seat as its leader. In the order of a draw, the first candidates would have it.
+    """
+    seated = [committees[0]]
+    for epoch, voters in enumerate(committees[1:], start=1):
+        shuffled = python_random(seed, f"seats/{epoch}").sample(voters, len(voters))
+        seated.append(_assign_seats(shuffled, seated[-1]))
+    return seated
 
 
 def _sample(scenario: Scenario, epoch: int, among: IntArray, count: int) -> list[int]:
