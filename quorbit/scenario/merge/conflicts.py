@@ -24,12 +24,14 @@ from quorbit.scenario.mistakes import Mistake, key_text
 from quorbit.scenario.name_lookup import GROUND, PLANE, TERRESTRIAL
 from quorbit.scenario.quantities import Count
 from quorbit.scenario.toml_line_numbers import KeyPath
+from quorbit.scenario.workload import Workload
 
 PROTOCOL: Final = ("consensus", "protocol")
 COMMAND: Final = ("consensus", "command")
 _RATE: Final = ("workload", "transactions_per_s")
 _SIZE: Final = ("workload", "block_bytes")
 _LIMIT: Final = ("workload", "block_max_bytes")
+_DEFAULT_LIMIT_BYTES: Final[int] = Workload.model_fields["block_max_bytes"].default
 _TIMES: Final = tuple(key for key in GroupCompute.model_fields if key != "preset")
 
 
@@ -92,6 +94,11 @@ def _settle_load(layers: Layers) -> None:
             if layers.is_later(source, _SIZE):
                 layers.tables["workload"].setdefault("block_max_bytes", layers.get(_SIZE))
             layers.displace([_RATE, _SIZE], by=source)
+    size = layers.get(_SIZE)
+    is_large = isinstance(size, int | float) and size > _DEFAULT_LIMIT_BYTES
+    if is_large and layers.is_later(_RATE, _SIZE) and find_preset(layers.tables):
+        # A preset's size is the mean of real blocks, so the chain's limit is no lower.
+        layers.tables["workload"].setdefault("block_max_bytes", size)
     layers.displace([_RATE], by=_SIZE)
     layers.displace([_SIZE], by=_RATE)
     overrides_agree = layers.rank(_SIZE) > FILE and layers.get(_SIZE) == layers.get(_LIMIT)
@@ -149,15 +156,35 @@ def _leave_cities(layers: Layers, path: KeyPath, table: dict[str, Any]) -> None:
 
 
 def _fit_weights(layers: Layers, path: KeyPath) -> None:
-    """Spread an inherited list of weights over another number of replicas, with the same sum and concentration."""
+    """Fit the inherited weights of a group to its number of replicas, so that it keeps its stake."""
     table = table_at(layers.tables, *path)
-    if (*path, "weight") not in layers.inherited or not isinstance(table.get("weight"), list):
+    if (*path, "weight") not in layers.inherited:
         return
     select = table.get("select")
     try:
         count = TypeAdapter(Count).validate_python(len(select) if isinstance(select, list) else table.get("count"))
     except ValidationError:
         return
+    if isinstance(table.get("weight"), list):
+        _spread_weights(layers, path, count)
+    else:
+        _divide_stake(layers, path, count)
+
+
+def _divide_stake(layers: Layers, path: KeyPath, count: int) -> None:
+    """Divide the stake of a preset's group with one weight for all among `count` replicas."""
+    # A stake counts only beside that of another group, and not under epochs, which need equal weights.
+    if len(tables_at(layers.tables, "committee")) == 1 or layers.get(("consensus", "epochs")) is not None:
+        return
+    table = table_at(layers.tables, *path)
+    for own in tables_at(find_preset(layers.tables), "committee"):
+        if (own["name"], own["weight"]) == (table.get("name"), table.get("weight")):
+            layers.adapt((*path, "weight"), own["weight"] * own["count"] / count)
+
+
+def _spread_weights(layers: Layers, path: KeyPath, count: int) -> None:
+    """Spread a list of weights over `count` replicas, with the same sum and concentration."""
+    table = table_at(layers.tables, *path)
     weights = table["weight"]
     if count == len(weights) or count > MOST_SITES:
         return

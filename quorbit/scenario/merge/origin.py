@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from quorbit.scenario.merge.layers import Layers, table_at, tables_at, value_at
+from quorbit.scenario.merge.layers import Layers, find_preset, table_at, tables_at, value_at
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.toml_line_numbers import KeyPath
 
@@ -88,10 +88,11 @@ def take_origin(tables: dict[str, Any]) -> Origin | None:
 def following_keys(tables: Mapping[str, Any]) -> list[KeyPath]:
     """Return the keys of `tables` whose values can follow other keys."""
     weights = [("committee", index, "weight") for index in range(len(tables_at(tables, "committee")))]
+    resizable = (list, int, float) if find_preset(tables) else list  # only a preset says what one weight adds up to
     return [
         *(path for path in _SINGLE_KEYS if value_at(tables, path) is not None),
         *(("consensus", "parameters", key) for key in table_at(tables, "consensus", "parameters")),
-        *(path for path in weights if isinstance(value_at(tables, path), list)),
+        *(path for path in weights if isinstance(value_at(tables, path), resizable)),
     ]
 
 

@@ -67,13 +67,24 @@ def reopen(
         if stored:
             _restore_blocks(tables, protocol)
         changes_consensus = stored and any(key.startswith("consensus") for key in keys)
-        return Origin(swapped=changes_consensus and _undo_stored_swap(tables, protocol)), keys_of_preset(tables)
+        swapped = changes_consensus and _undo_stored_swap(tables, protocol)
+        return Origin(swapped=swapped), keys_of_preset(tables) - _weights_beside_own_count(tables)
     if settings:
         inherited = undo_choices(tables, origin, keys)
     else:
         _remove_stored_defaults(tables, origin)
         inherited = {*find_unedited(tables, origin.inherited), *find_unedited(tables, origin.derived)}
     return origin, inherited | keys_of_preset(tables).difference(following_keys(tables))
+
+
+def _weights_beside_own_count(tables: Tables) -> set[KeyPath]:
+    """Return the single weights of the groups that a preset's copy has resized. They hold as the file has them."""
+    pairs = enumerate(zip(tables_at(tables, "committee"), tables_at(find_preset(tables), "committee"), strict=False))
+    return {
+        ("committee", index, "weight")
+        for index, (table, preset) in pairs
+        if table.get("count") != preset["count"] and not isinstance(table.get("weight"), list)
+    }
 
 
 def read_record(tables: Tables) -> Origin | None:
