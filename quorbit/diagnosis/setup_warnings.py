@@ -9,6 +9,7 @@ from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Lottery
 from quorbit.consensus.types import ReplicaId
+from quorbit.diagnosis.shared_endpoints import shared_endpoint_warnings
 from quorbit.node.wire import can_aggregate
 from quorbit.world.run_settings import Setup
 from quorbit.world.stakes import committee_with, format_stake
@@ -26,6 +27,7 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
         from quorbit.scenario.assumptions.network import nearest_dish_warnings
 
         yield from nearest_dish_warnings(setup.scenario)
+    yield from shared_endpoint_warnings(setup.world)
     yield from _quorum_warning(setup)
     yield from _weights_warning(setup)
     yield from _first_epoch_with(_too_many_byzantine_warning, setup)

@@ -1,6 +1,6 @@
 """Places replicas on endpoints, as the `[[committee]]` tables specify."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 
 import numpy as np
 
@@ -8,7 +8,7 @@ from quorbit.network.arrays import NO_PLANE, IntArray
 from quorbit.network.delivery.internet import Regions
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.endpoint_names import Endpoints
-from quorbit.scenario.host_values import own_values, select_indices
+from quorbit.scenario.host_values import own_values, select_indices, station_endpoints
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.name_lookup import (
@@ -43,7 +43,7 @@ def choose_members(
             chosen = _laboratory_endpoints(block, laboratory)
             laboratory += len(chosen)
         else:
-            chosen, wrong = _select_endpoints(scenario, constellation, block, ("committee", number), compact)
+            chosen, wrong = select_endpoints(scenario, constellation, block, ("committee", number), compact)
             mistakes += wrong
         members += chosen
         blocks += [block] * len(chosen)
@@ -64,7 +64,7 @@ def choose_followers(
         if block.on == LABORATORY:
             chosen = _laboratory_endpoints(block, replicas + len(endpoints))
         else:
-            chosen, wrong = _select_endpoints(scenario, constellation, block, ("follower", number))
+            chosen, wrong = select_endpoints(scenario, constellation, block, ("follower", number))
             mistakes += wrong
         endpoints |= dict.fromkeys(chosen)
     return endpoints, mistakes
@@ -90,7 +90,7 @@ def _laboratory_endpoints(block: CommitteeTable, first: int) -> list[str]:
     return [f"lab/{first + index}" for index in range(block.count or 0)]
 
 
-def _select_endpoints(
+def select_endpoints(
     scenario: Scenario,
     constellation: Constellation | None,
     block: CommitteeTable,
@@ -135,6 +135,16 @@ def _select_endpoints(
     else:
         indices = select_indices(scenario.seed, "/".join(map(str, path)), block, count, len(there))
     return [names[there[index]] for index in indices], []
+
+
+def count_free_endpoints(
+    scenario: Scenario, constellation: Constellation | None, block: CommitteeTable, taken: Collection[str]
+) -> int:
+    """Count the endpoints from which a table's rule in `select` chooses, without those that are `taken`."""
+    if constellation is None or not shells_of(block):
+        return len(set(station_endpoints(scenario, block)).difference(taken))
+    satellites = [index for index in map(constellation.endpoints.find, taken) if index is not None]
+    return len(np.setdiff1d(_eligible(constellation, block), satellites))
 
 
 def _asked_count(block: CommitteeTable) -> int | None:
