@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from quorbit import load_scenario
+from quorbit import load_scenario, make_scenario, simulate
 from quorbit.network.space.ground import positions_itrs_km
 from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.world.build import build_world
@@ -34,3 +34,62 @@ def test_satellites_must_be_as_many_as_replicas() -> None:
     )
     with pytest.raises(ValueError, match="and there are 3"):
         worlds_of(scenario)
+
+
+HOSTS = ["gs/London", "gs/Paris", "gs/Tokyo", "gs/Sydney"]
+STATIONS = {
+    "duration_s": 1.5,
+    "constellation": "starlink_shell1",
+    "ground_stations": ["London", "Paris", "Tokyo", "Sydney", "Frankfurt", "Singapore"],
+    "consensus": {"protocol": "pbft"},
+    "compute": {"signatures": "modelled"},
+    "network": {"terrestrial": "fibre"},
+    "committee": [{"on": "ground", "select": HOSTS}],
+}
+HYBRID = {"network": {"terrestrial": "fibre", "hybrid": True}}
+OFFICE = {"name": "Office", "latitude_deg": 45, "longitude_deg": 9}
+IN_CITIES = {"committee": [{"on": "terrestrial", "cities": {"Madrid": 2, "Seoul": 2}}]}
+
+
+def client_at(endpoint):
+    return {"client": [{"at": endpoint, "transactions_per_s": 20}]}
+
+
+USERS = {
+    "client at a host": client_at("gs/Tokyo"),
+    "client on fibre": client_at("net/Frankfurt"),
+    "client without antenna": client_at("net/Office")
+    | {"ground_station": [OFFICE | {"fibre_only": True}], "committee": [{"on": "ground", "count": 4}]},
+    "customer": client_at("net/Office") | HYBRID | {"ground_station": [OFFICE | {"customer": True}]},
+    "client in a city": client_at("net/Seoul 1") | IN_CITIES,
+    "censored client": client_at("gs/Tokyo")
+    | {"fault": [{"kind": "byzantine", "behaviour": "censor", "target": "replica/3", "victims": "gs/Tokyo"}]},
+    "slow client": client_at("net/Frankfurt") | {"fault": [{"kind": "slow", "delay_ms": 5, "target": "net/Frankfurt"}]},
+    "followers by radio": {"follower": [{"on": "ground"}]},
+    "followers on fibre": {"follower": [{"on": "terrestrial", "select": ["net/Frankfurt", "net/Singapore"]}]},
+    "followers behind gateways": {"follower": [{"on": "terrestrial", "count": 2}]} | HYBRID | IN_CITIES,
+}
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("users", USERS)
+def test_clients_and_followers_at_stations_are_served_in_every_world(users) -> None:
+    scenario = make_scenario(STATIONS | USERS[users])
+    sites = set()
+    for world in worlds_of(scenario).values():
+        moved = world(scenario)
+        built = build_world(moved)
+        result = simulate(moved, sky=built)
+        assert len(built.delays.endpoints) == 4
+        assert not [each for each in result.warnings if "reach" in each]
+        if scenario.client:
+            assert result.workload.final > 5
+        else:
+            assert result.followers.t100_ms.count > 0
+        sites.add(tuple(endpoint.partition("/")[2] for endpoint in built.all_delays.endpoints[4:]))
+    assert [len(each) for each in sites] == [1 if scenario.client else 2]
+
+
+def test_a_client_on_a_satellite_is_refused() -> None:
+    with pytest.raises(ValueError, match=r"client\[0\] cannot be at sat/s1/00/00; give it a station"):
+        worlds_of(make_scenario(STATIONS | client_at("sat/s1/00/00")))

@@ -5,7 +5,7 @@ The replicas are in cities connected by fibre, in cities connected through satel
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 import numpy as np
@@ -15,21 +15,25 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation, positions_itrs_km, range_and_sine, up_vectors
 from quorbit.scenario import CommitteeTable, Scenario
 from quorbit.scenario.cities import ALL_CITIES, cities
+from quorbit.scenario.epoch_keys import Follower
 from quorbit.scenario.host_values import values_of_hosts
-from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, Places
+from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, Places, as_committee_table
 from quorbit.study.worlds.host_moves import PLACE_TARGETS, seats_of, with_faults_on_hosts, with_own_rates
 from quorbit.study.worlds.placements import IN_ORBIT, OVER_FIBRE, RELAYED
 from quorbit.world.build import constellation_of
 from quorbit.world.network_objects import stations_of
+from quorbit.world.replica_placement import select_endpoints
 
 _DAY_MINUTES: Final = 24 * 60
+_DISH: Final = {"fibre_only": False, "customer": False, "fibre": False}
+"""The keys that replace a site's fibre by an antenna."""
 
 
 def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]]:
     """Return the three networks that `--worlds` compares, as {name: function that converts a scenario to that network}.
 
     The networks are fibre, satellite relay and replicas in orbit. Raises ValueError if the replicas of `scenario` are
-    not at ground stations, or if it has too few satellites.
+    not at ground stations, if a client is on a satellite, or if it has too few satellites.
     """
     if not scenario.shell:
         raise ValueError("--worlds needs satellites in all variants, or in none")
@@ -40,6 +44,12 @@ def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]
         count = min(places.replicas, stations or len(cities()))
         remedy = command_line("--set", *more, f'committee=[{{on="{GROUND}",count={count}}}]')
         raise ValueError(f"--worlds needs a committee of stations, which it also moves into orbit; add {remedy}")
+    for number, client in enumerate(scenario.client):
+        if not _is_station(client.at):
+            raise ValueError(
+                f"--worlds has a world without satellites, so client[{number}] cannot be at {client.at};"
+                " give it a station, as gs/NAME"
+            )
     if places.replicas > (satellites := sum(map(places.satellites, scenario.shell))):
         raise ValueError(
             f"--worlds needs a satellite for each of {places.replicas} replicas, and there are {satellites}"
@@ -58,7 +68,8 @@ def over_fibre(scenario: Scenario) -> Scenario:
         "fault": tuple(fault for fault in scenario.fault if not fault.of_dish),
         "network": network.model_copy(update={"terrestrial": terrestrial, "hybrid": False}),
     }
-    return _reattach_stations(scenario, TERRESTRIAL).model_copy(update=keys)
+    on_fibre = _reattach_stations(scenario, TERRESTRIAL).model_copy(update=keys)
+    return _reattach_users(_with_listed_followers(on_fibre, scenario), TERRESTRIAL, scenario)
 
 
 def relayed(scenario: Scenario) -> Scenario:
@@ -66,16 +77,16 @@ def relayed(scenario: Scenario) -> Scenario:
     scenario = with_own_rates(scenario)
     hosts = {seat.host.station.name: seat.host.station for seat in seats_of(scenario)}
     if scenario.real_chain is None and not any(station.fibre_only for station in hosts.values()):
-        return _reattach_stations(scenario, GROUND)
+        return _connect_users(_reattach_stations(scenario, GROUND), scenario)
     # These hosts would stay on their fibre, so each gets a dish in its place.
-    dish = {"fibre_only": False, "fibre": False}
-    stations = [each.model_copy(update=dish) if each.name in hosts else each for each in scenario.ground_station]
+    stations = [each.model_copy(update=_DISH) if each.name in hosts else each for each in scenario.ground_station]
     at_dish = {f"net/{name}": f"gs/{name}" for name in hosts}
     clients = [each.model_copy(update={"at": at_dish.get(each.at, each.at)}) for each in scenario.client]
     needs_fibre = bool(scenario.follower) or any(client.at.startswith("net/") for client in clients)
     network = scenario.network.model_copy(update={"hybrid": scenario.network.hybrid and needs_fibre})
     moved = _reattach_stations(_with_moving_faults(scenario), GROUND)
-    return moved.model_copy(update={"ground_station": tuple(stations), "client": tuple(clients), "network": network})
+    keys = {"ground_station": tuple(stations), "client": tuple(clients), "network": network}
+    return _connect_users(moved.model_copy(update=keys), scenario)
 
 
 def in_orbit(scenario: Scenario) -> Scenario:
@@ -93,7 +104,7 @@ def in_orbit(scenario: Scenario) -> Scenario:
         shells = tuple(dict.fromkeys(endpoint.split("/")[1] for endpoint in select))
         place = {"on": shells, "select": select, "keep_order": True, "count": None, "offset": None}
         committee.append(table.model_copy(update=place | values_of_hosts(scenario, [seat.host for seat in own])))
-    return _with_moving_faults(scenario).model_copy(update={"committee": tuple(committee)})
+    return _connect_users(_with_moving_faults(scenario).model_copy(update={"committee": tuple(committee)}), scenario)
 
 
 def minutes_above_cities(scenario: Scenario) -> int | None:
@@ -127,15 +138,92 @@ def _with_moving_faults(scenario: Scenario) -> Scenario:
     return with_faults_on_hosts(scenario, seats_of(scenario), PLACE_TARGETS if scenario.real_chain else ("city",))
 
 
+def _is_station(endpoint: str) -> bool:
+    return endpoint.startswith(("gs/", "net/"))
+
+
+def _station_of(endpoint: str) -> str:
+    return endpoint.partition("/")[2]
+
+
+def _attach(endpoint: str, place: str) -> str:
+    """Return the name that a station's endpoint has by radio ("ground") or on fibre ("terrestrial")."""
+    return f"{'gs' if place == GROUND else 'net'}/{_station_of(endpoint)}"
+
+
 def _reattach_stations(scenario: Scenario, place: str) -> Scenario:
-    """Return the scenario with the same stations, connected by radio ("ground") or fibre ("terrestrial")."""
-
-    def there(name: str) -> str:
-        kind = {GROUND: "gs", TERRESTRIAL: "net"}[place]
-        return f"{kind}/{name.partition('/')[2]}"
-
+    """Return the scenario with its replicas at the same stations, connected by radio or by fibre."""
     committee = []
     for block in scenario.committee:
-        select = block.select if isinstance(block.select, str) else tuple(map(there, block.select))
+        select = block.select if isinstance(block.select, str) else tuple(_attach(each, place) for each in block.select)
         committee.append(block.model_copy(update={"on": place, "select": select}))
     return scenario.model_copy(update={"committee": tuple(committee)})
+
+
+# Clients and followers, which stay at their stations in every world
+
+
+def _with_listed_followers(world: Scenario, before: Scenario) -> Scenario:
+    """List the followers that were at stations `before` the move, so that none appears where a replica has left."""
+    listed = []
+    for number, table in enumerate(before.follower):
+        endpoints, _ = select_endpoints(before, None, as_committee_table(table), ("follower", number))
+        listed.append(Follower(on=table.on, select=tuple(endpoints)) if endpoints else table)
+    # Under epochs, a candidate's station has a follower while it does not vote.
+    hosting = set() if before.consensus.epochs else {seat.host.station.name for seat in seats_of(before)}
+    kept = []
+    for table in listed:
+        if table.on not in (GROUND, TERRESTRIAL):
+            kept.append(table)
+        elif select := tuple(each for each in table.select if _station_of(each) not in hosting):
+            kept.append(Follower(on=table.on, select=select))
+    return world.model_copy(update={"follower": tuple(kept or listed)})  # if none is left, the run says why
+
+
+def _list_users(world: Scenario) -> Iterator[str]:
+    """Yield the endpoints of the clients and the listed followers that are at stations."""
+    yield from filter(_is_station, (client.at for client in world.client))
+    for table in world.follower:
+        if table.on in (GROUND, TERRESTRIAL):
+            yield from table.select
+
+
+def _connect_users(world: Scenario, before: Scenario) -> Scenario:
+    """Let clients and followers reach the satellites: through gateways if there are any, or else by own antennas."""
+    world = _with_listed_followers(world, before)
+    if world.network.hybrid and any(station.is_gateway for station in world.ground_station):
+        return world
+    on_fibre = {each.name for each in world.ground_station if not each.has_antenna}
+    if new_dishes := on_fibre.intersection(map(_station_of, _list_users(world))):
+        stations = [each.model_copy(update=_DISH) if each.name in new_dishes else each for each in world.ground_station]
+        world = _with_listed_hosts(world, before).model_copy(update={"ground_station": tuple(stations)})
+    return _reattach_users(world, GROUND, before)
+
+
+def _with_listed_hosts(world: Scenario, before: Scenario) -> Scenario:
+    """List the relayed replicas' stations, because a rule in `select` would also choose among new antennas."""
+    committee, seats = list(world.committee), seats_of(before)
+    for number, table in enumerate(world.committee):
+        if isinstance(table.select, str):
+            select = tuple(f"gs/{seat.host.station.name}" for seat in seats if seat.table == number)
+            committee[number] = table.model_copy(update={"select": select, "keep_order": True, "offset": None})
+    return world.model_copy(update={"committee": tuple(committee)})
+
+
+def _reattach_users(world: Scenario, place: str, before: Scenario) -> Scenario:
+    """Connect clients and listed followers by radio or by fibre. The faults that name them follow."""
+    moves = {endpoint: _attach(endpoint, place) for endpoint in _list_users(world)}
+    clients = [client.model_copy(update={"at": moves.get(client.at, client.at)}) for client in world.client]
+    followers = list(world.follower)
+    for number, table in enumerate(followers):
+        if table.on in (GROUND, TERRESTRIAL):
+            followers[number] = Follower(on=place, select=tuple(moves[each] for each in table.select))
+    # A fault on a replica's station must not silently become one on the client there alone.
+    hosting = {seat.host.station.name for seat in seats_of(before)}
+    alone = {old: new for old, new in moves.items() if _station_of(old) not in hosting}
+    faults = []
+    for fault in world.fault:
+        named = {"target": (fault.targets, alone), "victims": (fault.victim_names or (), moves)}
+        changed = {key: tuple(new.get(name, name) for name in old) for key, (old, new) in named.items()}
+        faults.append(fault.model_copy(update={key: new for key, new in changed.items() if new != named[key][0]}))
+    return world.model_copy(update={"client": tuple(clients), "follower": tuple(followers), "fault": tuple(faults)})
