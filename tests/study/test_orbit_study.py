@@ -15,7 +15,7 @@ from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row
 from quorbit.study.worlds.host_moves import draw_movers, gateways_of, move_hosts, seats_of
 from quorbit.study.worlds.network_variants import worlds_of
-from quorbit.study.worlds.notes import MOVE, STILL, note_worlds
+from quorbit.study.worlds.notes import IN_A_ROW, MOVE, STILL, note_worlds
 from quorbit.study.worlds.orbit_study import check_movable
 from quorbit.study.worlds.placements import FILED, FLOWN, NETWORK, ON_GROUND
 from quorbit.world.build import build_world
@@ -187,3 +187,43 @@ def test_hosts_that_stay_keep_their_numbers_and_stakes():
     scenario = make_scenario({"ground_stations": cities, "committee": [table]})
     world = build_world(move_hosts(scenario, None))
     assert (list(world.hosts), list(world.weights)) == (select, table["weight"])
+
+
+EUROPE = {"committee": [{"on": "terrestrial", "cities": {"Frankfurt": 5, "London": 5}}], "duration_blocks": 10}
+
+
+@pytest.mark.quick_cases(2)
+@pytest.mark.parametrize(
+    ("settings", "share", "is_told"),
+    [
+        (["consensus.protocol=hotstuff"], 0.3, True),
+        (["consensus.protocol=tendermint"], 0.3, False),
+        (["consensus.protocol=jolteon"], 0.3, True),
+        (["consensus.protocol=mysticeti"], 0.3, True),
+        (["consensus.protocol=pbft"], 0.3, False),
+        (["consensus.protocol=longest_chain"], 0.3, False),
+        (["consensus.protocol=mahi_mahi"], 0.3, False),
+        (["consensus.protocol=hotstuff", "consensus.leaders=until_timeout"], 0.3, False),
+        (["consensus.protocol=hotstuff", f"committee.weight={[*range(10, 20)]}"], 0.3, False),
+        (["consensus.protocol=hotstuff"], 0.1, False),
+        (["consensus.protocol=hotstuff"], 1, False),
+        (["consensus.protocol=hotstuff"], None, False),
+    ],
+)
+def test_a_note_says_where_moved_hosts_lead_in_a_row_and_that_matters(settings, share, is_told):
+    plan = plan_study(make_scenario(EUROPE, settings), {"worlds": True} | ({"share": share} if share else {}))
+    assert [len(note.variants) for note in plan.notes if note.kind == IN_A_ROW] == [3] * is_told
+
+
+def test_the_verdict_then_gives_the_mean_also_of_a_stored_study():
+    median, mean = "consensus.finality_ms.p50", "consensus.finality_ms.mean"
+    rows = [
+        Row(key="", variant=name, repetition=1, ok=True, numbers={median: 60, mean: mean_ms})
+        for name, mean_ms in {ON_GROUND: 60, FILED: 150, FLOWN: 180}.items()
+    ]
+    worlds = [ON_GROUND, FILED, FLOWN]
+    notes = [Caveat(MOVE, [], "", "", marked=False), Caveat(IN_A_ROW, worlds, "", "In a row.", marked=False)]
+    found = analyse(rows, median, (), Design.of_names(worlds, NETWORK), notes=notes)
+    assert "In a row. Mean finality is 150 ms on Starlink as filed (+150 %) and 180 ms as flown" in found.verdict
+    assert "In a row." not in found.remarks()
+    assert reanalyse(found, rows).verdict == found.verdict

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from quorbit.study.design.factors import Design
@@ -15,11 +16,12 @@ from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.moved_losses import describe_moved_losses, table_stakes
 from quorbit.study.verdict.pairs import Pair, holds, judge_pair
 from quorbit.study.verdict.wording import Writer
-from quorbit.study.worlds.notes import MOVE, STILL, STILL_BIAS
+from quorbit.study.worlds.notes import IN_A_ROW, MOVE, STILL, STILL_BIAS
 from quorbit.study.worlds.placements import FILED, NETWORK, PLACEMENTS, Placement
 from quorbit.time_units import three_digits
 
 _SMALLEST_PERCENT: Final = 0.1
+_MEAN_FINALITY: Final = "consensus.finality_ms.mean"
 _Point = Mapping[str, str]
 """The variants that differ only in their world, by the name of that world."""
 
@@ -46,8 +48,24 @@ def describe_move(writer: Writer, notes: Sequence[Caveat]) -> list[str]:
     stand_still = any(note.kind == STILL for note in notes)
     bias = STILL_BIAS if stand_still else 0.0
     sentences = [_describe_point(writer, factor, each, point, bias) for each in placements for point in points]
+    for note in (note for note in notes if note.kind == IN_A_ROW):
+        affected = [point for point in points if set(point.values()) <= set(note.variants)]
+        sentences += [note.text, *_describe_means(writer, factor, placements[0], affected)]
     losses = describe_moved_losses(writer.comparison) if len(points) == 1 and FILED in points[0] else ""
     return list(filter(None, [*sentences, losses]))
+
+
+def _describe_means(writer: Writer, factor: int, placement: Placement, points: Sequence[_Point]) -> Iterator[str]:
+    """Yield the mean beside a percentile of finality or latency, and mean finality beside any other metric."""
+    comparison, key = writer.comparison, writer.metric.key
+    waits = re.fullmatch(r"([\w.]+\.(?:finality|transaction_latency)_ms)\.\w+", key)
+    mean = f"{waits[1]}.mean" if waits else _MEAN_FINALITY
+    if mean == key:
+        return
+    means = Writer(Comparison.of(comparison.rows, mean, comparison.over, writer.design))
+    for point in points:
+        if any(means.estimates[name].count for name in point.values()):
+            yield as_line(writer.design, _list_values(means, placement, point), point.values(), without=factor)
 
 
 def _name_placement(writer: Writer, placement: Placement, point: _Point) -> str:

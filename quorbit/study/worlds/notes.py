@@ -6,8 +6,10 @@ from collections.abc import Collection, Iterator, Mapping
 from math import inf
 from typing import Final
 
+from quorbit.consensus.replica import leaders_rotate
 from quorbit.scenario import Scenario
 from quorbit.scenario.assumptions.alternatives import has_access_delay, uses_ground_links
+from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.host_values import HostLinks, links_of_group
 from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import TERRESTRIAL
@@ -15,12 +17,15 @@ from quorbit.study.design.factors import Design, join_words
 from quorbit.study.design.names import as_line
 from quorbit.study.design.study_file import Study
 from quorbit.study.findings import Caveat
-from quorbit.study.worlds.host_moves import gateways_of, has_laser_rate, has_rates_per_message
+from quorbit.study.worlds.host_moves import MOVED, gateways_of, has_laser_rate, has_rates_per_message
 from quorbit.study.worlds.network_variants import minutes_above_cities
 from quorbit.study.worlds.orbit_study import has_own_access, stands_still
+from quorbit.world.run_settings import protocol_parameters, scenario_pace
 
 MOVE, STILL, GROUND_LINKS, FIBRE = "move", "still", "ideal_ground_links", "estimated_fibre"
 """The kinds of notes: the placement, satellites that stand still, and what the ground links and the fibre assume."""
+IN_A_ROW: Final = "leaders_in_a_row"
+"""The kind of the note that the hosts which `--share` has moved lead one after the other."""
 STILL_BIAS: Final = 0.05
 """Still satellites acquire no lasers, which lowered the presets' propagation by 4 to 5 % on the filed model. As a
 relay, they lowered Cardano's by 3 % with one antenna, and by under 1 % with many."""
@@ -47,7 +52,26 @@ def note_worlds(
     }
     placement = "start above their cities" if has_own_satellites else "are on random satellites"
     summaries = _SUMMARIES | {MOVE: "hosts stay in their cities" if study.relay else f"hosts in orbit {placement}"}
-    return [Caveat(kind, [], summaries.get(kind, ""), text, marked=False) for kind, text in texts.items() if text]
+    notes = [Caveat(kind, [], summaries.get(kind, ""), text, marked=False) for kind, text in texts.items() if text]
+    if study.share is not None and (names := [name for name, each in moved.items() if _moved_lead_in_a_row(each)]):
+        clause = "the moved hosts lead in a row, and a block needs several leaders, so medians can miss the move's cost"
+        notes.append(Caveat(IN_A_ROW, names, "", as_line(design, clause, names), marked=False))
+    return notes
+
+
+def _moved_lead_in_a_row(scenario: Scenario) -> bool:
+    """Return True if fewer blocks wait for a moved leader than in a random order, in which most blocks might.
+
+    Moved hosts get consecutive numbers. That matters if leaders follow the numbers, and a block needs the next ones.
+    """
+    protocol = load_scenario_protocol(scenario)
+    parameters = protocol_parameters(scenario, protocol)
+    facts, tables = protocol.facts_with(parameters), scenario.committee
+    is_by_stake = facts.by_stake and len({weight for table in tables for weight in table.weights}) > 1
+    in_turn = scenario.consensus.leaders == "in_turn" and leaders_rotate(protocol, parameters) and not is_by_stake
+    needs_several = facts.has_leaders and not facts.forks and scenario_pace(scenario, protocol).finality_blocks > 1
+    moved = [table.count or 0 for table in tables if (table.name or "").endswith(MOVED)]
+    return in_turn and needs_several and max(moved, default=0) > 1 and len(moved) < len(tables)
 
 
 def _describe_start(scenarios: Collection[Scenario]) -> str:
