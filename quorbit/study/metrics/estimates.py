@@ -35,7 +35,23 @@ def estimate_rate(metric: Metric, runs: Sequence[Run], values: Sequence[float]) 
     hits, of = np.array([counts for counts in found if counts[1]], dtype=np.float64).reshape(-1, 2).T
     if not len(of):
         return estimate(np.array(values, dtype=np.float64))
-    return pool_rate(hits, of, by_place=_follows_place(metric, runs))
+    return pool_rate(hits, of, by_place=_follows_place(metric, runs), copies=copies_for(metric, runs))
+
+
+def count_copies(runs: Sequence[Run]) -> float:
+    """Return the number of mining runs per seed, or 1 without any.
+
+    The seed decides when each miner finds a block, so runs with one seed are one sample of blocks.
+    """
+    seeds = [run.numbers["seed"] for run in runs if run.mined and "seed" in run.numbers]
+    return len(seeds) / len(set(seeds)) if seeds else 1.0
+
+
+def copies_for(metric: Metric, runs: Sequence[Run]) -> float:
+    """Return how many of a variant's runs count the same blocks for `metric`; 1 if all are independent."""
+    if not metric.counts_blocks:
+        return 1.0
+    return count_copies([run for run in runs if run.counts_for(metric) and metric.key in run.numbers])
 
 
 def bound_interval(plain: Estimate, metric: Metric, runs: Sequence[Run], values: Sequence[float]) -> Estimate:
@@ -52,14 +68,14 @@ def estimate_loss(key: str, runs: Sequence[Run], values: Sequence[float], mined_
     found = estimate(np.array(values))
     if key.endswith(".predicted") or (key.startswith("stale_rate") and all(map(_cannot_fork, runs))):
         return found
-    return bound_share(found, values, mined_blocks)
+    return bound_share(found, values, mined_blocks, count_copies(runs))
 
 
 def _allow_for_missed_events(found: Estimate, metric: Metric, runs: Sequence[Run], values: Sequence[float]) -> Estimate:
     if not values or metric.is_share or _is_exact(metric, runs, values):
         return found
     if metric.counts_events:
-        return bound_count(found, values)
+        return bound_count(found, values, copies_for(metric, runs))
     if metric.is_share_of_heads:
         blocks = sum(run.numbers.get("consensus.proposed_blocks", 0) for run in runs if run.counts_for(metric))
         return bound_share(found, values, None if _follows_place(metric, runs) else blocks)

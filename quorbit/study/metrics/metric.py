@@ -268,6 +268,11 @@ class Metric:
         return definition.type is int and definition.better == LESS.which and definition.unit in ("", "blocks")
 
     @property
+    def counts_blocks(self) -> bool:
+        """True for a number or a counted share of blocks which, in a mining run, the miners' random wins decide."""
+        return self.is_share or self.key in ("consensus.stale_blocks", "consensus.reversed_blocks")
+
+    @property
     def counts_forks(self) -> bool:
         """True for a fork rate or a stale rate, which depend on the block interval."""
         is_named_so = re.search(r"(fork|stale)_rate\.(value|predicted|estimated)$", self.key)

@@ -88,10 +88,11 @@ def are_few(events: float, trials: float) -> bool:
     return min(events, trials - events) < FEW_EVENTS
 
 
-def pool_rate(hits: FloatArray, of: FloatArray, *, by_place: bool = False) -> Estimate:
+def pool_rate(hits: FloatArray, of: FloatArray, *, by_place: bool = False, copies: float = 1.0) -> Estimate:
     """Estimate a rate and its interval, where repetition i had `hits[i]` events in `of[i]` trials.
 
-    `by_place` says that one draw, such as a satellite's place, may decide all trials of a repetition.
+    `by_place` says that one draw, such as a satellite's place, may decide all trials of a repetition. `copies` is
+    the number of repetitions that have the same trials.
     """
     # This is a Wilson interval. It is widened if the repetitions vary more than binomial sampling explains (Rao &
     # Scott, Biometrics 1992). Few repetitions may hide such variation, which Student's t allows for (Korn & Graubard,
@@ -103,7 +104,7 @@ def pool_rate(hits: FloatArray, of: FloatArray, *, by_place: bool = False) -> Es
         spread *= (_student_95(len(of)) / NORMAL_95) ** 2
     # Repetitions at 0 or 100 % show no spread. If all are so, each counts as one trial, and if half are, as two.
     uniform = (hits == 0) | (hits == of)
-    cluster = max(1.0, float(of[uniform].sum()) / len(of)) if by_place else 1.0
+    cluster = max(copies, float(of[uniform].sum()) / len(of)) if by_place else copies
     spread = max(spread, cluster)
     low, high = wilson(float(hits.sum()) / spread, float(of.sum()) / spread)
     trials = float(of.sum()) / cluster

@@ -21,16 +21,16 @@ MANY_EVENTS: Final = 30
 """From this number of events on, the spread between the repetitions alone gives the interval of a count."""
 
 
-def bound_share(found: Estimate, values: Sequence[float], trials: float | None = None) -> Estimate:
+def bound_share(found: Estimate, values: Sequence[float], trials: float | None = None, copies: float = 1.0) -> Estimate:
     """Widen the interval of a mean of shares to Wilson's, if some of these `values` are 0 or 1.
 
     `trials` is the number of independent trials in all repetitions together. Without it, a repetition's draws may
-    decide its whole share, as in `pool_rate`.
+    decide its whole share, as in `pool_rate`. If several repetitions are `copies` of one sample, any share is widened.
     """
     uniform = sum(value in (0, 1) for value in values)
-    if not uniform:
+    if not uniform and not (trials and copies > 1):
         return found
-    trials = trials or len(values) ** 2 / uniform
+    trials = trials / copies if trials else len(values) ** 2 / uniform
     events = found.mean * trials
     widened = _include(found, *wilson(events, trials))
     return replace(widened, trials=trials, has_few_events=are_few(events, trials))
@@ -41,19 +41,21 @@ def is_mostly_at_limit(shares: Sequence[float]) -> bool:
     return any(_are_rare(np.array(shares) != limit) for limit in (0, 1))
 
 
-def bound_count(found: Estimate, values: Sequence[float]) -> Estimate:
+def bound_count(found: Estimate, values: Sequence[float], copies: float = 1.0) -> Estimate:
     """Widen the interval of a mean of few events per run to the score interval of a Poisson count.
 
-    A count that is the same in all repetitions and not 0 follows from the scenario, and stays exact.
+    A count that is the same in all repetitions and not 0 follows from the scenario, and stays exact. If several
+    repetitions are `copies` of one sample, their agreement says nothing, however many events they have.
     """
-    if min(values) == max(values) > 0:
+    if copies == 1 and min(values) == max(values) > 0:
         return found
-    events = found.mean * len(values)
-    if events < MANY_EVENTS:
+    samples = len(values) / copies
+    events = found.mean * samples
+    if events < MANY_EVENTS or copies > 1:
         middle = events + NORMAL_95**2 / 2
         high = middle + math.sqrt(middle**2 - events**2)
-        found = _include(found, events**2 / high / len(values), high / len(values))
-    return replace(found, trials=len(values), has_few_events=events < FEW_EVENTS)
+        found = _include(found, events**2 / high / samples, high / samples)
+    return replace(found, trials=samples, has_few_events=events < FEW_EVENTS)
 
 
 def count_nonzero_runs(found: Estimate, values: Sequence[float]) -> Estimate:

@@ -18,7 +18,7 @@ from quorbit.result.outcome import STOPPED, UNDECIDED
 from quorbit.study.design.factors import Design
 from quorbit.study.findings import Point
 from quorbit.study.metrics.defaults import STALL
-from quorbit.study.metrics.estimates import bound_interval, estimate_rate
+from quorbit.study.metrics.estimates import bound_interval, copies_for, estimate_rate
 from quorbit.study.metrics.metric import PREDICTED, Metric
 from quorbit.study.metrics.ranking import (
     NEGLIGIBLE,
@@ -108,6 +108,11 @@ class Comparison:
         values = chain.from_iterable(self.values.values())
         return all(value is None or value > 0 for value in values)
 
+    @cached_property
+    def is_one_sample(self) -> bool:
+        """True if the metric counts mined blocks, and the repetitions have the same ones because they keep the seed."""
+        return "chance" not in self.over and any(copies_for(self.metric, rows) > 1 for rows in self.runs.values())
+
     def _estimate(self, name: str, values: Sequence[float], *, geometric: bool) -> Estimate:
         metric, runs = self.metric, self.runs[name]
         if metric.is_success and values:
@@ -189,6 +194,8 @@ class Comparison:
                     apart.add(frozenset((one, other)))
             return apart
         values = {name: self.values[name] for name in names}
+        if self.is_one_sample:  # a paired test needs independent repetitions, so only the intervals decide
+            values, pooled = {name: [found[name].mean] for name in names}, found
         return find_differences(values, metric.is_success, pooled, SIGNIFICANCE_LEVEL / claims)
 
     def widest(self) -> float:
@@ -207,9 +214,15 @@ class Comparison:
         """Return a clause with the option that helps to decide the comparisons of these variants."""
         if self.metric.is_success:
             return advise_repetitions(self.repetitions)
+        if self.is_one_sample:
+            return self.advise_seeds()
         if any(each.has_few_events for each in unsettled):  # `--until` never reaches a share of a mean of 0
             return f"they saw too few events, so try --repeat {max(30, 4 * self.repetitions)}"
         return f"{self._advise_until(unsettled)} should settle that"
+
+    def advise_seeds(self) -> str:
+        """Return a clause with the only option that narrows the intervals of `is_one_sample`."""
+        return f"with one seed, all repetitions mine the same blocks, so use --over {','.join(('chance', *self.over))}"
 
     def until_option(self, percent: float) -> str:
         """Return the options that narrow this metric's intervals. `--until` follows a substitute only if told to."""

@@ -11,6 +11,7 @@ from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.study.design.names import as_line
 from quorbit.study.findings import Caveat, Findings
 from quorbit.study.metrics.defaults import COUNTED_STALE, FINALITY, PAUSE, PROPAGATION, RUNNING_FINALITY, STALL
+from quorbit.study.metrics.estimates import count_copies
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row
 from quorbit.world.host_strata import FEWEST_BLOCKS
@@ -114,12 +115,15 @@ def _describe_doubts(key: str, findings: Findings, rows: Sequence[Row]) -> list[
 
 def _find_rare_miners(rows: Sequence[Row]) -> list[str]:
     """Return the variants whose runs together have too few blocks of some miners, and no sample blocks."""
-    blocks: dict[str, float] = {}
+    runs: dict[str, list[Row]] = {}
     for row in rows:
         if SUBSTITUTES[COUNTED_STALE] in row.numbers:
-            expected = row.numbers.get("consensus.rare_miner_blocks", FEWEST_BLOCKS)
-            blocks[row.variant] = blocks.get(row.variant, 0.0) + expected
-    return [name for name, count in blocks.items() if count < FEWEST_BLOCKS]
+            runs.setdefault(row.variant, []).append(row)
+    return [name for name in runs if _count_rare_blocks(runs[name]) < FEWEST_BLOCKS]
+
+
+def _count_rare_blocks(rows: Sequence[Row]) -> float:
+    return sum(row.numbers.get("consensus.rare_miner_blocks", FEWEST_BLOCKS) for row in rows) / count_copies(rows)
 
 
 def find_contradictions(key: str, rows: Sequence[Row]) -> list[str]:
@@ -133,7 +137,7 @@ def find_contradictions(key: str, rows: Sequence[Row]) -> list[str]:
 
 
 def _contradicts(key: str, rows: Sequence[Row], variants: int) -> bool:
-    """Test the count of all these runs together.
+    """Test the count of all these runs together, of which those with one seed count once.
 
     Each run's blocks are expected at that run's own estimate, so differences between repetitions are no evidence.
     """
@@ -141,4 +145,5 @@ def _contradicts(key: str, rows: Sequence[Row], variants: int) -> bool:
     count = round(sum(row.numbers[f"{rate}.count"] for row in rows))
     total = round(sum(row.numbers[f"{rate}.of"] for row in rows))
     expected = sum(row.numbers[f"{rate}.of"] * row.numbers[SUBSTITUTES[key]] for row in rows) / total
-    return contradicts_estimate(count, total, expected, variants)
+    copies = count_copies(rows)
+    return contradicts_estimate(round(count / copies), round(total / copies), expected, variants)
