@@ -115,7 +115,7 @@ def place_hosts(scenario: Scenario, constellation: Constellation | None) -> tupl
     # A network without geometry keeps all its endpoints, because its tables of delays have a row for each.
     kept = list(dict.fromkeys([*voting, *(range(len(candidates)) if scenario.network.laboratory else ())]))
     number = {candidate: ReplicaId(host) for host, candidate in enumerate(kept)}
-    if epochs is not None and epochs.file is epochs.near is None:
+    if epochs is not None and epochs.file is None and epochs.near is None:
         # The voters were drawn. They are numbered by now, so their seats do not decide which host replica/16 is.
         committees = _shuffle_free_seats(scenario.seed, committees)
     hosts = [candidates[candidate] for candidate in kept]

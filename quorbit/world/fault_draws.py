@@ -155,7 +155,8 @@ def _list_losses(written: Scenario, drawn: Scenario, directory: Directory) -> It
     """Yield the crashes, attacks and outages of known times, unless they draw satellites or links."""
     for number, (fault, result) in enumerate(zip(written.fault, drawn.fault, strict=False)):
         takes_replicas = FAULTS[fault.kind].harms in ("replicas", "places") and fault.among in (None, "replicas")
-        if takes_replicas and fault.during is fault.crashes_per_day is None and not (result.idle or fault.of_dish):
+        has_known_times = fault.during is None and fault.crashes_per_day is None
+        if takes_replicas and has_known_times and not (result.idle or fault.of_dish):
             victims, candidates = (directory.resolve(each.targets).replicas for each in (result, fault))
             end_s = min(fault.end_s or inf, written.flown_s + written.run_s)
             yield _Loss(number, victims, candidates, max(fault.begin_s, written.flown_s), end_s)
