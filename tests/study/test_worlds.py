@@ -75,18 +75,19 @@ USERS = {
 @pytest.mark.parametrize("users", USERS)
 def test_clients_and_followers_at_stations_are_served_in_every_world(users) -> None:
     scenario = make_scenario(STATIONS | USERS[users])
-    sites = set()
+    sites, hosts = set(), []
     for world in worlds_of(scenario).values():
         moved = world(scenario)
         built = build_world(moved)
         result = simulate(moved, sky=built)
-        assert len(built.delays.endpoints) == 4
+        hosts.append([endpoint.partition("/")[2] for endpoint in built.delays.endpoints])
         assert not [each for each in result.warnings if "reach" in each]
         if scenario.client:
             assert result.workload.final > 5
         else:
             assert result.followers.t100_ms.count > 0
         sites.add(tuple(endpoint.partition("/")[2] for endpoint in built.all_delays.endpoints[4:]))
+    assert hosts[0] == hosts[1], "relayed replicas are at the same stations as over fibre"
     assert [len(each) for each in sites] == [1 if scenario.client else 2]
 
 
