@@ -277,9 +277,24 @@ def test_a_chain_that_is_epochs_behind_its_schedule_warns(tmp_path, monkeypatch)
 
 
 @pytest.mark.validate
-def test_a_follower_that_fetches_past_the_end_of_an_epoch_asks_only_the_new_voters():
+def test_a_follower_that_fetches_past_the_end_of_an_epoch_asks_only_the_new_voters(tmp_path):
+    committees = [  # their seats decide whose turn it is after the answer that ends an epoch
+        [0, 1, 2, 4, 7, 8, 9],
+        [3, 1, 5, 4, 10, 11, 9],
+        [3, 0, 5, 8, 10, 11, 9],
+        [1, 4, 6, 8, 10, 7, 9],
+        [0, 4, 6, 8, 10, 7, 2],
+        [0, 1, 9, 8, 10, 7, 2],
+        [3, 4, 9, 8, 10, 5, 6],
+        [3, 0, 2, 7, 11, 5, 6],
+        [3, 0, 1, 4, 11, 10, 6],
+        [3, 0, 8, 4, 11, 9, 6],
+    ]
+    file = tmp_path / "committees.csv"
+    file.write_text("".join(",".join(f"lab/{host}" for host in row) + "\n" for row in committees), encoding="utf-8")
     partitions = [([0, 1, 3, 9, 10], [1.766, 2.316]), ([5, 13], [1.115, 2.249])]
     epochs = {"length_s": 0.579, "count": 7, "lead_s": 0.289, "state_bytes": 100_000}
+    epochs |= {"select": "file", "file": str(file)}
     tables = {
         "seed": 583655807,
         "duration_s": 5.5,
