@@ -8,7 +8,7 @@ Rules of this file:
 - A message that does not fit into a contact of its route is split (RFC 9171, section 5.8). The first fragment fills
   that contact, and the rest is routed anew. The message arrives with its last fragment, and is lost if any is lost.
 - Routing treats a failed link as failed until it recovers. All nodes learn of failures at once, as in the other models.
-  If every route has a failed link, a message goes as far as that link, unless the link never recovers.
+  If every route has a failed link, a message goes as far as that link, unless the link stays down to the run's end.
 - Messages between endpoints that a partition separates stay where they are until it ends.
 - Every other fault applies at most once to a message, when the message crosses a link inside the fault's window.
   A fault that adds a delay applies once to each fragment.
@@ -80,7 +80,7 @@ class _Outages:
     def out(self, phase: int, *, for_ever: bool = False) -> frozenset[Edge]:
         """Return the links (from node, to node) that are down in `phase`; (node, node) is the node itself.
 
-        With `for_ever`, return only those that never recover.
+        With `for_ever`, return only those that do not recover within the run.
         """
         # No outage begins or ends within a phase.
         if not self._rules.outages:
@@ -89,7 +89,8 @@ class _Outages:
             at_ns = self.edges_ns[phase - 1] if phase else 0
             names = self._rules.plan.names
             active = [outage for outage in self._rules.outages if outage.active(at_ns)]
-            active = [outage for outage in active if outage.end_ns is None or not for_ever]
+            if for_ever:
+                active = [outage for outage in active if (outage.end_ns or FAR_NS) >= self._rules.duration_ns]
             down = frozenset().union(*(outage.endpoints for outage in active))
             cut = {frozenset(link) for outage in active for link in outage.links}
             self._known[phase, for_ever] = frozenset(

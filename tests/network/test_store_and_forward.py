@@ -245,8 +245,9 @@ def test_a_message_for_a_receiver_that_is_off_avoids_a_failed_relay() -> None:
     assert due_s(stack(*contacts, nodes=4, outages=(off(1, 5, 95), off(2, 5, 25))), 6) == 45
 
 
-def test_a_message_for_a_receiver_that_never_returns_takes_no_storage_at_a_relay() -> None:
-    made = stack(*RELAYED, outages=(off(2, 5, None),))
+@pytest.mark.parametrize("end_s", [None, 10**6])
+def test_a_message_for_a_receiver_that_never_returns_takes_no_storage_at_a_relay(end_s: int | None) -> None:
+    made = stack(*RELAYED, outages=(off(2, 5, end_s),))
     assert due_s(made, 6) == FAR_NS
     assert list(made.channel.waiting()) == ["sat/s/0"]
 
