@@ -36,7 +36,7 @@ def find_route_gaps(setup: Setup, whole: BlockMetrics, stall: Period, usual_ns: 
     if setup.facts.reverts or not stall.length_ns:
         return []
     # Messages that were under way when a route broke may still make a block final.
-    times_ns = _list_changes_ns(setup, max(0, stall.begin_ns - usual_ns), stall.end_ns)
+    times_ns = list_changes_ns(setup, max(0, stall.begin_ns - usual_ns), stall.end_ns)
     judge = cache(partial(_judge_routes, setup, voters_at(setup, whole, stall.begin_ns)))
 
     def is_gap(at_ns: int) -> bool:
@@ -61,7 +61,7 @@ def find_route_gaps(setup: Setup, whole: BlockMetrics, stall: Period, usual_ns: 
     return [RouteGap(period_s=list(gap.times_s), needs_faults=needs_faults) for gap, needs_faults in gaps.items()]
 
 
-def _list_changes_ns(setup: Setup, since_ns: int, end_ns: int) -> list[int]:
+def list_changes_ns(setup: Setup, since_ns: int, end_ns: int) -> list[int]:
     """Return `since_ns`, and the later times before `end_ns` at which links or faults change, ascending."""
     changes_ns = set(setup.world.all_delays.link_changes_ns(end_ns))
     for window in fault_windows(setup):

@@ -6,19 +6,23 @@ other protocols every replica knows all of it. So the wait is no overload, and m
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
 from quorbit.consensus.messages import LanePayload
 from quorbit.diagnosis.caveats import STRANDED_LOAD, RunCaveat
+from quorbit.diagnosis.cuts import sides_at
+from quorbit.diagnosis.route_gaps import list_changes_ns
+from quorbit.measure.backlog import grows_without
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import PartitionedMempool
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import in_short
-from quorbit.world.fault_windows import active_intervals
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
@@ -29,6 +33,7 @@ NOTABLE_FACTOR: Final = 1.25
 """The wait is named if it raises the mean transaction latency by this factor."""
 NOTABLE_SHARE: Final = 0.05
 """It is also named if it keeps this share of the transactions from becoming final."""
+PROBES: Final = 8
 
 _Period = tuple[int, int]
 
@@ -50,8 +55,8 @@ class _StrandedLoad(NamedTuple):
     """The mean latency of all final transactions, divided by that of those which did not wait there."""
     unfinished_share: float
     """The share of all transactions that still waited there at the end."""
-    is_most_of_backlog: bool
-    """True if they made up most of the backlog in the run's second half, in which its growth is measured."""
+    unfinished_ns: list[int]
+    """The times at which those were submitted."""
 
 
 def stranded_load_caveats(
@@ -62,7 +67,7 @@ def stranded_load_caveats(
     `lacked_routes` is True if the network dropped messages for lack of a route.
     """
     found = _find_stranded_load(setup, pool, metrics, lacked_routes=lacked_routes)
-    if found is None or (backlog_grew and not found.is_most_of_backlog):
+    if found is None or (backlog_grew and grows_without(found.unfinished_ns, metrics, pool, metrics.duration_ns)):
         return
     if found.latency_factor >= NOTABLE_FACTOR:
         effect = f"the mean transaction latency is {found.latency_factor:.1f} times that of the others"
@@ -84,44 +89,38 @@ def _find_stranded_load(
 ) -> _StrandedLoad | None:
     """Return what waited at cut-off replicas, or None if nothing did.
 
-    A replica counts as cut off while the chain goes on without its transactions, if it is honest and up, and if a fault
-    cuts the network then or the run `lacked_routes`. The chain's side of a partition thus follows from the run itself.
+    Transactions count while the chain goes on without their replica, if faults or routes have cut that off from most
+    of the stake. So the wait for a laser or for a retransmission after the cut counts too.
     """
     whole, end_ns = metrics.whole, metrics.duration_ns
     is_dealt = setup.scenario.workload.transactions_per_s and not setup.scenario.client
     if not is_dealt or not isinstance(pool, PartitionedMempool | Lanes):
         return None
-    cuts = [(0, end_ns)] if lacked_routes else list(_cutting_periods(setup, end_ns))
-    shares = _shares(pool, whole, setup.committee.n) if cuts else []
+    kinds = (FAULTS[fault.kind] for fault in setup.scenario.active_faults)
+    may_be_cut = lacked_routes or any(each.loses and each.harms != "replicas" for each in kinds)
+    shares = _shares(pool, whole, setup.committee.n) if may_be_cut else []
     if not any((share.final_ns < NEVER_NS).any() for share in shares):
         return None
     submitted_ns, final_ns = map(np.concatenate, zip(*shares, strict=True))
     is_final, left_ns = final_ns < NEVER_NS, np.minimum(final_ns, end_ns)
     progress = _Progress(submitted_ns[is_final], final_ns[is_final], setup.config.delta_ns)
+    cuts = _Cuts(setup, end_ns)
     masks = [
-        _submitted_in(share, [each for each in progress.without(share, end_ns) if _is_cut(setup, replica, each, cuts)])
+        _submitted_in(share, [each for each in progress.without(share, end_ns) if cuts.isolate(replica, each)])
         for replica, share in enumerate(shares)
     ]
     stranded, counted = np.concatenate(masks), submitted_ns >= metrics.since_ns
     if not (stranded & counted).any():
         return None
-    latency_ns, late_wait_ns = left_ns - submitted_ns, (left_ns - np.maximum(submitted_ns, end_ns // 2)).clip(0)
+    latency_ns = left_ns - submitted_ns
     others_ns = latency_ns[counted & is_final & ~stranded]
     return _StrandedLoad(
         transactions=int((stranded & counted).sum()),
         replicas=[replica for replica, mask in enumerate(masks) if mask.any()],
         latency_factor=float(latency_ns[counted & is_final].mean() / others_ns.mean()) if others_ns.any() else 1.0,
         unfinished_share=float((stranded & ~is_final)[counted].mean()),
-        is_most_of_backlog=bool(late_wait_ns[stranded].sum(dtype=float) > late_wait_ns[~stranded].sum(dtype=float)),
+        unfinished_ns=submitted_ns[stranded & ~is_final].tolist(),
     )
-
-
-def _cutting_periods(setup: Setup, end_ns: int) -> Iterator[_Period]:
-    """Yield the periods of the faults that let no message pass between some running replicas."""
-    for fault, episodes in zip(setup.world.faults, setup.world.episodes, strict=True):
-        kind = FAULTS[fault.kind]
-        if kind.loses and kind.harms != "replicas" and fault.values.get("rate", 1) == 1:
-            yield from active_intervals(episodes, end_ns)
 
 
 def _shares(pool: PartitionedMempool | Lanes, metrics: BlockMetrics, n: int) -> list[_Share]:
@@ -157,13 +156,29 @@ class _Progress:
         return list(zip(since_ns[overtaken].tolist(), until_ns[overtaken].tolist(), strict=True))
 
 
-def _is_cut(setup: Setup, replica: int, period: _Period, cuts: Sequence[_Period]) -> bool:
-    """Return True if one of the `cuts` can explain the replica's absence in `period`, and no fault of its own does."""
+class _Cuts:
+    """Finds the honest, running replicas that are not on the side with most of the stake."""
 
-    def meets(periods: Sequence[tuple[int, int | None]]) -> bool:
-        return any(begin < period[1] and (end is None or period[0] < end) for begin, end in periods)
+    def __init__(self, setup: Setup, end_ns: int) -> None:
+        self._setup, self._end_ns = setup, end_ns
+        self._cut_off: dict[int, set[int]] = {}
 
-    return replica in setup.honest and meets(cuts) and not meets(setup.down[replica])
+    @cached_property
+    def _changes_ns(self) -> list[int]:
+        return list_changes_ns(self._setup, 0, self._end_ns)
+
+    def isolate(self, replica: int, period: _Period) -> bool:
+        """Return True if `replica` was cut off in `period`. Routes are costly, so a few probes decide."""
+        return any(replica in self._cut_off_at(int(at_ns)) for at_ns in np.linspace(*period, PROBES, endpoint=False))
+
+    def _cut_off_at(self, at_ns: int) -> set[int]:
+        setup, since_ns = self._setup, self._changes_ns[bisect_right(self._changes_ns, at_ns) - 1]
+        if since_ns not in self._cut_off:
+            sides, inactive = sides_at(setup, since_ns, may_wait=True)
+            side_of = sides.of[: setup.committee.n]
+            main = np.bincount(side_of, setup.committee.stakes).argmax()
+            self._cut_off[since_ns] = set(np.flatnonzero(side_of != main).tolist()) & (setup.honest - inactive)
+        return self._cut_off[since_ns]
 
 
 def _submitted_in(share: _Share, periods: Sequence[_Period]) -> BoolArray:

@@ -117,8 +117,13 @@ def grows_only_at_cut_off_clients(metrics: BlockMetrics, pool: Pool, reached_ns:
         waiting_ns = record.submitted_ns[record.arrived + record.lost.total() :]
         if client not in heard and waiting_ns and waiting_ns[0] < silent_from_ns:
             stranded_ns += waiting_ns
+    return not grows_without(stranded_ns, metrics, pool, reached_ns)
+
+
+def grows_without(stranded_ns: list[int], metrics: BlockMetrics, pool: Pool, reached_ns: int) -> bool:
+    """Return True if the backlog grows even without the unfinished transactions that were sent at `stranded_ns`."""
     growth = estimate_backlog_growth(metrics, _WithoutStranded(pool, sorted(stranded_ns)), reached_ns)
-    return growth is None or growth.stable is not False
+    return growth is not None and growth.stable is False
 
 
 def _growth_with_full_blocks(metrics: BlockMetrics, pool: _Arrivals) -> Growth | None:

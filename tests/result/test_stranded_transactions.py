@@ -79,6 +79,22 @@ def test_an_overload_beside_a_cut_is_still_named():
     assert is_overloaded(result)
 
 
+def test_a_mild_overload_is_not_hidden_by_a_larger_stranded_share():
+    """A quarter of the load is stranded. The others get 15 % more than their blocks can hold."""
+    capacity = loaded("mysticeti", {"transactions_per_s": 5000, "block_max_bytes": 2500}, partition([3], 0))
+    rate = 1.15 * capacity.consensus.transactions_per_s / 0.75
+    result = loaded("mysticeti", {"transactions_per_s": rate, "block_max_bytes": 2500}, partition([3], 0))
+    assert is_overloaded(result)
+    assert not told(result)
+
+
+@pytest.mark.parametrize("more", [[], [crash(1, 3, 3.1)]], ids=["alone", "with a brief crash"])
+def test_replicas_that_wait_for_a_cut_off_leader_are_not_called_cut_off(more):
+    committee = [{"on": "laboratory", "count": 7}]
+    (warning,) = told(loaded("mysticeti", {}, partition([1], 1, 6), *more, committee=committee))
+    assert " transactions at replica/1, and " in warning
+
+
 @pytest.mark.parametrize(
     ("protocol", "workload", "compact", "warns"),
     [
