@@ -7,7 +7,7 @@ A channel handles all targets of a message at once. Channels wrap each other: ea
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from enum import IntEnum
 from typing import Final
 
@@ -39,6 +39,8 @@ class Channel(ABC):
 
     parcel: object = None
     """The message that is being carried. It serves only statistics: no delay may depend on it."""
+    unsent: Collection[int] = ()
+    """The targets of the latest message whose copies never leave the sender, and so are no traffic."""
 
     @abstractmethod
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:

@@ -117,12 +117,14 @@ class Direct(Forwarding):
         self._channel.parcel = parcel
         due_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         self.copies += len(targets)
-        meter = self._meter
-        if meter is not None:
-            meter.send(source, size_bytes * len(targets), now_ns)
-            meter.came_together[targets] += size_bytes * (due_ns >= 0)
-        if self._count is not None:
-            self._count(source, targets, due_ns, size_bytes, now_ns)
+        if self._channel.unsent:
+            self._count_few(source, targets.tolist(), due_ns.tolist(), size_bytes, now_ns)
+        else:
+            if self._meter is not None:
+                self._meter.send(source, size_bytes * len(targets), now_ns)
+                self._meter.came_together[targets] += size_bytes * (due_ns >= 0)
+            if self._count is not None:
+                self._count(source, targets, due_ns, size_bytes, now_ns)
         self._bring(targets, due_ns, parcel, actions)
         return due_ns
 
@@ -153,16 +155,22 @@ class Direct(Forwarding):
         """Count a copy to each target as traffic, and return the arrival times or `Drop` codes."""
         due_ns = self._due_ns_of_few(source, targets, size_bytes, now_ns)
         self.copies += len(targets)
-        meter = self._meter
+        self._count_few(source, targets, due_ns, size_bytes, now_ns)
+        return due_ns
+
+    def _count_few(self, source: int, targets: Sequence[int], due_ns: list[int], size_bytes: int, now_ns: int) -> None:
+        meter, unsent, sent = self._meter, self._channel.unsent, len(targets)
+        if unsent:  # such a copy loads no link, but its drop counts
+            kept = [index for index, target in enumerate(targets) if target not in unsent or due_ns[index] < 0]
+            targets, due_ns = [targets[index] for index in kept], [due_ns[index] for index in kept]
         if meter is not None:
-            meter.send(source, size_bytes * len(targets), now_ns)
+            meter.send(source, size_bytes * (sent - len(unsent)), now_ns)
             came = meter.came
             for target, at_ns in zip(targets, due_ns, strict=True):
                 if at_ns >= 0:
                     came[target] += size_bytes
         if self._count is not None and due_ns:
             self._count(source, targets, due_ns, size_bytes, now_ns)
-        return due_ns
 
     def carry_one(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
@@ -171,14 +179,16 @@ class Direct(Forwarding):
         self._channel.parcel = parcel
         due_ns = self._due_ns_of_one(source, target, size_bytes, now_ns)
         self.copies += 1
-        meter = self._meter
-        if meter is not None:
-            meter.send(source, size_bytes, now_ns)
-        if self._count is not None:
-            self._count(source, target, due_ns, size_bytes, now_ns)
+        if self._channel.unsent:
+            self._count_few(source, (target,), [due_ns], size_bytes, now_ns)
+        else:
+            if self._meter is not None:
+                self._meter.send(source, size_bytes, now_ns)
+                if due_ns >= 0:
+                    self._meter.came[target] += size_bytes
+            if self._count is not None:
+                self._count(source, target, due_ns, size_bytes, now_ns)
         if due_ns >= 0:
-            if meter is not None:
-                meter.came[target] += size_bytes
             self._clock.schedule_one(due_ns, actions[target], parcel)
         return due_ns
 

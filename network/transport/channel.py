@@ -8,7 +8,7 @@ or is still down when the run ends.
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 import numpy as np
@@ -120,11 +120,21 @@ class TransportChannel(Channel):
                 connection.delivered_ns = arrival_ns
             held = is_behind and connections.joins_backlog(source, target, ideal_ns[index], connection.delivered_ns)
             found.append(self._due_ns(large, now_ns, connection.delivered_ns, one_way_ns + takes_ns, held))
-        arriving = sum(0 <= due_ns <= paths.end_ns for due_ns in found)
-        connections.counters.packets += arriving * connections.rules.packets(size_bytes)
+        self._note_unsent(blocked, targets, found, now_ns)
         if large and copy_ns:
+            arriving = sum(0 <= due_ns <= paths.end_ns for due_ns in found)
             self._uplinks.count_waits(source, self.parcel, arriving, wait_ns + copy_ns * leaving)
         return found
+
+    def _note_unsent(
+        self, blocked: Collection[int], targets: Iterable[int], due_ns: Iterable[int], now_ns: int
+    ) -> None:
+        """Set `unsent` to those of the `blocked` targets that get no copy within the run."""
+        self.unsent = blocked and {
+            target
+            for target, at_ns in zip(targets, due_ns, strict=True)
+            if target in blocked and (not 0 <= at_ns <= self._paths.end_ns or self._connections.is_down(target, now_ns))
+        }
 
     def _reserve(self, source: int, size_bytes: int, copy_ns: float, leaving: int, blocked: int, now_ns: int) -> float:
         """Reserve the link of `source` for the copies that can leave, and return how long the first of them waits."""
@@ -159,13 +169,14 @@ class TransportChannel(Channel):
         own_ns_per_byte, rates = self.rates.of(source, now_ns)
         takes_ns = own_ns_per_byte * size_bytes * len(targets)
         wait_ns = self._uplinks.reserve(source, size_bytes * len(targets), takes_ns, now_ns, small=False)
+        self.unsent = ()
         one_way_ns, ns_per_byte = ideal_ns - now_ns, rates.take(targets)
         slower_ns = np.maximum(ns_per_byte, own_ns_per_byte * len(targets))
         sent = WarmBroadcast(targets, size_bytes, now_ns, start_ns, one_way_ns, round_trip_ns, slower_ns)
         arrival_ns, idle_ns = self._warm.send(source, sent), one_way_ns + size_bytes * ns_per_byte
         delay_ns, counted = np.maximum(arrival_ns - now_ns, idle_ns), arrival_ns <= paths.end_ns
         self._connections.counters.count_large(delay_ns[counted], idle_ns[counted])
-        self._connections.counters.packets += int(counted.sum()) * self._connections.rules.packets(size_bytes)
+        self._connections.counters.packets.sent += len(targets) * self._connections.rules.packets(size_bytes)
         self._uplinks.count_waits(source, self.parcel, int(counted.sum()), wait_ns + takes_ns)
         rounded_ns = np.where(counted, np.rint(delay_ns), np.ceil(np.minimum(delay_ns, AFTER_ANY_RUN_NS)))
         return rounded_ns.astype(np.int64) + now_ns
@@ -261,7 +272,7 @@ class TransportChannel(Channel):
         added_ns, round_trip_ns, loss = paths.to_many(source, targets, now_ns)
         sparse = row.ready(targets, now_ns) & (loss < 1) & self._never_crashes.take(targets)
         suspects = ~sparse | (loss >= CUTTING_LOSS)
-        waits_ns = self._line_up(source, targets, ideal_ns, suspects, size_bytes, now_ns)
+        waits_ns, blocked = self._line_up(source, targets, ideal_ns, suspects, size_bytes, now_ns)
         lost = sparse & (self._rng.random(len(targets)) < loss if loss.any() else False)
         sparse ^= lost
         idle_ns = (ideal_ns - now_ns) + added_ns + size_bytes * ns_per_byte
@@ -280,13 +291,14 @@ class TransportChannel(Channel):
             path = paths.between(source, target, now_ns, ns_per_byte.item(index), ideal_ns.item(index) - now_ns)
             wait_ns = waits_ns.item(index)
             due_ns[index] = self._send(source, target, size_bytes, now_ns, path, wait_ns, lost=lost.item(index))
-        self._connections.counters.packets += int(np.count_nonzero((due_ns >= 0) & (due_ns <= paths.end_ns)))
+        self._connections.counters.packets.sent += int(np.count_nonzero(sparse))
+        self._note_unsent(blocked, targets.tolist(), due_ns.tolist(), now_ns)
         return due_ns
 
     def _line_up(
         self, source: int, targets: IntArray, ideal_ns: IntArray, suspects: BoolArray, size_bytes: int, now_ns: int
-    ) -> FloatArray:
-        """Return how long each copy of a one-packet message waits for the link. Only `suspects` may be blocked."""
+    ) -> tuple[FloatArray, Collection[int]]:
+        """Return how long each copy of a one-packet message waits for the link, and which `suspects` are blocked."""
         copy_ns, turns = self.rates.of(source, now_ns)[0] * size_bytes, np.arange(len(targets))
         blocked: Collection[int] = ()
         if copy_ns and suspects.any():
@@ -295,7 +307,7 @@ class TransportChannel(Channel):
             leaves = ~np.isin(targets, list(blocked))
             turns = leaves.cumsum() - leaves
         wait_ns = self._reserve(source, size_bytes, copy_ns, len(targets) - len(blocked), len(blocked), now_ns)
-        return wait_ns + turns * copy_ns
+        return wait_ns + turns * copy_ns, blocked
 
     def _row(self, source: int) -> SparseRow:
         key = source, self._connections.lane

@@ -17,7 +17,7 @@ import numpy as np
 
 from quorbit.network.arrays import FloatArray
 from quorbit.network.delivery.channel import Drop
-from quorbit.network.transport.connection import Connection, Stall
+from quorbit.network.transport.connection import Connection, PacketCount, Stall
 from quorbit.network.transport.paths import Paths
 from quorbit.network.transport.rules import TransportRules
 from quorbit.network.transport.silences import CUTTING_LOSS, Silence, SilenceLog
@@ -42,10 +42,6 @@ class TransportCounters:
     """Statistics of a run's connections: retransmitted bytes, and the number and delays of delivered messages."""
 
     retransmitted_bytes: float = 0.0
-    packets: int = 0
-    """The packets of the messages that were delivered within the run, without retransmissions."""
-    lost_packets: float = 0.0
-    """The packets that random loss has hit when they were first sent."""
     restarted_messages: int = 0
     """The number of messages that began on a window which idling had shrunk, and did not fit into it."""
     messages: list[int] = field(default_factory=lambda: [0, 0])
@@ -56,6 +52,7 @@ class TransportCounters:
     added_ns: list[float] = field(default_factory=lambda: [0.0, 0.0])
     """The part of `delay_ns` beyond propagation and transmission on an idle route, as [one-segment, larger]."""
     silences: SilenceLog = field(default_factory=SilenceLog)
+    packets: PacketCount = field(default_factory=PacketCount)
 
     def count(self, large: bool, copies: int, delay_ns: float, idle_ns: float) -> None:
         """Add `copies` delivered messages to the statistics.
@@ -79,13 +76,12 @@ class TransportCounters:
         self.restarted_messages += connection.restarted_messages
         connection.restarted_messages = 0
         self.retransmitted_bytes += connection.retransmitted_bytes
-        self.lost_packets += connection.lost_packets
-        connection.retransmitted_bytes = connection.lost_packets = 0.0
+        connection.retransmitted_bytes = 0.0
 
     def add(self, other: TransportCounters) -> None:
         self.retransmitted_bytes += other.retransmitted_bytes
-        self.packets += other.packets
-        self.lost_packets += other.lost_packets
+        self.packets.sent += other.packets.sent
+        self.packets.lost += other.packets.lost
         self.restarted_messages += other.restarted_messages
         self.silences.add(other.silences)
         for large in (False, True):
@@ -134,7 +130,8 @@ class Connections:
         if connection is None:
             crashes = source in self.crashes_ns or target in self.crashes_ns
             reopened = crashes and min(self.next_crash_ns(source, -1), self.next_crash_ns(target, -1)) <= now_ns
-            connection = by_target[target] = Connection(self.rules.cold if reopened else self.rules, self.rng)
+            rules = self.rules.cold if reopened else self.rules
+            connection = by_target[target] = Connection(rules, self.rng, self.counters.packets)
             if crashes:
                 self._reset_ns[connection] = min(self.next_crash_ns(source, now_ns), self.next_crash_ns(target, now_ns))
         return connection
@@ -155,7 +152,7 @@ class Connections:
         for by_target in self._open[source].values():
             for target in by_target.keys() & targets:
                 old = by_target[target]
-                by_target[target] = Connection(self.rules.cold, self.rng)
+                by_target[target] = Connection(self.rules.cold, self.rng, self.counters.packets)
                 if old in self._reset_ns:
                     self._reset_ns[by_target[target]] = self._reset_ns.pop(old)
 

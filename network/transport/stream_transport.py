@@ -303,7 +303,6 @@ class StreamTransport(Forwarding):
             self._light_delivered += 1
             self._clock.delivered += 1
         large = message.size_bytes > connections.rules.segment_bytes
-        connections.counters.packets += connections.rules.packets(message.size_bytes)
         if not connections.joins_backlog(message.source, target, message.handed_ns + message.path.delay_ns, now_ns):
             connections.counters.count(large, 1, now_ns - message.handed_ns, message.idle_ns)
         message.action(message.parcel, now_ns)

@@ -403,10 +403,9 @@ def _full_buffers(setup: Setup, carried: NetworkUsage) -> Iterator[RunCaveat]:
 
 def _heavy_loss(carried: NetworkUsage) -> Iterator[RunCaveat]:
     """Yield a caveat if random loss has hit much of a transport's traffic. `docs/trust.md` compares with Linux."""
-    counters = carried.transport
-    if counters is None or not counters.lost_packets:
+    if carried.transport is None or not carried.transport.packets.lost:
         return
-    share = counters.lost_packets / max(counters.packets, counters.lost_packets)
+    share = carried.transport.packets.lost / carried.transport.packets.sent
     if share >= HEAVY_LOSS:
         yield RunCaveat(
             kind="heavy_loss",

@@ -89,7 +89,7 @@ def messaging_rules_of(world: World, features: Features, facts: ProtocolFacts) -
     hosts_relay = method.relayed or network.compact.enabled or shares_transactions or Feature.BATCHES in features
     least_lead_ns = _least_lead_ns(world, features, facts) if hosts_relay else None
     # For direct broadcasts without queues, fixed shares give nearly the same times, and know them in advance. But a
-    # connection that loses packets leaves an unknown part of its share to the others.
+    # connection that recovers from losses leaves an unknown part of its share to the others.
     shares_uplinks = has_own_uplinks(world) and (method.relayed or world.network.hop_by_hop or _loses_some(world))
     return MessagingRules(
         dissemination=method,
@@ -121,10 +121,14 @@ def _least_lead_ns(world: World, features: Features, facts: ProtocolFacts) -> in
 
 
 def _loses_some(world: World) -> bool:
-    """Return True if some connection may lose a part of its packets."""
-    faults = zip(world.scenario.fault, world.episodes, strict=True)
-    lossy = (episodes for fault, episodes in faults if FAULTS[fault.kind].loses and fault.values.get("rate", 1) < 1)
-    return bool(world.scenario.network.loss) or any(lossy)
+    """Return True if some connection may lose a part of its packets: at random, or in a crash or a cut that ends."""
+    for fault, episodes in zip(world.scenario.fault, world.episodes, strict=True):
+        kind, is_partial = FAULTS[fault.kind], fault.values.get("rate", 1) < 1
+        loses_packets = kind.stops_nodes or (kind.loses and kind.harms != "replicas")
+        windows = (each.window for each in episodes if each.window.begin_ns < world.network.duration_ns)
+        if loses_packets and any(is_partial or window.end_ns is not None for window in windows):
+            return True
+    return bool(world.scenario.network.loss)
 
 
 def _compact_blocks(network: Network, receivers: list[str | None]) -> CompactBlocks:

@@ -43,6 +43,8 @@ def consensus(tables, *settings):
         {"kind": "partition"},
         {"kind": "one_way_partition"},
         {"kind": "partition", "window_s": [2, 6]},
+        {"kind": "partition", "window_s": [1, 2.3], "every_s": 2},
+        {"kind": "crash", "window_s": [1, 6.5]},
         {"kind": "loss", "rate": 0.01},
         {"kind": "incoming_loss", "rate": 0.7},
     ],
@@ -54,6 +56,41 @@ def test_followers_that_cannot_receive_leave_their_share_to_the_others(fault):
     assert simple.committed_blocks == pytest.approx(full.committed_blocks, rel=0.05)
     assert simple.finality_ms.p50 == pytest.approx(full.finality_ms.p50, rel=0.05)
     assert simple.finality_ms.p50 < 4 * 2 * 80 * 0.8, "two blocks in flight, with four copies of 80 ms each"
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("kind", ["crash", "partition"])
+@pytest.mark.parametrize(("count", "block_bytes"), [(5, 1_000_000), (24, 500)])
+def test_a_copy_that_never_leaves_is_no_traffic(kind, count, block_bytes):
+    fault = {"kind": kind, "target": [f"replica/{number}" for number in range(2, 2 + (count - 1) // 2)]}
+    tables = LEADER | {
+        "ground_stations": [],
+        "duration_s": 3,
+        "fault": [fault],
+        "workload": {"block_bytes": block_bytes},
+    }
+    settings = (
+        f"committee.0.cities={{London={count}}}",
+        f"committee.0.count={count}",
+        "consensus.parameters.block_interval_ms=200",
+    )
+    simple, full = (
+        simulate(make_scenario(tables, [*settings, f"network.model={model}"])) for model in ("latency", "full")
+    )
+    assert simple.ok
+    assert simple.network.egress_mbps.max == pytest.approx(full.network.egress_mbps.max, rel=0.1)
+
+
+@pytest.mark.validate
+def test_a_connection_that_waits_for_its_timer_takes_no_share_of_the_fastest_route():
+    """Its path is back after 4 s, but its next retransmission comes only after the run."""
+    tables = LEADER | {"committee": [{"on": "terrestrial"}], "duration_s": 6.5}
+    cut = {"kind": "partition", "target": ["replica/3", "replica/4"]}
+    passing, lasting = (
+        consensus(tables | {"fault": [cut | {"window_s": window_s}]}, "network.terrestrial_rate_gbps=0.1")
+        for window_s in ([0.5, 4.5], [0.5])
+    )
+    assert passing.committed_blocks == lasting.committed_blocks > 30
 
 
 @pytest.mark.validate
@@ -142,6 +179,7 @@ def heavy_loss_notes(*settings):
     [
         (["network.loss=0.2"], 20),
         (["network.loss=0.1"], 10),
+        (["network.loss=0.2", "workload.block_bytes=5000000"], 20),
         (["network.loss=0.2", "network.model=full"], 20),
         (["network.loss=0.2", "network.model=links", "network.transport.kind=quic"], 20),
         (["network.loss=0.06", "fault=[{kind='loss',rate=0.06,target='all'}]"], 11.6),
@@ -160,7 +198,8 @@ def test_heavy_loss_is_named_with_its_share_of_all_packets(settings, percent):
         "fault=[{kind='loss',rate=0.15,target='replica/4'}]",
         "fault=[{kind='partition',target='all',share=0.4,window_s=[20,120]}]",
         "network.loss=0.05",
+        "network.loss=0.05 workload.block_bytes=20000000",
     ],
 )
 def test_a_brief_local_or_light_loss_and_a_cut_are_not_called_heavy_loss(setting):
-    assert not heavy_loss_notes(setting)
+    assert not heavy_loss_notes(*setting.split())
