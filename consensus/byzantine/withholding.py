@@ -28,10 +28,13 @@ class SilentLeader(Byzantine):
 
     With its own block, the replica would vote for it, build on it or name it, and the others would fetch it. Only
     in a DAG does it keep its vertices: each needs the one before, so it could not take part again after the fault.
+    An elected leader keeps its term and waits for its own last block, so it gets that block when the fault ends.
     """
 
     name = "silent_leader"
     does = "proposes nothing, but votes correctly"
+
+    _awaited: Message | None = None
 
     @property
     def _keeps_vertices(self) -> bool:
@@ -49,8 +52,13 @@ class SilentLeader(Byzantine):
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
         self.now_ns = now_ns
         if sender == self.me and self.active and self._is_proposal(message) and not self._keeps_vertices:
+            if self._part.protocol.facts.elected:
+                self._awaited = message
             return ()
-        return super().receive(sender, message, now_ns)
+        if self._awaited is None or self.active:
+            return super().receive(sender, message, now_ns)
+        awaited, self._awaited = self._awaited, None
+        return (*super().receive(self.me, awaited, now_ns), *super().receive(sender, message, now_ns))
 
 
 class WithholdBlock(Byzantine):

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from math import inf
-from typing import Final, NamedTuple
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.faults import Blackhole
@@ -13,10 +11,7 @@ from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import LEADER
-from quorbit.scenario.quantities import in_short
 from quorbit.world.fault_targets import Directory
-
-_MOST_NAMED: Final = 3
 
 
 def with_drawn_targets(scenario: Scenario, directory: Directory, isls: Callable[[], IntArray]) -> Scenario:
@@ -105,9 +100,8 @@ def draw_mistakes(scenario: Scenario, directory: Directory, isls: Callable[[], I
 def draw_warnings(
     written: Scenario, drawn: Scenario, directory: Directory, isls: Callable[[], IntArray]
 ) -> Iterator[str]:
-    """Yield a warning for each fault that draws from less than it seems to, draws nobody, or draws a faulty replica."""
+    """Yield a warning for each fault that draws from less than it seems to, or that draws nobody without saying so."""
     yield from _grouping_warnings(written, directory)
-    yield from _overlap_warnings(written, drawn, directory)
     for number, (fault, result) in enumerate(zip(written.fault, drawn.fault, strict=False)):
         if not result.idle or fault.idle:
             continue
@@ -131,52 +125,3 @@ def _grouping_warnings(scenario: Scenario, directory: Directory) -> Iterator[str
                     f"fault[{number}] draws from the {len(target.replicas):,} replicas of its target, not from its"
                     f' {satellites:,} satellites: add among = "satellites", or among = "replicas" if that is meant'
                 )
-
-
-class _Loss(NamedTuple):
-    """The replicas that a fault takes out of the committee, and when. A periodic fault has its first window."""
-
-    number: int
-    victims: frozenset[int]
-    candidates: frozenset[int]
-    begin_s: float
-    end_s: float
-
-    @property
-    def is_drawn(self) -> bool:
-        return self.victims != self.candidates
-
-    def meets(self, other: _Loss) -> bool:
-        together = max(self.begin_s, other.begin_s) < min(self.end_s, other.end_s)
-        return together and not self.victims.isdisjoint(other.victims)
-
-
-def _list_losses(written: Scenario, drawn: Scenario, directory: Directory) -> Iterator[_Loss]:
-    """Yield the crashes, attacks and outages of known times, unless they draw satellites or links."""
-    for number, (fault, result) in enumerate(zip(written.fault, drawn.fault, strict=False)):
-        takes_replicas = FAULTS[fault.kind].harms in ("replicas", "places") and fault.among in (None, "replicas")
-        has_known_times = fault.during is None and fault.crashes_per_day is None
-        if takes_replicas and has_known_times and not (result.idle or fault.of_dish):
-            victims, candidates = (directory.resolve(each.targets).replicas for each in (result, fault))
-            end_s = min(fault.end_s or inf, written.flown_s + written.run_s)
-            yield _Loss(number, victims, candidates, max(fault.begin_s, written.flown_s), end_s)
-
-
-def _overlap_warnings(written: Scenario, drawn: Scenario, directory: Directory) -> Iterator[str]:
-    """Warn of each fault that drew the victim of a simultaneous one, although other replicas were left."""
-    if all(each.count is each.share is None for each in written.fault):
-        return
-    losses = list(_list_losses(written, drawn, directory))
-    for loss in (each for each in losses if each.is_drawn):
-        # Of two draws, the later one tells.
-        others = [each for each in losses if (each.number < loss.number or not each.is_drawn) and loss.meets(each)]
-        theirs = frozenset[int]().union(*(each.victims for each in others))
-        hit = loss.victims | theirs
-        if others and any(each.candidates - hit for each in (loss, *others)):
-            twice = in_short(sorted(loss.victims & theirs), _MOST_NAMED, "replica/{}".format)
-            faults = in_short([each.number for each in others], _MOST_NAMED, "fault[{}]".format)
-            yield (
-                f"fault[{loss.number}] drew {twice}, hit by {faults} at the same time, so fewer replicas are faulty:"
-                f" {len(hit):,} instead of {len(loss.victims) + len(theirs):,}; give the faults targets that do not"
-                " overlap, such as different host groups or lists of replicas"
-            )

@@ -76,7 +76,7 @@ def test_nobody_gets_a_block_of_a_silent_leader(protocol):
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("protocol", ["mysticeti", "autobahn", "monadbft", "alpenglow", "longest_chain"])
+@pytest.mark.parametrize("protocol", ["mysticeti", "autobahn", "monadbft", "alpenglow", "longest_chain", "raft"])
 def test_a_silent_leader_proposes_again_after_its_window(protocol):
     result = lead_silently(protocol, {"longest_chain": 20, "alpenglow": 5}.get(protocol, 2), window_s=[0, 1])
     assert result.ok
