@@ -67,6 +67,13 @@ USERS = {
     "slow client": client_at("net/Frankfurt") | {"fault": [{"kind": "slow", "delay_ms": 5, "target": "net/Frankfurt"}]},
     "followers by radio": {"follower": [{"on": "ground"}]},
     "followers on fibre": {"follower": [{"on": "terrestrial", "select": ["net/Frankfurt", "net/Singapore"]}]},
+    "followers on the fibre of hosts": {"follower": [{"on": "terrestrial", "select": ["net/Paris", "net/Tokyo"]}]}
+    | HYBRID,
+    "followers at the antennas of hosts": {
+        "follower": [{"on": "ground", "count": 2}],
+        "committee": [{"on": "terrestrial", "count": 4, "select": "first"}],
+    }
+    | HYBRID,
     "followers behind gateways": {"follower": [{"on": "terrestrial", "count": 2}]} | HYBRID | IN_CITIES,
 }
 

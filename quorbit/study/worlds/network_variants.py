@@ -6,6 +6,8 @@ The replicas are in cities connected by fibre, in cities connected through satel
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from itertools import count
 from typing import Final
 
 import numpy as np
@@ -18,7 +20,7 @@ from quorbit.scenario.cities import ALL_CITIES, cities
 from quorbit.scenario.epoch_keys import Follower
 from quorbit.scenario.host_values import values_of_hosts
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, Places, as_committee_table
-from quorbit.study.worlds.host_moves import PLACE_TARGETS, seats_of, with_faults_on_hosts, with_own_rates
+from quorbit.study.worlds.host_moves import PLACE_TARGETS, PlacedHost, seats_of, with_faults_on_hosts, with_own_rates
 from quorbit.study.worlds.placements import IN_ORBIT, OVER_FIBRE, RELAYED
 from quorbit.world.build import constellation_of
 from quorbit.world.network_objects import stations_of
@@ -41,8 +43,8 @@ def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]
     if any(block.on not in (GROUND, TERRESTRIAL) for block in scenario.committee):
         stations = places.population(CommitteeTable(on=GROUND)) or 0
         more = [] if stations else [f"ground_stations={ALL_CITIES}"]
-        count = min(places.replicas, stations or len(cities()))
-        remedy = command_line("--set", *more, f'committee=[{{on="{GROUND}",count={count}}}]')
+        replicas = min(places.replicas, stations or len(cities()))
+        remedy = command_line("--set", *more, f'committee=[{{on="{GROUND}",count={replicas}}}]')
         raise ValueError(f"--worlds needs a committee of stations, which it also moves into orbit; add {remedy}")
     for number, client in enumerate(scenario.client):
         if not _is_station(client.at):
@@ -54,7 +56,12 @@ def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]
         raise ValueError(
             f"--worlds needs a satellite for each of {places.replicas} replicas, and there are {satellites}"
         )
-    return {OVER_FIBRE: over_fibre, RELAYED: relayed, IN_ORBIT: in_orbit}
+    moves = {OVER_FIBRE: over_fibre, RELAYED: relayed, IN_ORBIT: in_orbit}
+    return {name: partial(_move_apart, move) for name, move in moves.items()}
+
+
+def _move_apart(move: Callable[[Scenario], Scenario], scenario: Scenario) -> Scenario:
+    return move(_with_second_sites(scenario))
 
 
 def over_fibre(scenario: Scenario) -> Scenario:
@@ -151,6 +158,10 @@ def _attach(endpoint: str, place: str) -> str:
     return f"{'gs' if place == GROUND else 'net'}/{_station_of(endpoint)}"
 
 
+def _endpoint_of(seat: PlacedHost, table: CommitteeTable) -> str:
+    return f"{'gs' if table.on == GROUND else 'net'}/{seat.host.station.name}"
+
+
 def _reattach_stations(scenario: Scenario, place: str) -> Scenario:
     """Return the scenario with its replicas at the same stations, connected by radio or by fibre."""
     committee = []
@@ -161,6 +172,32 @@ def _reattach_stations(scenario: Scenario, place: str) -> Scenario:
 
 
 # Clients and followers, which stay at their stations in every world
+
+
+def _with_second_sites(scenario: Scenario) -> Scenario:
+    """Give a follower its own site if it has the fibre of a replica's station, or the antenna of one on fibre.
+
+    In some world both would have the same endpoint.
+    """
+    hosts = {_endpoint_of(seat, scenario.committee[seat.table]) for seat in seats_of(scenario)}
+    hosting, stations = set(map(_station_of, hosts)), {each.name: each for each in scenario.ground_station}
+    followers = list(scenario.follower)
+    for number, table in enumerate(followers):
+        if table.on not in (GROUND, TERRESTRIAL):
+            continue
+        endpoints, _ = select_endpoints(scenario, None, as_committee_table(table), ("follower", number))
+        select = [each for each in endpoints if each not in hosts]
+        for index, name in enumerate(map(_station_of, [*select])):
+            if name in hosting:
+                second = next(each for each in map(f"{name} {{}}".format, count(2)) if each not in stations)
+                keys = _DISH if table.on == GROUND else {"fibre_only": True, "dish": None}
+                stations[second] = stations[name].model_copy(update=keys | {"name": second})
+                select[index] = _attach(f"gs/{second}", table.on)
+        followers[number] = Follower(on=table.on, select=tuple(select)) if select else table
+    if len(stations) == len(scenario.ground_station) or scenario.consensus.epochs:
+        return scenario
+    sites = {"ground_station": tuple(stations.values()), "follower": tuple(followers)}
+    return _with_listed_hosts(scenario, scenario).model_copy(update=sites)
 
 
 def _with_listed_followers(world: Scenario, before: Scenario) -> Scenario:
@@ -201,11 +238,11 @@ def _connect_users(world: Scenario, before: Scenario) -> Scenario:
 
 
 def _with_listed_hosts(world: Scenario, before: Scenario) -> Scenario:
-    """List the relayed replicas' stations, because a rule in `select` would also choose among new antennas."""
+    """List the replicas' stations, because a rule in `select` would also choose among new sites and antennas."""
     committee, seats = list(world.committee), seats_of(before)
     for number, table in enumerate(world.committee):
         if isinstance(table.select, str):
-            select = tuple(f"gs/{seat.host.station.name}" for seat in seats if seat.table == number)
+            select = tuple(_endpoint_of(seat, table) for seat in seats if seat.table == number)
             committee[number] = table.model_copy(update={"select": select, "keep_order": True, "offset": None})
     return world.model_copy(update={"committee": tuple(committee)})
 
