@@ -62,6 +62,7 @@ from quorbit.world.network_objects import (
     shell_of,
     stations_of,
 )
+from quorbit.world.overlapping_draws import overlap_warnings
 from quorbit.world.replica_placement import plane_warnings, weights_of
 from quorbit.world.resource_estimate import check_needs, check_run_needs
 
@@ -383,6 +384,7 @@ def build_world(
     warnings += leader_warnings(scenario, {})
     named = with_named_leaders(scenario, {})
     episodes = episodes_of(named, directory, constellation, to_run=to_run)
+    warnings += overlap_warnings(written, scenario, directory, episodes)
     outages = outages_of(scenario, episodes_for_routes(named, directory, topology, episodes))
     begin("linking satellites" if has_satellites else "linking hosts")
     delays, all_delays = _delay_maps(scenario, members, len(tables), topology, outages)

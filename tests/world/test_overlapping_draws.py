@@ -30,6 +30,7 @@ def draws(faults):
         [OUTAGE, {"kind": "crash", "target": "all", "share": 0.3}],
         [SILENT, {"kind": "crash", "target": ["replica/0", "replica/7"]}],
         [SILENT, CRASH | {"window_s": [1, 2], "every_s": 5}],
+        [SILENT | {"window_s": [5, 9]}, CRASH | {"window_s": [1, 2], "every_s": 5}],
     ],
 )
 def test_a_warning_counts_the_victims_exactly_if_two_faults_share_one(faults):
@@ -45,6 +46,7 @@ def test_a_warning_counts_the_victims_exactly_if_two_faults_share_one(faults):
     "faults",
     [
         [CRASH | {"window_s": [1, 5]}, CRASH | {"window_s": [5, 9]}],
+        [CRASH | {"window_s": [1, 2], "every_s": 4}, CRASH | {"window_s": [3, 4], "every_s": 4}],
         [CRASH, {"kind": "slow", "delay_ms": 5, "target": "all", "count": 5}],
         [CRASH | {"crashes_per_day": 1}, SILENT],
         [{"kind": "byzantine", "behaviour": "silent", "target": "one"}, CRASH | {"target": "one"}],
@@ -59,3 +61,11 @@ def test_a_common_victim_that_is_meant_or_harmless_gets_no_warning(faults):
 def test_the_advised_targets_hit_all_the_replicas_that_were_asked_for():
     for (one, other), warnings in draws([CRASH | {"target": "one"}, SILENT | {"target": "two"}]):
         assert (len(one | other), warnings) == (4, [])
+
+
+def test_three_draws_that_meet_get_one_warning_with_their_sum():
+    found = list(draws([CRASH | {"count": 4}] * 3))
+    assert [len(warnings) for _, warnings in found] == [1] * len(found)
+    chained = [(victims, warning) for victims, (warning,) in found if "fault[0], fault[1], fault[2]" in warning]
+    assert chained
+    assert all(f": {len(frozenset().union(*victims))} instead of 12;" in warning for victims, warning in chained)

@@ -270,7 +270,8 @@ class Metric:
     @property
     def counts_blocks(self) -> bool:
         """True for a number or a counted share of blocks which, in a mining run, the miners' random wins decide."""
-        return self.is_share or self.key in ("consensus.stale_blocks", "consensus.reversed_blocks")
+        is_count = self.key.endswith(("_rate.count", ".stale_blocks", ".reversed_blocks"))
+        return self.is_share or (is_count and self.key.startswith("consensus."))
 
     @property
     def counts_forks(self) -> bool:
