@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import lru_cache
 from importlib.machinery import ModuleSpec, SourceFileLoader
-from importlib.util import spec_from_file_location
+from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Final, NamedTuple
@@ -61,6 +61,18 @@ class RecordedCode(NamedTuple):
         """Make this process import the modules from this record, and not from their files."""
         record_sources(self.sources)
         sys.meta_path.insert(0, _RecordedFinder(self.files))
+
+
+def executes_again(name: str) -> bool:
+    """Return True if the top level of a loaded module runs once more, beside the other modules as they are now."""
+    (file, content), spec = repeatable_files()[name], sys.modules[name].__spec__
+    assert spec is not None, "it was imported"
+    try:
+        with keeping_loggers_enabled():
+            exec(_compile(str(file), content), vars(module_from_spec(spec)))
+    except PROTOCOL_EXCEPTIONS:
+        return False
+    return True
 
 
 def keep_first_import(error: SecondImportError) -> None:

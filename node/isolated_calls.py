@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, redirect_stdout, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, redirect_stdout
 from enum import Enum, auto
 from functools import partial, wraps
 from io import StringIO
 from typing import Final, ParamSpec, TypeVar
 
-from quorbit.node.fresh_modules import SecondImportError, fresh_modules, is_shared, keep_first_import
+from quorbit.node.fresh_modules import SecondImportError, executes_again, fresh_modules, is_shared, keep_first_import
 from quorbit.node.log_handlers import logging_once, muting_handlers
 from quorbit.node.protocol_source import import_protocol, pinned_copies, repeatable_files
 from quorbit.node.run_isolation import is_isolating
-from quorbit.node.written_files import DivertedFiles, WrittenFiles, active_files, intercepting, muting_open_logs
+from quorbit.node.written_files import RestoredFiles, WrittenFiles, active_files, muting_open_logs, watching
 
 _Arguments = ParamSpec("_Arguments")
 _Outcome = TypeVar("_Outcome")
@@ -54,16 +54,14 @@ def isolated(purpose: Purpose) -> Callable[[Callable[_Arguments, _Outcome]], Cal
 
 def _call_isolated(run: Callable[[], _Outcome], purpose: Purpose) -> _Outcome:
     """Return `run()`, with new modules if possible. If their import fails, `run` begins again with the loaded ones."""
-    if purpose is Purpose.RUN:
+    if purpose is Purpose.RUN and any(name in _list_untried() for name in _list_named()):
         _try_second_import()  # an import that fails halfway must not have emptied the first one's files
     if not is_shared():
         with _falling_back(), _handling_output(purpose), fresh_modules() as earlier:
             try:
                 return run()
             finally:
-                # A function may have made a module's first import, which would be gone with the block.
-                if any(name not in earlier for name in _list_untried()):
-                    _try_second_import()
+                _try_late_imports([name for name in _list_untried() if name not in earlier])
     with _handling_shared_output(purpose):
         return run()
 
@@ -74,7 +72,7 @@ def overwrite_warnings() -> list[str]:
         return []
     names = ", ".join(path.removeprefix(os.getcwd() + os.sep) for path in overwritten)
     found = f"each run imports your modules anew, and so overwrites {names}"
-    return [f'{found}; to keep the lines of all runs, only append, with mode "a"']
+    return [f'{found}; to keep a log of all runs, only append, with mode "a"']
 
 
 def _list_untried() -> dict[str, bytes]:
@@ -82,16 +80,33 @@ def _list_untried() -> dict[str, bytes]:
     return {name: text for name, (_, text) in files if name in sys.modules and (name, text) not in _TRIED}
 
 
-def _try_second_import() -> None:
-    """Import the loaded modules once more, without effect on files, so that `is_shared` knows whether that works."""
-    if is_shared() or not (untried := _list_untried()):
+def _list_named() -> list[str]:
+    """List the loaded modules that a scenario or a metric names. They import the others, at once or in a function."""
+    return [name for name in pinned_copies() if name in sys.modules and name in repeatable_files()]
+
+
+def _try_second_import(late: Sequence[str] = ()) -> None:
+    """Import the named and the `late` modules once more, so that `is_shared` knows whether that works."""
+    if is_shared():
         return
-    # Those that the scenario names come first, because a circular import may work from only one side.
-    named = [name for name in pinned_copies() if name in sys.modules and name in repeatable_files()]
+    names = [*_list_named(), *late]
     with _falling_back(), _handling_output(Purpose.RERUN), redirect_stdout(StringIO()), fresh_modules():
-        for name in dict.fromkeys([*named, *untried]):
+        for name in names:
             import_protocol(name, None)
-        _TRIED.update(untried.items())
+        _TRIED.update(_list_untried().items())
+
+
+def _try_late_imports(names: Sequence[str]) -> None:
+    """Find out if modules that a run was the first to import allow another import. Afterwards they would be gone."""
+    if not names or is_shared():
+        return
+    untried = _list_untried()
+    # Such a module may need what the run has set up, or else fresh modules. It cannot be imported if neither helps.
+    with _handling_output(Purpose.RERUN), redirect_stdout(StringIO()):
+        failing = [name for name in names if not executes_again(name)]
+    if failing:
+        _try_second_import(failing)
+    _TRIED.update((name, untried[name]) for name in names if not is_shared())
 
 
 @contextmanager
@@ -107,22 +122,20 @@ def _falling_back() -> Iterator[None]:
 
 @contextmanager
 def _handling_output(purpose: Purpose) -> Iterator[None]:
-    """Let new modules write a run's files and logs once, and keep them from those of the run for any other purpose."""
+    """Let new modules write a run's files and logs once, and undo what they overwrite for any other purpose."""
     modules = repeatable_files().keys()
-    if purpose is Purpose.RUN:
-        with intercepting(WrittenFiles(modules)), logging_once(is_shared):
+    with ExitStack() as afterwards:
+        if purpose is Purpose.RUN:
+            files = WrittenFiles(modules)
+        else:
+            files = restored = RestoredFiles(modules)
+            afterwards.enter_context(watching(None))
+            afterwards.callback(restored.restore)
+        afterwards.callback(files.finish)
+        with watching(files), (logging_once if purpose is Purpose.RUN else muting_handlers)(is_shared):
             yield
-    elif isinstance(active_files(), DivertedFiles):
-        with muting_handlers(is_shared):
-            yield
-    else:
-        with ExitStack() as cleanup:
-            files = DivertedFiles(modules, cleanup, before_run=purpose is Purpose.TRIAL)
-            with intercepting(files), muting_handlers(is_shared):
-                yield
-            if purpose is Purpose.TRIAL and is_shared():
-                with suppress(OSError):
-                    files.reconnect()
+        if purpose is Purpose.TRIAL and is_shared():
+            restored.keep_changes()
 
 
 @contextmanager

@@ -1,7 +1,10 @@
-"""Watches the files that the user's modules write during a run, and gives a rerun temporary files in their place.
+"""Watches what the user's modules do to files during a run, and undoes what a rerun has overwritten or removed.
 
-The run's own files are never moved or emptied, so a process that is killed during a rerun loses nothing. Only Python's
-functions for files are intercepted: a compiled library or another program that opens a file by name is not seen.
+A rerun works on the real files, so it behaves as any run would. An audit hook moves each file aside just before that
+would destroy it. The run's open files follow the move, so nothing that the rerun writes can reach them.
+
+Appending and writing in place are left alone, because other processes may write to such a file at the same time. The
+hook does not see what compiled libraries and other programs do.
 """
 
 from __future__ import annotations
@@ -11,28 +14,16 @@ import io
 import os
 import shutil
 import sys
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
-from functools import cached_property, partial, update_wrapper
+from functools import cache
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import mkdtemp
 from types import FrameType
-from typing import IO, Any, Final, NamedTuple
-from weakref import WeakKeyDictionary
+from typing import IO, Any, Final
 
-_WRITING: Final = os.O_WRONLY | os.O_RDWR
-_REPLACING: Final = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
-_UPDATING: Final = os.O_RDWR | os.O_CREAT
-
-
-class _Caller(NamedTuple):
-    """How the user's code takes part in a call."""
-
-    is_importing: bool
-    """True if the innermost import in progress is that of one of the user's modules."""
-    is_direct: bool
-    """True if no library but Python's own stands between the user's code and the call."""
+_EVENTS: Final = frozenset({"open", "os.mkdir", "os.remove", "os.rename", "os.rmdir", "os.symlink", "shutil.rmtree"})
 
 
 class WrittenFiles:
@@ -40,116 +31,163 @@ class WrittenFiles:
 
     def __init__(self, modules: Collection[str]) -> None:
         self._modules = modules
-        self._emptied: set[str] = set()
-        self._made: set[str] = set()
-        """The files and folders that were not there before."""
-        self.streams: WeakKeyDictionary[IO[Any], str] = WeakKeyDictionary()
-        """The files that were opened for writing, with their real paths."""
-
-    def find_caller(self) -> _Caller | None:
-        """Return None if the current call is Quorbit's own."""
-        frames = [(str(each.f_globals.get("__name__")), each.f_code.co_name) for each in _stack()]
-        if not any(module in self._modules for module, _ in frames):
-            return None
-        outside = (module for module, _ in frames if module != __name__)
-        nearest = next(each for each in outside if each in self._modules or not _is_standard(each))
-        importing = next((module for module, function in frames if function == "<module>"), None)
-        return _Caller(importing in self._modules, nearest in self._modules)
-
-    def redirect(self, path: str, flags: int) -> str | None:
-        """Return the file to open with `flags` in place of the real `path`, or None to open that."""
-        if flags & os.O_CREAT and not os.path.exists(path) and path not in self._emptied:
-            self._made.add(path)
-        elif flags & os.O_TRUNC and os.path.isfile(path) and (caller := self.find_caller()) and caller.is_importing:
-            self._emptied.add(path)
-        return None
+        self._seen: set[tuple[object, ...]] = set()
+        self._has_opened = False
+        self._created: set[Path] = set()
+        self._overwritten: set[Path] = set()
+        self._renamed: set[Path] = set()
+        """The new names of what was renamed."""
 
     def list_overwritten(self) -> list[str]:
         """List the files whose earlier content an import has discarded, without its own temporary ones."""
-        return sorted(filter(os.path.isfile, self._emptied - self._made))
+        return sorted(str(path) for path in self._overwritten if path.is_file())
 
-    def spares_folder(self, path: str) -> bool:
-        """Return True if the folder must stay, although the caller wants to remove or rename it."""
+    def finish(self) -> None:
+        """Write out the modules' buffers, which the garbage collector would write during a later run, or never."""
+        if self._has_opened:
+            _flush_open_files()
+
+    def observe(self, event: str, arguments: tuple[Any, ...]) -> None:
+        """Take an audit event, which comes before its operation."""
+        # A protocol may open its log for every message.
+        if isinstance(arguments[0], int) or (key := (event, os.getcwd(), *map(str, arguments))) in self._seen:
+            return
+        self._seen.add(key)
+        if event == "open":
+            if arguments[2] & (os.O_WRONLY | os.O_RDWR) and self._is_users():
+                self._before_open(Path(os.path.realpath(os.fsdecode(arguments[0]))), arguments[2])
+        elif arguments[-1] in (None, -1) and self._is_users():  # otherwise the path is relative to a descriptor
+            self._before_change(event, _absolute(arguments[0]), arguments[1])
+
+    def _before_change(self, event: str, path: Path, target: Any) -> None:
+        """`target` is the new name of a link, or of what is renamed."""
+        if event == "os.rename":
+            self._before_loss(path, needs_content=True)
+            self._renamed.add(_absolute(target))
+        if event in ("os.rename", "os.symlink"):
+            path = _absolute(target)
+        if not os.path.lexists(path):
+            if event in ("os.mkdir", "os.rename", "os.symlink"):
+                self._before_creation(path, is_own=True)
+        elif _destroys(event, path):
+            self._before_loss(path, needs_content=False)
+
+    def _before_open(self, path: Path, flags: int) -> None:
+        self._has_opened = True
+        if flags & os.O_TRUNC and path.is_file():
+            self._before_loss(path, needs_content=False)
+        elif flags & os.O_CREAT and not path.exists():
+            self._before_creation(path, is_own=bool(flags & os.O_TRUNC))
+
+    def _before_loss(self, path: Path, *, needs_content: bool) -> None:
+        """Act on a file or folder that is about to be emptied, removed or renamed."""
+        if path not in self._created and _find_importer() in self._modules and os.path.lexists(path):
+            self._overwritten.add(path)
+
+    def _before_creation(self, path: Path, *, is_own: bool) -> None:
+        """Act on a new file or folder. `is_own` is False if other processes may append to it, or use it as a lock."""
+        self._created.add(path)
+
+    def _is_users(self) -> bool:
+        """Return True if the user's code has caused the current call, other than by importing something."""
+        for frame in _stack():
+            name = str(frame.f_globals.get("__name__"))
+            if name in self._modules:
+                return True
+            if "importlib" in name.partition(".")[0]:  # bytecode, or the files of a library that stays loaded
+                return False
         return False
 
-    def has_folder(self, path: str) -> bool:
-        """Return True if the folder that the caller wants to make is only still there because it was spared."""
-        return False
 
-    def flush(self) -> None:
-        """Write out the buffers, which the garbage collector would write during a later run, or never."""
-        for stream in list(self.streams):
-            with suppress(OSError, ValueError):  # it may be closed
-                stream.flush()
+class RestoredFiles(WrittenFiles):
+    """Also keeps what the `modules` destroy, in a hidden folder. A process that is killed leaves it there."""
 
-
-class DivertedFiles(WrittenFiles):
-    """Gives the user's `modules` temporary copies of the files that they change. They read back what they wrote.
-
-    New files are made as usual unless they are appended to, because locks and other programs need them by name.
-    With `before_run`, so are the files that a library opens after the import, because it may keep them for the run.
-    """
-
-    def __init__(self, modules: Collection[str], cleanup: ExitStack, *, before_run: bool) -> None:
+    def __init__(self, modules: Collection[str]) -> None:
         super().__init__(modules)
-        self._cleanup, self._before_run = cleanup, before_run
-        self._copies: dict[str, str] = {}
-        self._tails: set[str] = set()
-        """The files whose copies have only the appended part, because a long log is slow to copy and rarely read."""
-        self._spared: set[str] = set()
+        self._changes: dict[Path, Path | None] = {}
+        """In the order of their first change, the paths with where their originals are; None for new ones."""
 
-    @cached_property
-    def _folder(self) -> str:
-        return self._cleanup.enter_context(TemporaryDirectory(prefix="quorbit-", ignore_cleanup_errors=True))
+    def restore(self) -> None:
+        """Put the originals back, and remove what is new."""
+        while self._changes:
+            path, original = self._changes.popitem()
+            with suppress(OSError):  # such as a new folder with a file that was appended to
+                if _is_folder(path):
+                    (os.rmdir if original is None and path not in self._renamed else shutil.rmtree)(path)
+                elif original is None or _is_folder(original):
+                    path.unlink(missing_ok=True)
+                if original is None:
+                    continue
+                path.parent.mkdir(parents=True, exist_ok=True)
+                original.replace(path)
+                original.parent.rmdir()
 
-    def redirect(self, path: str, flags: int) -> str | None:
-        is_appending = bool(flags & os.O_APPEND and flags & os.O_WRONLY)
-        if path not in self._copies:
-            if not flags & _WRITING or not self._needs_copy(path, is_appending):
-                return None
-            self._copies[path] = os.path.join(self._folder, str(len(self._copies)))
-            if os.path.isfile(path):
-                Path(self._copies[path]).touch()
-                self._tails.add(path)
-        elif self.find_caller() is None:
-            return None
-        if path in self._tails and not is_appending:
-            self._tails.remove(path)
-            if not flags & os.O_TRUNC:
-                _prepend(path, self._copies[path])
-        return self._copies[path]
+    def keep_changes(self) -> None:
+        """Discard the originals instead, because the modules stay in use with the files that they have opened."""
+        for original in filter(None, self._changes.values()):
+            shutil.rmtree(original.parent, ignore_errors=True)
+        self._changes.clear()
 
-    def _needs_copy(self, path: str, is_appending: bool) -> bool:
-        if not self._is_diverted_call():
-            return False
-        if not os.path.exists(path) and not is_appending:
-            self._made.add(path)
-        if os.path.dirname(path) in self._made or (path in self._made and not is_appending):
-            return False
-        return os.path.isfile(path) or (not os.path.exists(path) and os.path.isdir(os.path.dirname(path)))
+    def _before_open(self, path: Path, flags: int) -> None:
+        if not self._has_opened:
+            _flush_open_files()  # what is appended must follow the run's own lines
+        super()._before_open(path, flags)
 
-    def _is_diverted_call(self) -> bool:
-        caller = self.find_caller()
-        return caller is not None and (caller.is_importing or caller.is_direct or not self._before_run)
+    def _before_loss(self, path: Path, *, needs_content: bool) -> None:
+        is_settled = path in self._changes or path in self._created or any(map(self._changes.get, path.parents))
+        if is_settled or not (path.is_symlink() or path.is_file() or path.is_dir()):
+            return
+        if (original := _move_aside(path)) is not None:
+            self._changes[path] = original
+            _leave_stand_in(original, path, needs_content=needs_content)
 
-    def spares_folder(self, path: str) -> bool:
-        if path in self._made or not os.path.isdir(path) or not self._is_diverted_call():
-            return False
-        self._spared.add(path)
-        return True
+    def _before_creation(self, path: Path, *, is_own: bool) -> None:
+        self._created.add(path)
+        if is_own:
+            self._changes.setdefault(path, None)
 
-    def has_folder(self, path: str) -> bool:
-        if not os.path.exists(path):
-            self._made.add(path)
-        return any(map(Path(path).is_relative_to, self._spared)) and os.path.isdir(path)
 
-    def reconnect(self) -> None:
-        """Make the files that are still open append to the real ones, for modules that stay in use."""
-        self.flush()
-        for stream, path in list(self.streams.items()):
-            if path in self._copies and not stream.closed:
-                with open(path, "a+b", buffering=0) as real:
-                    os.dup2(real.fileno(), stream.fileno(), inheritable=False)
+def _destroys(event: str, path: Path) -> bool:
+    """Return True if the operation will remove or replace what is at `path`, and not fail on it."""
+    if not _is_folder(path):
+        return event in ("os.remove", "os.rename")
+    return event == "shutil.rmtree" or (event in ("os.rmdir", "os.rename") and not any(path.iterdir()))
+
+
+def _move_aside(path: Path) -> Path | None:
+    """Move `path` into a new hidden folder, and return where it is; None if it cannot move, as if open on Windows."""
+    # The working directory comes first, because the user's code may list or clear the folder of `path`.
+    for parent in (Path.cwd(), path.parent):
+        with suppress(OSError):
+            folder = Path(mkdtemp(prefix=".quorbit-before-rerun-", dir=parent))
+            try:
+                return path.rename(folder / path.name)
+            except OSError:
+                folder.rmdir()
+    return None
+
+
+def _leave_stand_in(original: Path, path: Path, *, needs_content: bool) -> None:
+    if _is_folder(original):
+        if needs_content:
+            shutil.copytree(original, path, symlinks=True)
+        else:
+            path.mkdir()
+    elif needs_content or original.is_symlink():
+        shutil.copy2(original, path, follow_symlinks=False)
+    else:
+        path.touch()
+        shutil.copymode(original, path)
+
+
+def _is_folder(path: Path) -> bool:
+    return path.is_dir() and not path.is_symlink()
+
+
+def _absolute(name: str | bytes | os.PathLike[str]) -> Path:
+    """Resolve the folder of a path, but not its last part, which may be a link."""
+    path = Path(os.path.abspath(os.fsdecode(name)))
+    return path.parent.resolve() / path.name
 
 
 def _stack() -> Iterator[FrameType]:
@@ -159,37 +197,18 @@ def _stack() -> Iterator[FrameType]:
         frame = frame.f_back
 
 
-def _is_standard(module: str) -> bool:
-    return module.partition(".")[0] in sys.stdlib_module_names
+def _find_importer() -> str | None:
+    """Return the name of the innermost module whose top level is running."""
+    return next((frame.f_globals.get("__name__") for frame in _stack() if frame.f_code.co_name == "<module>"), None)
 
 
-def _prepend(real: str, copy: str) -> None:
-    """Put the content of `real` before that of `copy`, which may be open for appending."""
-    tail = Path(copy).read_bytes()
-    shutil.copyfile(real, copy)
-    with open(copy, "ab") as stream:
-        stream.write(tail)
-
-
-_ACTIVE: Final[ContextVar[WrittenFiles | None]] = ContextVar("intercepts file operations", default=None)
-"""Without one, our functions only pass their calls on: in other threads, and where a library has kept them."""
+_ACTIVE: Final[ContextVar[WrittenFiles | None]] = ContextVar("watches file operations", default=None)
 
 
 @contextmanager
-def intercepting(files: WrittenFiles) -> Iterator[None]:
-    """Pass the file operations of the `with` block through `files`, and flush what it has opened at the end."""
-    with ExitStack() as afterwards:
-        for module, name, wrapper in _WRAPPERS if active_files() is None else ():
-            if (original := getattr(sys.modules.get(module), name, None)) is not None:
-                afterwards.callback(setattr, sys.modules[module], name, original)
-                setattr(sys.modules[module], name, update_wrapper(partial(wrapper, original), original))
-        afterwards.callback(files.flush)
-        with _intercepting_as(files):
-            yield
-
-
-@contextmanager
-def _intercepting_as(files: WrittenFiles | None) -> Iterator[None]:
+def watching(files: WrittenFiles | None) -> Iterator[None]:
+    """Tell `files` of the file operations of the `with` block, in this thread."""
+    _add_hook()
     before = _ACTIVE.set(files)
     try:
         yield
@@ -201,86 +220,23 @@ def active_files() -> WrittenFiles | None:
     return _ACTIVE.get()
 
 
-def _real(path: Any) -> str:
-    with _intercepting_as(None):
-        return os.path.realpath(os.fsdecode(path))
+@cache
+def _add_hook() -> None:
+    """Add the audit hook once, because it cannot be removed."""
+    sys.addaudithook(_on_audit)
 
 
-def _redirect(path: Any, flags: int) -> Any:
-    files = active_files()
-    with _intercepting_as(None):
-        return path if files is None else files.redirect(_real(path), flags) or path
+def _on_audit(event: str, arguments: tuple[Any, ...]) -> None:
+    if event in _EVENTS and (files := _ACTIVE.get()) is not None:
+        with watching(None), suppress(OSError):  # an error would abort the user's own operation
+            files.observe(event, arguments)
 
 
-def _open(original: Callable[..., IO[Any]], file: Any, *arguments: Any, **options: Any) -> IO[Any]:
-    files = active_files()
-    if files is None or isinstance(file, int) or len(arguments) > 6 or options.get("opener") is not None:
-        return original(file, *arguments, **options)
-    # With an opener, the stream keeps the name that was asked for.
-    stream = original(file, *arguments, **options | {"opener": lambda path, flags: os.open(path, flags, 0o666)})
-    if stream.writable():
-        files.streams[stream] = _real(file)
-    return stream
-
-
-def _open_descriptor(original: Callable[..., int], path: Any, flags: int, *arguments: Any, **options: Any) -> int:
-    is_by_name = options.get("dir_fd") is None
-    return original(_redirect(path, flags) if is_by_name else path, flags, *arguments, **options)
-
-
-def _inspect(original: Callable[..., object], path: Any, *arguments: Any, **options: Any) -> object:
-    is_by_name = not isinstance(path, int) and options.get("dir_fd") is None and options.get("follow_symlinks", True)
-    return original(_redirect(path, os.O_RDONLY) if is_by_name else path, *arguments, **options)
-
-
-def _connect(original: Callable[..., object], database: Any, *arguments: Any, **options: Any) -> object:
-    # A copy would lack what a write-ahead log still holds.
-    is_whole_file = database not in ("", ":memory:") and not options.get("uri") and not _has_wal(database)
-    return original(_redirect(database, _UPDATING) if is_whole_file else database, *arguments, **options)
-
-
-def _has_wal(database: Any) -> bool:
-    return os.path.exists(f"{os.fsdecode(database)}-wal")
-
-
-def _remove(original: Callable[..., None], path: Any, *, dir_fd: int | None = None) -> None:
-    is_file = dir_fd is None and not os.path.islink(path)
-    original(_redirect(path, os.O_WRONLY | os.O_TRUNC) if is_file else path, dir_fd=dir_fd)
-
-
-def _rename(original: Callable[..., None], src: Any, dst: Any, **folders: int | None) -> None:
-    if (files := active_files()) is None or any(folders.values()) or os.path.islink(src):
-        original(src, dst, **folders)
-    elif not files.spares_folder(_real(src)):
-        moved = _redirect(src, os.O_RDWR), _redirect(dst, _REPLACING)
-        with _intercepting_as(None):  # the temporary folder may be on another file system
-            (original if moved == (src, dst) else shutil.move)(*moved)
-
-
-def _remove_tree(original: Callable[..., None], path: Any, *arguments: Any, **options: Any) -> None:
-    if (files := active_files()) is None or not files.spares_folder(_real(path)):
-        original(path, *arguments, **options)
-
-
-def _make_folder(original: Callable[..., None], path: Any, *arguments: Any, **options: Any) -> None:
-    if (files := active_files()) is None or not files.has_folder(_real(path)):
-        original(path, *arguments, **options)
-
-
-_WRAPPERS: Final[tuple[tuple[str, str, Callable[..., object]], ...]] = (
-    ("builtins", "open", _open),
-    ("io", "open", _open),
-    ("os", "open", _open_descriptor),
-    ("os", "stat", _inspect),
-    ("os", "utime", _inspect),
-    ("os", "remove", _remove),
-    ("os", "unlink", _remove),
-    ("os", "rename", _rename),
-    ("os", "replace", _rename),
-    ("os", "mkdir", _make_folder),
-    ("shutil", "rmtree", _remove_tree),
-    ("sqlite3", "connect", _connect),
-)
+def _flush_open_files() -> None:
+    for stream in gc.get_objects():
+        if type(stream) in (io.TextIOWrapper, io.BufferedWriter):
+            with suppress(OSError, ValueError, RuntimeError):  # it may be closed, or in use
+                stream.flush()
 
 
 @contextmanager

@@ -213,6 +213,16 @@ def test_a_worker_keeps_the_first_import_if_the_second_fails(write, capsys, fail
 
 
 @pytest.mark.validate
+def test_a_module_that_needs_what_its_run_has_set_up_stays_fresh(write, capsys):
+    prepared = COUNTING + LAZY.replace("import late", "Counting.size = 4; import late")
+    write({"counting.py": prepared, "late.py": "from counting import Counting\nSIZE = Counting.size"})
+    settings = ["consensus.protocol=counting:Lazy", "committee.0.count=4", "duration_s=0.5"]
+    rows = run_jobs_in_worker(Sweep.of({"one": load_scenario("smoke", settings)}).jobs(1) * 2)
+    assert take_starts(capsys) == [1, 2, 3, 4] * 2
+    assert not any("import" in each for row in rows for each in row.warnings)
+
+
+@pytest.mark.validate
 def test_a_circular_import_that_works_from_one_side_stays_fresh(write, capsys):
     write({"counting.py": f"{COUNTING}from late import LATE", "late.py": "from counting import Counting\nLATE = 1"})
     rows = run_jobs_in_worker(Sweep.of({"one": load_scenario("smoke", [*SETTINGS, "duration_s=0.5"])}).jobs(1) * 2)

@@ -7,13 +7,13 @@ import os
 import signal
 import sqlite3
 import sys
-from contextlib import ExitStack, closing
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from quorbit import Result, load_study
-from quorbit.node.written_files import DivertedFiles, WrittenFiles, intercepting
+from quorbit.node.written_files import RestoredFiles, WrittenFiles, watching
 from tests.releases.forked_commands import command_server
 from tests.releases.played_commands import play as play_alone
 
@@ -57,8 +57,7 @@ WITH_MODE = {
     "dictConfig": f"logging.config.dictConfig({CONFIG})" + WARN,
 }
 LOGS = {name: text.replace("MODE", "w") for name, text in WITH_MODE.items()} | {
-    "appended": WITH_MODE["buffered"].replace("MODE", "a"),
-    "reopened": APPEND,
+    "numpy": "import numpy\nLINES = []\ndef write(line): LINES.append(line); numpy.savetxt('out/log', LINES, '%s')",
     "write_text": "Path('out/log').write_text('')" + APPEND,
     "unlinked": "Path('out/log').unlink(missing_ok=True)" + APPEND,
     "new folder": "shutil.rmtree('out')\nos.mkdir('out')" + APPEND,
@@ -107,8 +106,26 @@ def test_a_log_has_nothing_from_the_search_for_the_leader_or_the_reruns(log):
 
 
 @pytest.mark.validate
+def test_a_log_that_is_appended_to_has_the_runs_lines_before_those_of_the_reruns():
+    write_protocol(WITH_MODE["buffered"].replace("MODE", "a"))
+    assert play_alone("quorbit run lab.toml --out run --set fault.0.target=replica/0")[0] == 0
+    lines = own_lines(Result.read("run").consensus.committed_blocks)
+    assert Path("out/log").read_text().split()[: len(lines) + 1] == [*lines, "height"]
+
+
+@pytest.mark.validate
+def test_a_rerun_finds_the_files_that_its_own_import_has_left():
+    """A module that clears its folder must not meet the run's files, which could change or fail the rerun."""
+    database = "import sqlite3\nsqlite3.connect('out/log.db').execute('create table commits (height)')\n"
+    write_protocol(f"shutil.rmtree('out')\nos.mkdir('out')\nassert not os.listdir('out')\n{database}{LOGS['buffered']}")
+    code, _, err = play_alone("quorbit run lab.toml --out run")
+    assert (code, "import" in err) == (0, False), err
+    assert_log_is_the_runs()
+
+
+@pytest.mark.validate
 @pytest.mark.ci_cases("buffered")
-@pytest.mark.parametrize("log", ["buffered", "handler", "write_text"])
+@pytest.mark.parametrize("log", ["buffered", "handler", "numpy"])
 def test_nor_has_that_of_a_module_that_is_imported_once_anything_from_the_reruns(log):
     write_protocol(LOGS[log] + ONCE)
     code, _, err = play_alone("quorbit run lab.toml --out run --set fault.0.target=replica/0")
@@ -122,7 +139,8 @@ def test_a_log_goes_on_if_the_modules_of_the_search_for_the_leader_must_stay():
     write_protocol(LOGS["by line"].replace("print(", "line == 'height' or __import__('late'); print("))
     code, _, err = play_alone("quorbit run lab.toml --out run")
     assert (code, err.count("share the state")) == (0, 1), err
-    assert_log_is_the_runs()
+    lines = own_lines(Result.read("run").consensus.committed_blocks)[1:]
+    assert Path("out/log").read_text().split()[-len(lines) :] == lines
 
 
 @pytest.mark.validate
@@ -144,8 +162,8 @@ def test_a_process_that_is_killed_in_a_rerun_leaves_the_runs_log(play, monkeypat
     assert play(f"{command} --no-cross-check")[0] == 0
     write_protocol(f"{LOGS['by line']}\nif hasattr(sys, 'seen'): os.kill(os.getpid(), 9)\nsys.seen = True")
     assert play_alone(command)[0] == -signal.SIGKILL
-    assert os.listdir("out") == ["log"]
-    assert Path("out/log").read_text().split() == own_lines(Result.read("run").consensus.committed_blocks)
+    (kept,) = Path().glob(".quorbit-before-rerun-*/log")
+    assert kept.read_text().split() == own_lines(Result.read("run").consensus.committed_blocks)
 
 
 @pytest.mark.validate
@@ -158,7 +176,7 @@ def test_a_study_warns_of_an_overwritten_log_and_its_advice_works(log, play):
 
     Path("out/log").unlink()
     write_protocol(WITH_MODE[log].replace("MODE", "a"))
-    code, out, err = play(STUDY)
+    code, out, err = play(f"{STUDY} --set fault.0.target=replica/0")
     assert (code, "overwrites" in out + err) == (0, False)
     blocks = load_study("study").runs["consensus.committed_blocks"].to_pylist()
     heights = [line for line in Path("out/log").read_text().split() if line != "height"]
@@ -169,56 +187,57 @@ def test_a_study_warns_of_an_overwritten_log_and_its_advice_works(log, play):
 def run_top_level(files, text):
     """Execute `text` as the top level of a user's module, and return its variables."""
     variables = {"__name__": "mine"}
-    with intercepting(files):
+    with watching(files):
         exec(f"import os, shutil, sqlite3, tempfile\nfrom pathlib import Path\n{text}", variables)
     return variables
 
 
 def snapshot():
-    return {file: file.read_bytes() for file in Path().rglob("*") if file.is_file()}
+    return {file: file.is_file() and file.read_bytes() for file in Path().rglob("*")}
 
 
 @pytest.mark.parametrize(
     ("change", "seen"),
     [
         ("log.write_text('new')", "new"),
-        ("with log.open('a') as file: file.write('er')", "older"),
-        ("with log.open('r+') as file: file.write('c')", "cld"),
+        ("log.write_text('new')\nwith log.open('a') as file: file.write('er')", "newer"),
         ("os.close(os.open(log, os.O_WRONLY | os.O_TRUNC))", ""),
         ("log.unlink(); assert not log.exists(); log.touch()", ""),
-        ("log = Path('new')\nwith log.open('a') as file: file.write('new')\nassert log.stat().st_size == 3", "new"),
+        ("log.unlink(); os.rmdir('out'); os.mkdir('out'); log.write_text('new')", "new"),
         ("Path('next').write_text('new'); os.replace('next', log)", "new"),
         ("log.rename('lab.toml'); log = Path('lab.toml')", "old"),
         ("shutil.copy('lab.toml', log)", SCENARIO),
-        ("os.rename('out', 'before'); os.mkdir('out'); log.write_text('new')", "new"),
+        ("os.rename('out', 'before'); os.mkdir('out'); log.write_text('new'); shutil.rmtree('before')", "new"),
+        ("os.rename('out', 'before'); log = Path('before/log')", "old"),
+        ("os.symlink('out/log', 'latest'); log = Path('latest'); log.write_text('new')", "new"),
         ("with tempfile.TemporaryDirectory(dir='.') as made: shutil.copy(log, made)", "old"),
         ("with tempfile.NamedTemporaryFile(dir='.'): pass", "old"),
+        ("os.makedirs('out/new'); os.removedirs(os.path.abspath('out/new'))", "old"),
     ],
-    ids=range(12),
+    ids=range(14),
 )
 def test_a_rerun_reads_what_it_wrote_and_changes_no_file(change, seen):
     Path("out/log").write_text("old")
-    before, functions = snapshot(), (open, os.open, os.mkdir)
-    with ExitStack() as cleanup:
-        files = DivertedFiles({"mine"}, cleanup, before_run=False)
-        assert run_top_level(files, f"log = Path('out/log')\n{change}\nseen = log.read_text()")["seen"] == seen
+    before, files = snapshot(), RestoredFiles({"mine"})
+    assert run_top_level(files, f"log = Path('out/log')\n{change}\nseen = log.read_text()")["seen"] == seen
+    files.restore()
     assert snapshot() == before
-    assert (open, os.open, os.mkdir) == functions
 
 
 def test_a_rerun_has_its_own_database():
     with closing(sqlite3.connect("log.db")) as database:
         database.execute("create table commits (height)")
-    before = snapshot()
-    with ExitStack() as cleanup:
-        text = "os.remove('log.db')\nmade = sqlite3.connect('log.db')\nmade.execute('create table commits (view)')"
-        run_top_level(DivertedFiles({"mine"}, cleanup, before_run=False), text)["made"].close()
+    before, files = snapshot(), RestoredFiles({"mine"})
+    text = "os.remove('log.db')\nmade = sqlite3.connect('log.db')\nmade.execute('create table commits (view)')"
+    run_top_level(files, text)["made"].close()
+    files.restore()
     assert snapshot() == before
 
 
-def test_files_that_the_users_code_does_not_write_are_not_diverted():
-    with ExitStack() as cleanup, intercepting(DivertedFiles({"mine"}, cleanup, before_run=False)):
+def test_files_that_the_users_code_does_not_write_are_not_restored():
+    with watching(files := RestoredFiles({"mine"})):
         Path("lab.toml").write_text("ours")
+    files.restore()
     assert Path("lab.toml").read_text() == "ours"
 
 
