@@ -66,9 +66,12 @@ class WarmBroadcasts:
         """Create the connections of `source`, in the state in which its broadcasts have left them."""
         if not self._sent:
             return
+        packets = self._connections.counters.packets
+        counted = packets.sent
         for sent in self._sent.pop((source, self._connections.lane), ()):
             columns = sent.targets, sent.one_way_ns, sent.round_trip_ns, sent.ns_per_byte
             for target, *path in zip(*(column.tolist() for column in columns), strict=True):
                 connection = self._connections.between(source, target, sent.now_ns)
                 connection.clock_ns = max(connection.clock_ns, sent.start_ns)
                 connection.send(sent.now_ns, sent.size_bytes, Path(*path))
+        packets.sent = counted  # those of the broadcasts were counted when they were sent

@@ -162,7 +162,7 @@ def test_a_gap_in_coverage_has_the_times_of_the_sky():
 
 
 def test_a_run_without_a_stall_looks_up_no_route(monkeypatch):
-    monkeypatch.delattr(route_gaps, "_list_changes_ns")
+    monkeypatch.delattr(route_gaps, "list_changes_ns")
     stalls = run([3]).stalls
     assert (stalls.count, stalls.longest_ms) == (0, 0)
 
