@@ -195,7 +195,10 @@ def unload_modules(*folders: Path) -> UnloadedModules:
     def is_inside(module: ModuleType) -> bool:
         # A package without `__init__.py` has no file, but keeps its modules as attributes.
         spec = getattr(module, "__spec__", None)
-        places = () if spec is None else (spec.origin, *(spec.submodule_search_locations or ()))
+        try:
+            places = () if spec is None else (spec.origin, *(spec.submodule_search_locations or ()))
+        except KeyError:  # such a package asks its parent for its folders, and is of no use if that is unloaded
+            return True
         return any(str(place).startswith(prefixes) for place in places)
 
     modules = {name: module for name, module in sys.modules.copy().items() if is_inside(module)}

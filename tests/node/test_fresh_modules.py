@@ -23,6 +23,7 @@ def write(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "dont_write_bytecode", True)
     monkeypatch.setattr(protocol_source, "_SCRIPT_IN_USE", set())
+    monkeypatch.setattr(protocol_source, "_SOURCES", {})  # the protocols of other tests must stay loaded
     monkeypatch.setattr(isolated_calls, "_TRIED", set())
 
     def write(files):
@@ -49,6 +50,13 @@ LAYOUTS = {
         | {"mine/state.py": "import sys\nSEEN = []\nstate = sys.modules[__name__]"},
     ),
 }
+
+
+def test_a_namespace_package_whose_parent_is_unloaded_is_unloaded_too(write, tmp_path):
+    write({"pack/__init__.py": "", "pack/inner/top.py": ""})
+    import_protocol("pack.inner.top", tmp_path)
+    del sys.modules["pack"]
+    assert set(unload_modules(tmp_path).modules) == {"pack.inner", "pack.inner.top"}
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
