@@ -51,6 +51,7 @@ ELSEWHERE = {
     ),  # below
     *("diagnosis/cross_check.py", "study/verdict/cross_checks.py"),  # test_cross_check.py follows their advice
     "diagnosis/timeout_advice.py",  # test_timeout_advice.py follows its advice
+    "diagnosis/shared_endpoints.py",  # test_shared_endpoints.py follows its advice
     "diagnosis/caveats.py",  # test_pace_advice.py follows its advice
     "report/limit_sentences.py",  # test_named_limits.py runs its option
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine

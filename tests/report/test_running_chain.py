@@ -97,7 +97,8 @@ def test_an_unchanged_preset_has_no_changes_and_one_short_sentence_on_trust(name
 @pytest.mark.validate
 def test_the_answer_names_a_move_first():
     sky = 'committee.1={name="sky",on="orbit",select="random",count=8,weight=1}'
-    result = run("ethereum", "constellation=iridium", 'ground_stations=["London"]', sky, "duration_s=30")
+    place = "constellation=iridium", 'ground_stations=["London"]'
+    result = run("ethereum", *place, "committee.0.weight=1", sky, "duration_s=30")
     assert answer(result).details[-2].startswith("Changed from the preset: 50 % of the stake in orbit, ")
 
 
@@ -159,7 +160,8 @@ def test_the_answer_says_if_only_the_first_epoch_is_final():
 @pytest.mark.validate
 def test_the_share_in_orbit_is_one_of_stake_and_not_of_hosts():
     sky = 'committee.1={name="sky",on="orbit",select="random",count=2,weight=12}'
-    result = run("ethereum", "constellation=iridium", 'ground_stations=["London"]', sky, "duration_s=1")
+    place = "constellation=iridium", 'ground_stations=["London"]'
+    result = run("ethereum", *place, "committee.0.weight=1", sky, "duration_s=1")
     assert result.preset_changes[0] == "75 % of the stake in orbit"
 
 
