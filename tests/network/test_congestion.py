@@ -40,6 +40,16 @@ def test_a_window_that_no_data_waited_for_stops_at_twice_the_flight():
     assert connection.control.window == 16
 
 
+@pytest.mark.parametrize(("control", "beta"), [("reno", 0.5), ("cubic", 0.7)])
+def test_a_cut_lowers_the_threshold_once_also_for_what_is_sent_between_retransmissions(control, beta):
+    control = opened(control=control).control
+    for first_sent_ms, again_ms in (0, 100), (0, 400), (150, 250), (0, 1000), (500, 600):
+        control.on_cut(first_sent_ms * MS, again_ms * MS)
+    assert control.threshold == pytest.approx(10 * beta)
+    control.on_cut(5 * SECOND, 5 * SECOND + TRIP_NS)
+    assert control.threshold == pytest.approx(10 * beta**2), "a later cut counts again"
+
+
 def test_bbr_settles_at_its_startup_gain_without_loss():
     connection = opened(control="bbr")
     trips = [round_trips(connection, second * SECOND, 1_000_000) for second in range(30)]
