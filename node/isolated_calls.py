@@ -31,7 +31,7 @@ class Purpose(Enum):
     TRIAL = auto()
     """It prepares a run, and leaves them to that."""
     RERUN = auto()
-    """It explains a finished run, and leaves them as that has written them."""
+    """It explains a finished run, whose logs it leaves as they are."""
 
 
 def isolated(purpose: Purpose) -> Callable[[Callable[_Arguments, _Outcome]], Callable[_Arguments, _Outcome]]:
@@ -122,7 +122,7 @@ def _falling_back() -> Iterator[None]:
 
 @contextmanager
 def _handling_output(purpose: Purpose) -> Iterator[None]:
-    """Let new modules write a run's files and logs once, and undo what they overwrite for any other purpose."""
+    """Let new modules write a run's files and logs once, and put back the logs that they overwrite otherwise."""
     modules = repeatable_files().keys()
     with ExitStack() as afterwards:
         if purpose is Purpose.RUN:

@@ -1,10 +1,10 @@
-"""Watches what the user's modules do to files during a run, and undoes what a rerun has overwritten or removed.
+"""Watches what the user's modules do to files during a run, and puts back the logs that a rerun has overwritten.
 
-A rerun works on the real files, so it behaves as any run would. An audit hook moves each file aside just before that
-would destroy it. The run's open files follow the move, so nothing that the rerun writes can reach them.
+A rerun works on the real files, so it behaves as any run would. An audit hook sets a file aside just before an import
+would destroy it. The run's open files keep the original, so nothing that the rerun writes can reach them.
 
-Appending and writing in place are left alone, because other processes may write to such a file at the same time. The
-hook does not see what compiled libraries and other programs do.
+Other processes and libraries may rely on any other file, such as a new one, a lock, or one that is read and updated.
+Those are left alone. The hook does not see what compiled libraries and other programs do.
 """
 
 from __future__ import annotations
@@ -17,13 +17,25 @@ import sys
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
+from enum import Enum, auto
 from functools import cache
 from pathlib import Path
 from tempfile import mkdtemp
 from types import FrameType
 from typing import IO, Any, Final
 
-_EVENTS: Final = frozenset({"open", "os.mkdir", "os.remove", "os.rename", "os.rmdir", "os.symlink", "shutil.rmtree"})
+_CHANGES: Final = ("os.mkdir", "os.remove", "os.rename", "os.rmdir", "shutil.rmtree")
+_EVENTS: Final = frozenset({"open", "sqlite3.connect", *_CHANGES})
+_SQLITE_SUFFIXES: Final = ("-wal", "-shm")
+"""An open database has a part of its content in files with these suffixes."""
+
+
+class _Loss(Enum):
+    """What is about to happen to a file or folder."""
+
+    EMPTIED = auto()
+    REMOVED = auto()
+    RENAMED = auto()
 
 
 class WrittenFiles:
@@ -34,9 +46,8 @@ class WrittenFiles:
         self._seen: set[tuple[object, ...]] = set()
         self._has_opened = False
         self._created: set[Path] = set()
+        self._read: set[Path] = set()
         self._overwritten: set[Path] = set()
-        self._renamed: set[Path] = set()
-        """The new names of what was renamed."""
 
     def list_overwritten(self) -> list[str]:
         """List the files whose earlier content an import has discarded, without its own temporary ones."""
@@ -49,44 +60,53 @@ class WrittenFiles:
 
     def observe(self, event: str, arguments: tuple[Any, ...]) -> None:
         """Take an audit event, which comes before its operation."""
+        if not isinstance(arguments[0], str | bytes | os.PathLike):
+            return
         # A protocol may open its log for every message.
-        if isinstance(arguments[0], int) or (key := (event, os.getcwd(), *map(str, arguments))) in self._seen:
+        if (key := (event, os.getcwd(), *map(str, arguments))) in self._seen:
             return
         self._seen.add(key)
-        if event == "open":
-            if arguments[2] & (os.O_WRONLY | os.O_RDWR) and self._is_users():
-                self._before_open(Path(os.path.realpath(os.fsdecode(arguments[0]))), arguments[2])
-        elif arguments[-1] in (None, -1) and self._is_users():  # otherwise the path is relative to a descriptor
+        if not self._is_users():
+            return
+        if event not in _CHANGES:
+            flags = arguments[2] if event == "open" else os.O_RDWR | os.O_CREAT
+            self._before_open(Path(os.path.realpath(os.fsdecode(arguments[0]))), flags)
+        elif arguments[-1] in (None, -1):  # otherwise the path is relative to a descriptor
             self._before_change(event, _absolute(arguments[0]), arguments[1])
 
-    def _before_change(self, event: str, path: Path, target: Any) -> None:
-        """`target` is the new name of a link, or of what is renamed."""
+    def _before_change(self, event: str, path: Path, new_name: Any) -> None:
         if event == "os.rename":
-            self._before_loss(path, needs_content=True)
-            self._renamed.add(_absolute(target))
-        if event in ("os.rename", "os.symlink"):
-            path = _absolute(target)
+            self._before_loss(path, _Loss.RENAMED)
+            path = _absolute(new_name)
         if not os.path.lexists(path):
-            if event in ("os.mkdir", "os.rename", "os.symlink"):
-                self._before_creation(path, is_own=True)
+            if event in ("os.mkdir", "os.rename"):
+                self._created.add(path)
         elif _destroys(event, path):
-            self._before_loss(path, needs_content=False)
+            self._before_loss(path, _Loss.REMOVED)
 
     def _before_open(self, path: Path, flags: int) -> None:
+        if not flags & (os.O_WRONLY | os.O_RDWR):
+            self._read.add(path)
+            return
+        if not self._has_opened:
+            self._before_first_write()
         self._has_opened = True
         if flags & os.O_TRUNC and path.is_file():
-            self._before_loss(path, needs_content=False)
+            self._before_loss(path, _Loss.EMPTIED)
         elif flags & os.O_CREAT and not path.exists():
-            self._before_creation(path, is_own=bool(flags & os.O_TRUNC))
+            self._created.add(path)
 
-    def _before_loss(self, path: Path, *, needs_content: bool) -> None:
-        """Act on a file or folder that is about to be emptied, removed or renamed."""
-        if path not in self._created and _find_importer() in self._modules and os.path.lexists(path):
+    def _before_first_write(self) -> None:
+        """Act before the modules open their first file for writing."""
+
+    def _before_loss(self, path: Path, loss: _Loss) -> None:
+        if self._is_discarded_on_import(path):
             self._overwritten.add(path)
 
-    def _before_creation(self, path: Path, *, is_own: bool) -> None:
-        """Act on a new file or folder. `is_own` is False if other processes may append to it, or use it as a lock."""
-        self._created.add(path)
+    def _is_discarded_on_import(self, path: Path) -> bool:
+        """Return True if an import is running, and has neither made nor read what is at `path`."""
+        is_known = path in self._read or not self._created.isdisjoint((path, *path.parents))
+        return not is_known and _find_importer() in self._modules and os.path.lexists(path)
 
     def _is_users(self) -> bool:
         """Return True if the user's code has caused the current call, other than by importing something."""
@@ -100,51 +120,85 @@ class WrittenFiles:
 
 
 class RestoredFiles(WrittenFiles):
-    """Also keeps what the `modules` destroy, in a hidden folder. A process that is killed leaves it there."""
+    """Keeps what the `modules` destroy on import, and the open logs that they empty at any time.
+
+    The originals lie in a hidden folder, where a process that is killed leaves them.
+    """
 
     def __init__(self, modules: Collection[str]) -> None:
         super().__init__(modules)
-        self._changes: dict[Path, Path | None] = {}
-        """In the order of their first change, the paths with where their originals are; None for new ones."""
+        self._process, self._working_directory = os.getpid(), Path.cwd()
+        self._open_before: dict[io.FileIO, Path] = {}
+        self._hidden: dict[Path, Path] = {}
+        """The hidden folders, by their parents."""
+        self._originals: dict[Path, Path | None] = {}
+        """Where each path's original is, in the order of their loss. None stands for an empty file, which stays in its
+        place because it may be a lock."""
 
     def restore(self) -> None:
-        """Put the originals back, and remove what is new."""
-        while self._changes:
-            path, original = self._changes.popitem()
-            with suppress(OSError):  # such as a new folder with a file that was appended to
-                if _is_folder(path):
-                    (os.rmdir if original is None and path not in self._renamed else shutil.rmtree)(path)
-                elif original is None or _is_folder(original):
-                    path.unlink(missing_ok=True)
-                if original is None:
-                    continue
-                path.parent.mkdir(parents=True, exist_ok=True)
-                original.replace(path)
-                original.parent.rmdir()
+        """Put the originals back. Ctrl-C takes effect only afterwards."""
+        try:
+            for path, original in reversed([*self._originals.items()]):
+                with suppress(OSError):  # the original then stays in the hidden folder
+                    self._put_back(path, original)
+                del self._originals[path]
+        except KeyboardInterrupt:
+            self.restore()
+            raise
+        for folder in self._hidden.values():
+            with suppress(OSError):
+                folder.rmdir()
 
     def keep_changes(self) -> None:
         """Discard the originals instead, because the modules stay in use with the files that they have opened."""
-        for original in filter(None, self._changes.values()):
-            shutil.rmtree(original.parent, ignore_errors=True)
-        self._changes.clear()
+        self._originals.clear()
+        for folder in self._hidden.values():
+            shutil.rmtree(folder, ignore_errors=True)
 
-    def _before_open(self, path: Path, flags: int) -> None:
-        if not self._has_opened:
-            _flush_open_files()  # what is appended must follow the run's own lines
-        super()._before_open(path, flags)
+    def _put_back(self, path: Path, original: Path | None) -> None:
+        if original is None:
+            for stream, file in _find_open_files().items():
+                if file == path and stream not in self._open_before:  # a compressor writes when it is collected
+                    _mute(stream.fileno())
+            os.truncate(path, 0)
+        elif os.path.lexists(original):
+            if _is_folder(path):
+                shutil.rmtree(path)
+            elif _is_folder(original):
+                path.unlink(missing_ok=True)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            original.replace(path)
+            original.unlink(missing_ok=True)  # a rename does nothing if both are links to one file
 
-    def _before_loss(self, path: Path, *, needs_content: bool) -> None:
-        is_settled = path in self._changes or path in self._created or any(map(self._changes.get, path.parents))
-        if is_settled or not (path.is_symlink() or path.is_file() or path.is_dir()):
+    def _before_first_write(self) -> None:
+        _flush_open_files()  # what is appended must follow the run's own lines
+        self._open_before = _find_open_files()
+
+    def _before_loss(self, path: Path, loss: _Loss) -> None:
+        is_kept = not self._originals.keys().isdisjoint((path, *path.parents))
+        is_open_log = loss is _Loss.EMPTIED and path in self._open_before.values()
+        if is_kept or os.getpid() != self._process or not (is_open_log or self._is_discarded_on_import(path)):
             return
-        if (original := _move_aside(path)) is not None:
-            self._changes[path] = original
-            _leave_stand_in(original, path, needs_content=needs_content)
+        if loss is _Loss.EMPTIED and not path.stat().st_size:
+            self._originals[path] = None
+        elif self._set_aside(path, loss) and loss is _Loss.REMOVED:
+            for part in (Path(f"{path}{suffix}") for suffix in _SQLITE_SUFFIXES):
+                if part.is_file() and self._set_aside(part, loss):
+                    part.unlink()
 
-    def _before_creation(self, path: Path, *, is_own: bool) -> None:
-        self._created.add(path)
-        if is_own:
-            self._changes.setdefault(path, None)
+    def _set_aside(self, path: Path, loss: _Loss) -> bool:
+        """Keep the original of `path`. Return False if that cannot be done, as for an open file on Windows."""
+        name = f"{len(self._originals)}-{path.name}"
+        # It must stay on its file system. Its own folder comes last, because the user's code may list or clear that.
+        for parent in (self._working_directory, path.parent.parent, path.parent):
+            with suppress(OSError):
+                if parent not in self._hidden:
+                    self._hidden[parent] = Path(mkdtemp(prefix=".quorbit-before-rerun-", dir=parent))
+                original = self._originals[path] = self._hidden[parent] / name
+                _move_aside(path, original, loss)
+            if os.path.lexists(self._originals.get(path) or ""):
+                return True
+        return False
 
 
 def _destroys(event: str, path: Path) -> bool:
@@ -154,26 +208,19 @@ def _destroys(event: str, path: Path) -> bool:
     return event == "shutil.rmtree" or (event in ("os.rmdir", "os.rename") and not any(path.iterdir()))
 
 
-def _move_aside(path: Path) -> Path | None:
-    """Move `path` into a new hidden folder, and return where it is; None if it cannot move, as if open on Windows."""
-    # The working directory comes first, because the user's code may list or clear the folder of `path`.
-    for parent in (Path.cwd(), path.parent):
-        with suppress(OSError):
-            folder = Path(mkdtemp(prefix=".quorbit-before-rerun-", dir=parent))
-            try:
-                return path.rename(folder / path.name)
-            except OSError:
-                folder.rmdir()
-    return None
-
-
-def _leave_stand_in(original: Path, path: Path, *, needs_content: bool) -> None:
+def _move_aside(path: Path, original: Path, loss: _Loss) -> None:
+    """Move `path` to `original`, and leave in its place what the operation needs."""
+    if loss is _Loss.REMOVED and not _is_folder(path):
+        with suppress(OSError, NotImplementedError):  # with a hard link, readers see no gap before a replacement
+            os.link(path, original, follow_symlinks=False)
+            return
+    path.rename(original)
     if _is_folder(original):
-        if needs_content:
+        if loss is _Loss.RENAMED:
             shutil.copytree(original, path, symlinks=True)
         else:
             path.mkdir()
-    elif needs_content or original.is_symlink():
+    elif loss is _Loss.RENAMED:
         shutil.copy2(original, path, follow_symlinks=False)
     else:
         path.touch()
@@ -239,18 +286,24 @@ def _flush_open_files() -> None:
                 stream.flush()
 
 
+def _find_open_files() -> dict[io.FileIO, Path]:
+    """Return the files that this process has opened by name for writing, with their paths."""
+    streams = (each for each in gc.get_objects() if type(each) is io.FileIO and not each.closed and each.writable())
+    named = (each for each in streams if isinstance(each.name, str | os.PathLike))
+    return {each: Path(os.path.realpath(each.name)) for each in named}
+
+
 @contextmanager
 def muting_open_logs() -> Iterator[None]:
     """Discard what the `with` block writes to text files that are open already, as those of a first import are.
 
     Binary files are left alone, because a gap would corrupt a compressed one.
     """
-    with ExitStack() as afterwards, open(os.devnull, "wb") as nowhere:
+    with ExitStack() as afterwards:
         for stream in filter(_is_open_log, gc.get_objects()):
             stream.flush()
-            descriptor = stream.fileno()
-            afterwards.callback(_unmute, stream, os.dup(descriptor))
-            os.dup2(nowhere.fileno(), descriptor, inheritable=False)
+            afterwards.callback(_unmute, stream, os.dup(stream.fileno()))
+            _mute(stream.fileno())
         yield
 
 
@@ -259,6 +312,11 @@ def _is_open_log(stream: Any) -> bool:
         if type(stream) is io.TextIOWrapper and type(stream.buffer) is io.BufferedWriter and not stream.closed:
             return isinstance(stream.name, str) and os.path.isfile(stream.name)
     return False
+
+
+def _mute(descriptor: int) -> None:
+    with open(os.devnull, "wb") as nowhere:
+        os.dup2(nowhere.fileno(), descriptor, inheritable=False)
 
 
 def _unmute(stream: IO[str], saved: int) -> None:

@@ -3,6 +3,7 @@
 Commands run in processes of their own, because loggers and buffers outlive a run.
 """
 
+import lzma
 import os
 import signal
 import sqlite3
@@ -125,7 +126,7 @@ def test_a_rerun_finds_the_files_that_its_own_import_has_left():
 
 @pytest.mark.validate
 @pytest.mark.ci_cases("buffered")
-@pytest.mark.parametrize("log", ["buffered", "handler", "numpy"])
+@pytest.mark.parametrize("log", ["buffered", "handler"])
 def test_nor_has_that_of_a_module_that_is_imported_once_anything_from_the_reruns(log):
     write_protocol(LOGS[log] + ONCE)
     code, _, err = play_alone("quorbit run lab.toml --out run --set fault.0.target=replica/0")
@@ -162,7 +163,7 @@ def test_a_process_that_is_killed_in_a_rerun_leaves_the_runs_log(play, monkeypat
     assert play(f"{command} --no-cross-check")[0] == 0
     write_protocol(f"{LOGS['by line']}\nif hasattr(sys, 'seen'): os.kill(os.getpid(), 9)\nsys.seen = True")
     assert play_alone(command)[0] == -signal.SIGKILL
-    (kept,) = Path().glob(".quorbit-before-rerun-*/log")
+    (kept,) = Path().glob(".quorbit-before-rerun-*/*log")
     assert kept.read_text().split() == own_lines(Result.read("run").consensus.committed_blocks)
 
 
@@ -188,7 +189,7 @@ def run_top_level(files, text):
     """Execute `text` as the top level of a user's module, and return its variables."""
     variables = {"__name__": "mine"}
     with watching(files):
-        exec(f"import os, shutil, sqlite3, tempfile\nfrom pathlib import Path\n{text}", variables)
+        exec(f"import lzma, os, shutil, sqlite3, tempfile\nfrom pathlib import Path\n{text}", variables)
     return variables
 
 
@@ -216,21 +217,92 @@ def snapshot():
     ],
     ids=range(14),
 )
-def test_a_rerun_reads_what_it_wrote_and_changes_no_file(change, seen):
+def test_a_reruns_import_reads_what_it_wrote_and_changes_no_earlier_file(change, seen):
     Path("out/log").write_text("old")
     before, files = snapshot(), RestoredFiles({"mine"})
     assert run_top_level(files, f"log = Path('out/log')\n{change}\nseen = log.read_text()")["seen"] == seen
     files.restore()
-    assert snapshot() == before
+    assert snapshot().items() >= before.items()
+    assert not list(Path().glob(".quorbit-*"))
 
 
-def test_a_rerun_has_its_own_database():
+@pytest.mark.parametrize("journal", ["delete", "wal"])
+def test_a_rerun_has_its_own_database(journal):
+    begin = f"pragma synchronous=off; pragma journal_mode={journal}; create table commits (height);"
     with closing(sqlite3.connect("log.db")) as database:
-        database.execute("create table commits (height)")
+        database.executescript(f"{begin} insert into commits values (1)")
+        text = f"os.remove('log.db')\nmade = sqlite3.connect('log.db')\nmade.executescript('{begin}')"
+        made = run_top_level(files := RestoredFiles({"mine"}), text)["made"]
+        files.restore()
+        made.close()
+    with closing(sqlite3.connect("log.db")) as database:
+        assert database.execute("select * from commits").fetchall() == [(1,)]
+
+
+def test_a_log_that_the_run_has_open_is_put_back_also_if_a_function_opens_it():
+    with open("out/log", "w") as log:
+        log.write("old")
+        variables = run_top_level(None, "def begin(): Path('out/log').write_text('newer')")
+        with watching(files := RestoredFiles({"mine"})):
+            variables["begin"]()
+        files.restore()
+    assert Path("out/log").read_text() == "old"
+
+
+def test_a_compressed_log_that_is_still_empty_gets_nothing_from_a_rerun():
+    with lzma.open("out/log", "wt", preset=0) as log:
+        late = run_top_level(files := RestoredFiles({"mine"}), "log = lzma.open('out/log', 'wt', preset=0)")["log"]
+        files.restore()
+        log.write("own")
+    late.close()
+    assert lzma.decompress(Path("out/log").read_bytes()) == b"own"
+
+
+@pytest.mark.parametrize("on_import", [True, False])
+@pytest.mark.parametrize(
+    ("change", "left"),
+    [
+        ("Path('new').write_text('table'); Path('done').touch()", {"new": b"table", "done": b""}),
+        ("os.mkdir('new')", {"new": False}),
+        ("Path('new').write_text(log.read_text() + 'er'); os.replace('new', log)", {"out/log": b"older"}),
+        ("log.write_text(log.read_text() + 'er')", {"out/log": b"older"}),
+        ("sqlite3.connect('new').close(); os.remove('new')", {}),
+    ],
+    ids=["cache", "folder", "atomic update", "update", "scratch database"],
+)
+def test_new_and_updated_files_are_left_as_a_rerun_leaves_them(change, left, on_import):
+    """A library or another process may rely on them."""
+    Path("out/log").write_text("old")
     before, files = snapshot(), RestoredFiles({"mine"})
-    text = "os.remove('log.db')\nmade = sqlite3.connect('log.db')\nmade.execute('create table commits (view)')"
-    run_top_level(files, text)["made"].close()
+    variables = run_top_level(files, f"log = Path('out/log')\ndef change(): {change}\nif {on_import}: change()")
+    if not on_import:
+        with watching(files):
+            variables["change"]()
     files.restore()
+    assert snapshot() == before | {Path(name): content for name, content in left.items()}
+
+
+def test_a_lock_stays_the_same_file_for_other_processes():
+    Path("lock").touch()
+    inode = Path("lock").stat().st_ino
+    text = "with open('lock', 'w') as lock: inode = os.fstat(lock.fileno()).st_ino"
+    variables = run_top_level(files := RestoredFiles({"mine"}), text)
+    files.restore()
+    assert variables["inode"] == inode
+
+
+def test_ctrl_c_does_not_stop_the_files_from_being_put_back(monkeypatch):
+    Path("out/log").write_text("old")
+    before, replace = snapshot(), Path.replace
+    run_top_level(files := RestoredFiles({"mine"}), "os.remove('out/log'); os.remove('lab.toml')")
+
+    def interrupt(*arguments):
+        monkeypatch.setattr(Path, "replace", replace)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(Path, "replace", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        files.restore()
     assert snapshot() == before
 
 
