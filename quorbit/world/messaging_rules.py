@@ -13,7 +13,6 @@ from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.compact import CompactRules
 from quorbit.network.spreading.dissemination import Dissemination, Peers
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
-from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Feature, Features
 from quorbit.world.gossip_peers import peers_of
 from quorbit.world.host_rates import has_own_uplinks
@@ -88,9 +87,9 @@ def messaging_rules_of(world: World, features: Features, facts: ProtocolFacts) -
     shares_transactions = Feature.CLIENTS in features and world.scenario.workload.share == "all"
     hosts_relay = method.relayed or network.compact.enabled or shares_transactions or Feature.BATCHES in features
     least_lead_ns = _least_lead_ns(world, features, facts) if hosts_relay else None
-    # For direct broadcasts without queues, fixed shares give nearly the same times, and know them in advance. But a
-    # connection that recovers from losses leaves an unknown part of its share to the others.
-    shares_uplinks = has_own_uplinks(world) and (method.relayed or world.network.hop_by_hop or _loses_some(world))
+    # For direct broadcasts without queues, fixed shares cost far less, and know their times in advance. Faults must
+    # not choose the rule, or the difference between the rules would count as their cost.
+    shares_uplinks = has_own_uplinks(world) and (method.relayed or world.network.hop_by_hop)
     return MessagingRules(
         dissemination=method,
         spreading=None if method.rules is None else network.rules(method.rules),
@@ -118,17 +117,6 @@ def _least_lead_ns(world: World, features: Features, facts: ProtocolFacts) -> in
     delay_ns = world.delays.at(0).delays_from[0]
     usual_ns = float(np.median(delay_ns[delay_ns > 0])) if (delay_ns > 0).any() else 0.0
     return max(1, round(min(NEGLIGIBLE_LEAD_NS, NEGLIGIBLE_LEAD_SHARE * usual_ns)))
-
-
-def _loses_some(world: World) -> bool:
-    """Return True if some connection may lose a part of its packets: at random, or in a crash or a cut that ends."""
-    for fault, episodes in zip(world.scenario.fault, world.episodes, strict=True):
-        kind, is_partial = FAULTS[fault.kind], fault.values.get("rate", 1) < 1
-        loses_packets = kind.stops_nodes or (kind.loses and kind.harms != "replicas")
-        windows = (each.window for each in episodes if each.window.begin_ns < world.network.duration_ns)
-        if loses_packets and any(is_partial or window.end_ns is not None for window in windows):
-            return True
-    return bool(world.scenario.network.loss)
 
 
 def _compact_blocks(network: Network, receivers: list[str | None]) -> CompactBlocks:

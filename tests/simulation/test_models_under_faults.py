@@ -45,7 +45,6 @@ def consensus(tables, *settings):
         {"kind": "partition", "window_s": [2, 6]},
         {"kind": "partition", "window_s": [1, 2.3], "every_s": 2},
         {"kind": "crash", "window_s": [1, 6.5]},
-        {"kind": "loss", "rate": 0.01},
         {"kind": "incoming_loss", "rate": 0.7},
     ],
     ids=lambda fault: " ".join(map(str, fault.values())),
@@ -56,6 +55,17 @@ def test_followers_that_cannot_receive_leave_their_share_to_the_others(fault):
     assert simple.committed_blocks == pytest.approx(full.committed_blocks, rel=0.05)
     assert simple.finality_ms.p50 == pytest.approx(full.finality_ms.p50, rel=0.05)
     assert simple.finality_ms.p50 < 4 * 2 * 80 * 0.8, "two blocks in flight, with four copies of 80 ms each"
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("fault", [{"kind": "crash"}, {"kind": "partition"}, {"kind": "loss", "rate": 0.01}], ids=str)
+def test_a_fault_at_the_end_changes_no_earlier_block(fault):
+    tables = LEADER | {"ground_stations": ["London", "Paris", "Tokyo", "Sydney", "Madrid"], "duration_s": 4}
+    tables |= {"consensus": {"protocol": "tendermint"}, "workload": {"block_bytes": 200_000}}
+    late = fault | {"target": "replica/3", "window_s": [3.999, 3.9995]}
+    without, found = (consensus(tables | {"fault": each}, "network.transport={kind='tcp'}") for each in ([], [late]))
+    assert found.committed_blocks == without.committed_blocks > 3
+    assert found.finality_ms.mean == without.finality_ms.mean
 
 
 @pytest.mark.validate
