@@ -67,7 +67,8 @@ class _Outages:
         self.edges_ns = sorted(edges)
         self._rules = rules
         self._links = {(contact.tail, contact.head) for contact in rules.plan.contacts}
-        self._known: dict[tuple[int, bool], frozenset[Edge]] = {}
+        self._known: dict[int, frozenset[Edge]] = {}
+        self._lasting: dict[int, frozenset[Edge]] = {}
 
     def phase(self, now_ns: int) -> int:
         """Return the index of the phase that contains `now_ns`."""
@@ -77,28 +78,32 @@ class _Outages:
         """Return the end time of `phase`, or `FAR_NS` if it never ends."""
         return self.edges_ns[phase] if phase < len(self.edges_ns) else FAR_NS
 
-    def out(self, phase: int, *, for_ever: bool = False) -> frozenset[Edge]:
-        """Return the links (from node, to node) that are down in `phase`; (node, node) is the node itself.
-
-        With `for_ever`, return only those that do not recover within the run.
-        """
+    def out(self, phase: int) -> frozenset[Edge]:
+        """Return the links (from node, to node) that are down in `phase`; (node, node) is the node itself."""
         # No outage begins or ends within a phase.
         if not self._rules.outages:
             return frozenset()
-        if (phase, for_ever) not in self._known:
+        if phase not in self._known:
             at_ns = self.edges_ns[phase - 1] if phase else 0
             names = self._rules.plan.names
             active = [outage for outage in self._rules.outages if outage.active(at_ns)]
-            if for_ever:
-                active = [outage for outage in active if (outage.end_ns or FAR_NS) >= self._rules.duration_ns]
             down = frozenset().union(*(outage.endpoints for outage in active))
             cut = {frozenset(link) for outage in active for link in outage.links}
-            self._known[phase, for_ever] = frozenset(
+            self._known[phase] = frozenset(
                 (tail, head)
                 for tail, head in (*self._links, *((node, node) for node in range(len(names))))
                 if names[tail] in down or names[head] in down or frozenset((names[tail], names[head])) in cut
             )
-        return self._known[phase, for_ever]
+        return self._known[phase]
+
+    def lasting(self, phase: int) -> frozenset[Edge]:
+        """Return the links that are down from `phase` to the end of the run."""
+        if not self._lasting:
+            last = self.phase(self._rules.duration_ns - 1)
+            self._lasting[last] = down = self.out(last)
+            for earlier in reversed(range(last)):
+                self._lasting[earlier] = down = down and down & self.out(earlier)
+        return self._lasting[phase]
 
     def interrupts(self, leg: Leg, phase: int) -> bool:
         """Return True if an outage after `phase` cuts the link of `leg` before the transmission ends."""
@@ -310,7 +315,7 @@ class _Journey:
         if route or not out:
             return route
         # A message that stayed would miss its sender's pass. One for a receiver that never returns would waste storage.
-        lasting = self._channel.outages.out(phase, for_ever=True)
+        lasting = self._channel.outages.lasting(phase)
         elsewhere = lasting | {link for link in out if self._goal not in link}
         for avoided in dict.fromkeys((elsewhere, lasting)):
             if avoided != out and not route:

@@ -245,9 +245,9 @@ def test_a_message_for_a_receiver_that_is_off_avoids_a_failed_relay() -> None:
     assert due_s(stack(*contacts, nodes=4, outages=(off(1, 5, 95), off(2, 5, 25))), 6) == 45
 
 
-@pytest.mark.parametrize("end_s", [None, 10**6])
-def test_a_message_for_a_receiver_that_never_returns_takes_no_storage_at_a_relay(end_s: int | None) -> None:
-    made = stack(*RELAYED, outages=(off(2, 5, end_s),))
+@pytest.mark.parametrize("windows_s", [[(5, None)], [(5, 10**6)], [(5, 50), (50, None)]], ids=str)
+def test_a_message_for_a_receiver_that_never_returns_takes_no_storage_at_a_relay(windows_s) -> None:
+    made = stack(*RELAYED, outages=tuple(off(2, *each) for each in windows_s))
     assert due_s(made, 6) == FAR_NS
     assert list(made.channel.waiting()) == ["sat/s/0"]
 
