@@ -55,8 +55,9 @@ class _StrandedLoad(NamedTuple):
     """The mean latency of all final transactions, divided by that of those which did not wait there."""
     unfinished_share: float
     """The share of all transactions that still waited there at the end."""
-    unfinished_ns: list[int]
-    """The times at which those were submitted."""
+    submitted_ns: list[int]
+    final_ns: list[int]
+    """Of those that became final."""
 
 
 def stranded_load_caveats(
@@ -67,7 +68,9 @@ def stranded_load_caveats(
     `lacked_routes` is True if the network dropped messages for lack of a route.
     """
     found = _find_stranded_load(setup, pool, metrics, lacked_routes=lacked_routes)
-    if found is None or (backlog_grew and grows_without(found.unfinished_ns, metrics, pool, metrics.duration_ns)):
+    if found is None:
+        return
+    if backlog_grew and grows_without(found.submitted_ns, found.final_ns, metrics, pool, metrics.duration_ns):
         return
     if found.latency_factor >= NOTABLE_FACTOR:
         effect = f"the mean transaction latency is {found.latency_factor:.1f} times that of the others"
@@ -119,7 +122,8 @@ def _find_stranded_load(
         replicas=[replica for replica, mask in enumerate(masks) if mask.any()],
         latency_factor=float(latency_ns[counted & is_final].mean() / others_ns.mean()) if others_ns.any() else 1.0,
         unfinished_share=float((stranded & ~is_final)[counted].mean()),
-        unfinished_ns=submitted_ns[stranded & ~is_final].tolist(),
+        submitted_ns=submitted_ns[stranded].tolist(),
+        final_ns=final_ns[stranded & is_final].tolist(),
     )
 
 

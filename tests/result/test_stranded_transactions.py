@@ -79,6 +79,14 @@ def test_an_overload_beside_a_cut_is_still_named():
     assert is_overloaded(result)
 
 
+@pytest.mark.parametrize("protocol", ["mysticeti", "autobahn"])
+def test_a_cut_that_heals_just_before_the_end_is_no_overload(protocol):
+    result = loaded(protocol, {}, partition([3], 1, 7.3))
+    assert result.workload.stable is False
+    assert told(result)
+    assert not is_overloaded(result)
+
+
 def test_a_mild_overload_is_not_hidden_by_a_larger_stranded_share():
     """A quarter of the load is stranded. The others get 15 % more than their blocks can hold."""
     capacity = loaded("mysticeti", {"transactions_per_s": 5000, "block_max_bytes": 2500}, partition([3], 0))
