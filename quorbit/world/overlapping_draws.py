@@ -51,7 +51,7 @@ def overlap_warnings(
     sets: dict[int, list[_Loss]] = {}
     for label, loss in zip(components(meet), losses, strict=True):
         sets.setdefault(label, []).append(loss)
-    yield from (_describe(each) for each in sets.values() if len(each) > 1)
+    yield from (_describe(_find_worst_moment(each)) for each in sets.values() if len(each) > 1)
 
 
 def _list_losses(
@@ -72,8 +72,33 @@ def _overlap(ones_ns: Sequence[tuple[int, int]], others_ns: Sequence[tuple[int, 
     return any(earlier[1] > later[0] for earlier, later in pairwise(periods_ns))
 
 
+def _find_worst_moment(losses: Sequence[_Loss]) -> list[_Loss]:
+    """Return those of the `losses` that are active when the most victims are missing."""
+    edges = sorted(
+        (at_ns, begins, index)
+        for index, loss in enumerate(losses)
+        for period_ns in loss.periods_ns
+        for at_ns, begins in zip(period_ns, (True, False), strict=True)
+    )
+    active, moments = frozenset[int](), set[frozenset[int]]()
+    for _, begins, index in edges:
+        active = active | {index} if begins else active - {index}
+        moments.add(active)
+    candidates = ([losses[index] for index in moment] for moment in sorted(map(sorted, moments)))
+    return max(candidates, key=lambda some: (_count_missing(some), len(some)))
+
+
+def _count_missing(losses: Sequence[_Loss]) -> int:
+    hits = _count_hits(losses)
+    return hits.total() - len(hits)
+
+
+def _count_hits(losses: Sequence[_Loss]) -> Counter[int]:
+    return Counter(victim for each in losses for victim in each.victims)
+
+
 def _describe(losses: Sequence[_Loss]) -> str:
-    hits = Counter(victim for each in losses for victim in each.victims)
+    hits = _count_hits(losses)
     faults = in_short([each.number for each in losses], _MOST_NAMED, "fault[{}]".format)
     twice = in_short(sorted(victim for victim, count in hits.items() if count > 1), _MOST_NAMED, "replica/{}".format)
     return (

@@ -69,3 +69,10 @@ def test_three_draws_that_meet_get_one_warning_with_their_sum():
     chained = [(victims, warning) for victims, (warning,) in found if "fault[0], fault[1], fault[2]" in warning]
     assert chained
     assert all(f": {len(frozenset().union(*victims))} instead of 12;" in warning for victims, warning in chained)
+
+
+def test_faults_that_take_turns_are_not_added_up():
+    turns = [CRASH | {"count": 1, "window_s": [begin, begin + 1]} for begin in range(5)]
+    found = [each for _, warnings in draws([SILENT | {"count": 6}, *turns]) for each in warnings]
+    assert found
+    assert all(": 6 instead of 7;" in each for each in found)
