@@ -98,6 +98,22 @@ def test_clients_and_followers_at_stations_are_served_in_every_world(users) -> N
     assert [len(each) for each in sites] == [1 if scenario.client else 2]
 
 
+@pytest.mark.validate
+@pytest.mark.parametrize("target", ["net/Paris", "gs/Paris"])
+def test_followers_at_the_stations_of_hosts_keep_their_numbers_and_faults(target) -> None:
+    def describe(scenario):
+        built = build_world(scenario, warn=False)
+        cities = [each.partition("/")[2].removesuffix(" 2") for each in built.all_delays.endpoints[4:]]
+        return cities, built.target(built.faults[0].targets).replicas
+
+    followers = [{"on": "terrestrial"}, {"on": "terrestrial", "select": ["net/Paris"]}]
+    fault = {"kind": "slow", "delay_ms": 5, "target": target}
+    scenario = make_scenario(STATIONS | HYBRID | {"follower": followers, "fault": [fault]})
+    written = describe(scenario)
+    assert len(written[1]) == 2, "a replica and a follower"
+    assert [describe(world(scenario)) for world in worlds_of(scenario).values()] == [written] * 3
+
+
 def test_a_client_on_a_satellite_is_refused() -> None:
     with pytest.raises(ValueError, match=r"client\[0\] cannot be at sat/s1/00/00; give it a station"):
         worlds_of(make_scenario(STATIONS | client_at("sat/s1/00/00")))

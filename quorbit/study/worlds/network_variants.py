@@ -20,6 +20,7 @@ from quorbit.scenario.cities import ALL_CITIES, cities
 from quorbit.scenario.epoch_keys import Follower
 from quorbit.scenario.host_values import values_of_hosts
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, Places, as_committee_table
+from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.study.worlds.host_moves import PLACE_TARGETS, PlacedHost, seats_of, with_faults_on_hosts, with_own_rates
 from quorbit.study.worlds.placements import IN_ORBIT, OVER_FIBRE, RELAYED
 from quorbit.world.build import constellation_of
@@ -179,33 +180,45 @@ def _with_second_sites(scenario: Scenario) -> Scenario:
 
     In some world both would have the same endpoint.
     """
-    hosts = {_endpoint_of(seat, scenario.committee[seat.table]) for seat in seats_of(scenario)}
-    hosting, stations = set(map(_station_of, hosts)), {each.name: each for each in scenario.ground_station}
-    followers = list(scenario.follower)
-    for number, table in enumerate(followers):
-        if table.on not in (GROUND, TERRESTRIAL):
-            continue
-        endpoints, _ = select_endpoints(scenario, None, as_committee_table(table), ("follower", number))
-        select = [each for each in endpoints if each not in hosts]
-        for index, name in enumerate(map(_station_of, [*select])):
-            if name in hosting:
-                second = next(each for each in map(f"{name} {{}}".format, count(2)) if each not in stations)
-                keys = _DISH if table.on == GROUND else {"fibre_only": True, "dish": None}
-                stations[second] = stations[name].model_copy(update=keys | {"name": second})
-                select[index] = _attach(f"gs/{second}", table.on)
-        followers[number] = Follower(on=table.on, select=tuple(select)) if select else table
-    if len(stations) == len(scenario.ground_station) or scenario.consensus.epochs:
+    seats, listed = seats_of(scenario), _list_followers(scenario)
+    hosts = {_endpoint_of(seat, scenario.committee[seat.table]) for seat in seats}
+    following = {each for table in listed if table.on in (GROUND, TERRESTRIAL) for each in table.select} - hosts
+    stations, moves = list[GroundStationTable](), dict[str, str]()
+    taken = {each.name for each in scenario.ground_station}
+    for station in scenario.ground_station:
+        stations.append(station)  # a second site comes next, so that followers keep their numbers
+        for place, other in ((GROUND, TERRESTRIAL), (TERRESTRIAL, GROUND)):
+            endpoint = _attach(f"gs/{station.name}", place)
+            if endpoint in following and _attach(endpoint, other) in hosts:
+                second = next(each for each in (f"{station.name} {n}" for n in count(2)) if each not in taken)
+                keys = _DISH if place == GROUND else {"fibre_only": True, "dish": None}
+                stations.append(station.model_copy(update=keys | {"name": second}))
+                moves[endpoint] = _attach(f"gs/{second}", place)
+                taken.add(second)
+    if not moves or scenario.consensus.epochs:
         return scenario
-    sites = {"ground_station": tuple(stations.values()), "follower": tuple(followers)}
-    return _with_listed_hosts(scenario, scenario).model_copy(update=sites)
+    sites = {"ground_station": tuple(stations), "follower": tuple(listed)}
+    apart = _with_listed_hosts(scenario, scenario).model_copy(update=sites)
+    targets = {old: [new] for old, new in moves.items()}
+    if scenario.network.hybrid:  # either name of a station then means all of its hosts
+        for old, new in moves.items():
+            replicas = [f"replica/{seat.replica}" for seat in seats if seat.host.station.name == _station_of(old)]
+            targets |= {_attach(old, place): [*replicas, new] for place in (GROUND, TERRESTRIAL)}
+    return _move_users(apart, moves, targets)
+
+
+def _list_followers(scenario: Scenario) -> list[Follower]:
+    """Return the tables of followers with lists of endpoints, unless they select none."""
+    listed = []
+    for number, table in enumerate(scenario.follower):
+        endpoints, _ = select_endpoints(scenario, None, as_committee_table(table), ("follower", number))
+        listed.append(Follower(on=table.on, select=tuple(endpoints)) if endpoints else table)
+    return listed
 
 
 def _with_listed_followers(world: Scenario, before: Scenario) -> Scenario:
     """List the followers that were at stations `before` the move, so that none appears where a replica has left."""
-    listed = []
-    for number, table in enumerate(before.follower):
-        endpoints, _ = select_endpoints(before, None, as_committee_table(table), ("follower", number))
-        listed.append(Follower(on=table.on, select=tuple(endpoints)) if endpoints else table)
+    listed = _list_followers(before)
     # Under epochs, a candidate's station has a follower while it does not vote.
     hosting = set() if before.consensus.epochs else {seat.host.station.name for seat in seats_of(before)}
     kept = []
@@ -250,17 +263,28 @@ def _with_listed_hosts(world: Scenario, before: Scenario) -> Scenario:
 def _reattach_users(world: Scenario, place: str, before: Scenario) -> Scenario:
     """Connect clients and listed followers by radio or by fibre. The faults that name them follow."""
     moves = {endpoint: _attach(endpoint, place) for endpoint in _list_users(world)}
+    # A fault on a replica's station must not silently become one on the client there alone.
+    hosting = {seat.host.station.name for seat in seats_of(before)}
+    moved = _move_users(world, moves, {old: [new] for old, new in moves.items() if _station_of(old) not in hosting})
+    followers = [
+        Follower(on=place, select=table.select) if table.on in (GROUND, TERRESTRIAL) else table
+        for table in moved.follower
+    ]
+    return moved.model_copy(update={"follower": tuple(followers)})
+
+
+def _move_users(world: Scenario, moves: Mapping[str, str], targets: Mapping[str, list[str]]) -> Scenario:
+    """Give new endpoints to clients, listed followers and faults' victims. `targets` replaces the faults' targets."""
     clients = [client.model_copy(update={"at": moves.get(client.at, client.at)}) for client in world.client]
     followers = list(world.follower)
     for number, table in enumerate(followers):
         if table.on in (GROUND, TERRESTRIAL):
-            followers[number] = Follower(on=place, select=tuple(moves[each] for each in table.select))
-    # A fault on a replica's station must not silently become one on the client there alone.
-    hosting = {seat.host.station.name for seat in seats_of(before)}
-    alone = {old: new for old, new in moves.items() if _station_of(old) not in hosting}
+            followers[number] = Follower(on=table.on, select=tuple(moves.get(each, each) for each in table.select))
     faults = []
     for fault in world.fault:
-        named = {"target": (fault.targets, alone), "victims": (fault.victim_names or (), moves)}
-        changed = {key: tuple(new.get(name, name) for name in old) for key, (old, new) in named.items()}
-        faults.append(fault.model_copy(update={key: new for key, new in changed.items() if new != named[key][0]}))
+        old = {"target": fault.targets, "victims": fault.victim_names or ()}
+        new = {"victims": tuple(moves.get(name, name) for name in old["victims"])}
+        if not fault.of_dish:
+            new["target"] = tuple(each for name in old["target"] for each in targets.get(name, [name]))
+        faults.append(fault.model_copy(update={key: names for key, names in new.items() if names != old[key]}))
     return world.model_copy(update={"client": tuple(clients), "follower": tuple(followers), "fault": tuple(faults)})
