@@ -13,9 +13,10 @@ from typing import Final, ParamSpec, TypeVar
 
 from quorbit.node.fresh_modules import SecondImportError, executes_again, fresh_modules, is_shared, keep_first_import
 from quorbit.node.log_handlers import logging_once, muting_handlers
+from quorbit.node.open_files import muting_open_logs
 from quorbit.node.protocol_source import import_protocol, pinned_copies, repeatable_files
 from quorbit.node.run_isolation import is_isolating
-from quorbit.node.written_files import RestoredFiles, WrittenFiles, active_files, muting_open_logs, watching
+from quorbit.node.written_files import RestoredFiles, WrittenFiles, active_files, watching
 
 _Arguments = ParamSpec("_Arguments")
 _Outcome = TypeVar("_Outcome")

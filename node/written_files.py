@@ -9,20 +9,21 @@ Those are left alone. The hook does not see what compiled libraries and other pr
 
 from __future__ import annotations
 
-import gc
 import io
 import os
 import shutil
 import sys
 from collections.abc import Collection, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from enum import Enum, auto
 from functools import cache
 from pathlib import Path
 from tempfile import mkdtemp
 from types import FrameType
-from typing import IO, Any, Final
+from typing import Any, Final
+
+from quorbit.node.open_files import find_open_files, flush_open_files, mute
 
 _CHANGES: Final = ("os.mkdir", "os.remove", "os.rename", "os.rmdir", "shutil.rmtree")
 _EVENTS: Final = frozenset({"open", "sqlite3.connect", *_CHANGES})
@@ -56,7 +57,7 @@ class WrittenFiles:
     def finish(self) -> None:
         """Write out the modules' buffers, which the garbage collector would write during a later run, or never."""
         if self._has_opened:
-            _flush_open_files()
+            flush_open_files()
 
     def observe(self, event: str, arguments: tuple[Any, ...]) -> None:
         """Take an audit event, which comes before its operation."""
@@ -157,9 +158,9 @@ class RestoredFiles(WrittenFiles):
 
     def _put_back(self, path: Path, original: Path | None) -> None:
         if original is None:
-            for stream, file in _find_open_files().items():
+            for stream, file in find_open_files().items():
                 if file == path and stream not in self._open_before:  # a compressor writes when it is collected
-                    _mute(stream.fileno())
+                    mute(stream.fileno())
             os.truncate(path, 0)
         elif os.path.lexists(original):
             if _is_folder(path):
@@ -171,8 +172,8 @@ class RestoredFiles(WrittenFiles):
             original.unlink(missing_ok=True)  # a rename does nothing if both are links to one file
 
     def _before_first_write(self) -> None:
-        _flush_open_files()  # what is appended must follow the run's own lines
-        self._open_before = _find_open_files()
+        flush_open_files()  # what is appended must follow the run's own lines
+        self._open_before = find_open_files()
 
     def _before_loss(self, path: Path, loss: _Loss) -> None:
         is_kept = not self._originals.keys().isdisjoint((path, *path.parents))
@@ -277,50 +278,3 @@ def _on_audit(event: str, arguments: tuple[Any, ...]) -> None:
     if event in _EVENTS and (files := _ACTIVE.get()) is not None:
         with watching(None), suppress(OSError):  # an error would abort the user's own operation
             files.observe(event, arguments)
-
-
-def _flush_open_files() -> None:
-    for stream in gc.get_objects():
-        if type(stream) in (io.TextIOWrapper, io.BufferedWriter):
-            with suppress(OSError, ValueError, RuntimeError):  # it may be closed, or in use
-                stream.flush()
-
-
-def _find_open_files() -> dict[io.FileIO, Path]:
-    """Return the files that this process has opened by name for writing, with their paths."""
-    streams = (each for each in gc.get_objects() if type(each) is io.FileIO and not each.closed and each.writable())
-    named = (each for each in streams if isinstance(each.name, str | os.PathLike))
-    return {each: Path(os.path.realpath(each.name)) for each in named}
-
-
-@contextmanager
-def muting_open_logs() -> Iterator[None]:
-    """Discard what the `with` block writes to text files that are open already, as those of a first import are.
-
-    Binary files are left alone, because a gap would corrupt a compressed one.
-    """
-    with ExitStack() as afterwards:
-        for stream in filter(_is_open_log, gc.get_objects()):
-            stream.flush()
-            afterwards.callback(_unmute, stream, os.dup(stream.fileno()))
-            _mute(stream.fileno())
-        yield
-
-
-def _is_open_log(stream: Any) -> bool:
-    with suppress(ValueError):  # it may be detached
-        if type(stream) is io.TextIOWrapper and type(stream.buffer) is io.BufferedWriter and not stream.closed:
-            return isinstance(stream.name, str) and os.path.isfile(stream.name)
-    return False
-
-
-def _mute(descriptor: int) -> None:
-    with open(os.devnull, "wb") as nowhere:
-        os.dup2(nowhere.fileno(), descriptor, inheritable=False)
-
-
-def _unmute(stream: IO[str], saved: int) -> None:
-    if not stream.closed:
-        stream.flush()
-        os.dup2(saved, stream.fileno(), inheritable=False)
-    os.close(saved)
