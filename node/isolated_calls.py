@@ -129,7 +129,8 @@ def _handling_output(purpose: Purpose) -> Iterator[None]:
         if purpose is Purpose.RUN:
             files = WrittenFiles(modules)
         else:
-            files = restored = RestoredFiles(modules)
+            # What a module's first import does must stay, such as a cache that it rebuilds.
+            files = restored = RestoredFiles(modules & sys.modules.keys())
             afterwards.enter_context(watching(None))
             afterwards.callback(restored.restore)
         afterwards.callback(files.finish)

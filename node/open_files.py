@@ -5,7 +5,7 @@ from __future__ import annotations
 import gc
 import io
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO, Any
@@ -35,7 +35,7 @@ def muting_open_logs() -> Iterator[None]:
         for stream in filter(_is_open_log, gc.get_objects()):
             stream.flush()
             afterwards.callback(_unmute, stream, os.dup(stream.fileno()))
-            mute(stream.fileno())
+            _mute(stream.fileno())
         yield
 
 
@@ -46,7 +46,27 @@ def _is_open_log(stream: Any) -> bool:
     return False
 
 
-def mute(descriptor: int) -> None:
+def divert_new_files(earlier: Mapping[io.FileIO, Path], is_affected: Callable[[Path], bool]) -> None:
+    """Let affected text files that are not among the `earlier` ones go on at the end of what now has their name.
+
+    A library may hold such a log for later runs. Binary files are muted, because a compressor writes when it is closed.
+    """
+    logs = {stream.buffer.raw for stream in gc.get_objects() if _is_open_log(stream)}
+    first = {path: stream for stream, path in earlier.items() if not stream.closed}
+    for stream, path in find_open_files().items():
+        if stream in earlier or not is_affected(path):
+            continue
+        with suppress(OSError):
+            if stream not in logs:
+                _mute(stream.fileno())
+            elif path in first:  # they must share a position
+                os.dup2(first[path].fileno(), stream.fileno(), inheritable=False)
+            else:
+                with path.open("ab") as log:
+                    os.dup2(log.fileno(), stream.fileno(), inheritable=False)
+
+
+def _mute(descriptor: int) -> None:
     with open(os.devnull, "wb") as nowhere:
         os.dup2(nowhere.fileno(), descriptor, inheritable=False)
 

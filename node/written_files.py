@@ -1,7 +1,7 @@
 """Watches what the user's modules do to files during a run, and puts back the logs that a rerun has overwritten.
 
-A rerun works on the real files, so it behaves as any run would. An audit hook sets a file aside just before an import
-would destroy it. The run's open files keep the original, so nothing that the rerun writes can reach them.
+A rerun works on the real files, so it behaves as any run would. An audit hook keeps a file's original just before an
+import would destroy it.
 
 Other processes and libraries may rely on any other file, such as a new one, a lock, or one that is read and updated.
 Those are left alone. The hook does not see what compiled libraries and other programs do.
@@ -23,7 +23,7 @@ from tempfile import mkdtemp
 from types import FrameType
 from typing import Any, Final
 
-from quorbit.node.open_files import find_open_files, flush_open_files, mute
+from quorbit.node.open_files import divert_new_files, find_open_files, flush_open_files
 
 _CHANGES: Final = ("os.mkdir", "os.remove", "os.rename", "os.rmdir", "shutil.rmtree")
 _EVENTS: Final = frozenset({"open", "sqlite3.connect", *_CHANGES})
@@ -87,7 +87,8 @@ class WrittenFiles:
 
     def _before_open(self, path: Path, flags: int) -> None:
         if not flags & (os.O_WRONLY | os.O_RDWR):
-            self._read.add(path)
+            if not any(frame.f_globals.get("__name__") == "shutil" for frame in _stack()):  # a backup is no update
+                self._read.add(path)
             return
         if not self._has_opened:
             self._before_first_write()
@@ -132,17 +133,19 @@ class RestoredFiles(WrittenFiles):
         self._open_before: dict[io.FileIO, Path] = {}
         self._hidden: dict[Path, Path] = {}
         """The hidden folders, by their parents."""
-        self._originals: dict[Path, Path | None] = {}
-        """Where each path's original is, in the order of their loss. None stands for an empty file, which stays in its
-        place because it may be a lock."""
+        self._originals: dict[Path, Path] = {}
+        """Where each path's original is, in the order of their loss."""
+        self._copied: set[Path] = set()
+        """The files that were only emptied. They keep their inode, because other processes may lock them."""
 
     def restore(self) -> None:
         """Put the originals back. Ctrl-C takes effect only afterwards."""
         try:
-            for path, original in reversed([*self._originals.items()]):
+            for path, original in reversed(self._originals.items()):
                 with suppress(OSError):  # the original then stays in the hidden folder
                     self._put_back(path, original)
-                del self._originals[path]
+            if self._originals:
+                divert_new_files(self._open_before, self._is_kept)
         except KeyboardInterrupt:
             self.restore()
             raise
@@ -156,33 +159,35 @@ class RestoredFiles(WrittenFiles):
         for folder in self._hidden.values():
             shutil.rmtree(folder, ignore_errors=True)
 
-    def _put_back(self, path: Path, original: Path | None) -> None:
-        if original is None:
-            for stream, file in find_open_files().items():
-                if file == path and stream not in self._open_before:  # a compressor writes when it is collected
-                    mute(stream.fileno())
-            os.truncate(path, 0)
-        elif os.path.lexists(original):
-            if _is_folder(path):
-                shutil.rmtree(path)
-            elif _is_folder(original):
-                path.unlink(missing_ok=True)
-            path.parent.mkdir(parents=True, exist_ok=True)
+    def _is_kept(self, path: Path) -> bool:
+        return not self._originals.keys().isdisjoint((path, *path.parents))
+
+    def _put_back(self, path: Path, original: Path) -> None:
+        if not os.path.lexists(original):
+            return
+        if _is_folder(path):
+            shutil.rmtree(path)
+        elif _is_folder(original):
+            path.unlink(missing_ok=True)
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if path in self._copied:
+            shutil.copyfile(original, path)
+        else:
             original.replace(path)
-            original.unlink(missing_ok=True)  # a rename does nothing if both are links to one file
+        original.unlink(missing_ok=True)  # a rename also leaves it if both are links to one file
 
     def _before_first_write(self) -> None:
         flush_open_files()  # what is appended must follow the run's own lines
         self._open_before = find_open_files()
 
     def _before_loss(self, path: Path, loss: _Loss) -> None:
-        is_kept = not self._originals.keys().isdisjoint((path, *path.parents))
         is_open_log = loss is _Loss.EMPTIED and path in self._open_before.values()
-        if is_kept or os.getpid() != self._process or not (is_open_log or self._is_discarded_on_import(path)):
+        is_wanted = is_open_log or self._is_discarded_on_import(path)
+        if not is_wanted or self._is_kept(path) or os.getpid() != self._process:
             return
-        if loss is _Loss.EMPTIED and not path.stat().st_size:
-            self._originals[path] = None
-        elif self._set_aside(path, loss) and loss is _Loss.REMOVED:
+        if loss is _Loss.EMPTIED:
+            self._copied.add(path)
+        if self._set_aside(path, loss) and loss is _Loss.REMOVED:
             for part in (Path(f"{path}{suffix}") for suffix in _SQLITE_SUFFIXES):
                 if part.is_file() and self._set_aside(part, loss):
                     part.unlink()
@@ -210,7 +215,11 @@ def _destroys(event: str, path: Path) -> bool:
 
 
 def _move_aside(path: Path, original: Path, loss: _Loss) -> None:
-    """Move `path` to `original`, and leave in its place what the operation needs."""
+    """Keep what is at `path` as `original`, and leave in its place what the operation needs."""
+    if loss is _Loss.EMPTIED:
+        shutil.copyfile(path, f"{original}.partial")
+        os.rename(f"{original}.partial", original)
+        return
     if loss is _Loss.REMOVED and not _is_folder(path):
         with suppress(OSError, NotImplementedError):  # with a hard link, readers see no gap before a replacement
             os.link(path, original, follow_symlinks=False)
@@ -221,11 +230,8 @@ def _move_aside(path: Path, original: Path, loss: _Loss) -> None:
             shutil.copytree(original, path, symlinks=True)
         else:
             path.mkdir()
-    elif loss is _Loss.RENAMED:
-        shutil.copy2(original, path, follow_symlinks=False)
     else:
-        path.touch()
-        shutil.copymode(original, path)
+        shutil.copy2(original, path, follow_symlinks=False)
 
 
 def _is_folder(path: Path) -> bool:

@@ -62,6 +62,8 @@ LOGS = {name: text.replace("MODE", "w") for name, text in WITH_MODE.items()} | {
     "write_text": "Path('out/log').write_text('')" + APPEND,
     "unlinked": "Path('out/log').unlink(missing_ok=True)" + APPEND,
     "new folder": "shutil.rmtree('out')\nos.mkdir('out')" + APPEND,
+    "held by a library": "sys.log = open('out/log', 'w', buffering=1)\ndef write(line): print(line, file=sys.log)",
+    "backup": "os.path.exists('out/log') and shutil.copy('out/log', 'bak')\nopen('out/log', 'w').close()" + APPEND,
     "basicConfig": "logging.basicConfig(filename='out/log', filemode='w', format='%(message)s')" + WARN,
 }
 ONCE = "\nopen(f'once-{os.getpid()}', 'x').close()"
@@ -97,7 +99,7 @@ def assert_log_is_the_runs():
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases("buffered", "basicConfig", "dictConfig", "write_text")
+@pytest.mark.ci_cases("buffered", "basicConfig", "dictConfig", "write_text", "held by a library")
 @pytest.mark.parametrize("log", LOGS)
 def test_a_log_has_nothing_from_the_search_for_the_leader_or_the_reruns(log):
     write_protocol(LOGS[log])
@@ -142,6 +144,17 @@ def test_a_log_goes_on_if_the_modules_of_the_search_for_the_leader_must_stay():
     assert (code, err.count("share the state")) == (0, 1), err
     lines = own_lines(Result.read("run").consensus.committed_blocks)[1:]
     assert Path("out/log").read_text().split()[-len(lines) :] == lines
+
+
+@pytest.mark.validate
+def test_a_cache_stays_whole_if_the_search_for_the_leader_is_the_first_to_import_it(play):
+    Path("table").write_text("old")
+    Path("stamp").write_text("old")
+    rebuild = "Path('table').write_text('new'); Path('stamp').write_text('new')"
+    Path("late.py").write_text(f"from pathlib import Path\nif Path('stamp').read_text() == 'old': {rebuild}")
+    write_protocol("def write(line): line == 'height' or __import__('late')")
+    assert play("quorbit run lab.toml --out run --no-cross-check")[0] == 0
+    assert Path("table").read_text() == Path("stamp").read_text() == "new"
 
 
 @pytest.mark.validate
@@ -282,8 +295,9 @@ def test_new_and_updated_files_are_left_as_a_rerun_leaves_them(change, left, on_
     assert snapshot() == before | {Path(name): content for name, content in left.items()}
 
 
-def test_a_lock_stays_the_same_file_for_other_processes():
-    Path("lock").touch()
+@pytest.mark.parametrize("content", ["", "1234"])
+def test_a_lock_stays_the_same_file_for_other_processes(content):
+    Path("lock").write_text(content)
     inode = Path("lock").stat().st_ino
     text = "with open('lock', 'w') as lock: inode = os.fstat(lock.fileno()).st_ino"
     variables = run_top_level(files := RestoredFiles({"mine"}), text)
