@@ -3,7 +3,7 @@
 A rerun works on the real files, so it behaves as any run would. An audit hook keeps a file's original just before an
 import would destroy it.
 
-Other processes and libraries may rely on any other file, such as a new one, a lock, or one that is read and updated.
+Other processes and libraries may rely on any other file, such as a new one, or one that is read and updated.
 Those are left alone. The hook does not see what compiled libraries and other programs do.
 """
 
@@ -45,7 +45,7 @@ class WrittenFiles:
     def __init__(self, modules: Collection[str]) -> None:
         self._modules = modules
         self._seen: set[tuple[object, ...]] = set()
-        self._has_opened = False
+        self._has_changed = False
         self._created: set[Path] = set()
         self._read: set[Path] = set()
         self._overwritten: set[Path] = set()
@@ -56,7 +56,7 @@ class WrittenFiles:
 
     def finish(self) -> None:
         """Write out the modules' buffers, which the garbage collector would write during a later run, or never."""
-        if self._has_opened:
+        if self._has_changed:
             flush_open_files()
 
     def observe(self, event: str, arguments: tuple[Any, ...]) -> None:
@@ -76,6 +76,7 @@ class WrittenFiles:
             self._before_change(event, _absolute(arguments[0]), arguments[1])
 
     def _before_change(self, event: str, path: Path, new_name: Any) -> None:
+        self._note_change()
         if event == "os.rename":
             self._before_loss(path, _Loss.RENAMED)
             path = _absolute(new_name)
@@ -90,16 +91,19 @@ class WrittenFiles:
             if not any(frame.f_globals.get("__name__") == "shutil" for frame in _stack()):  # a backup is no update
                 self._read.add(path)
             return
-        if not self._has_opened:
-            self._before_first_write()
-        self._has_opened = True
+        self._note_change()
         if flags & os.O_TRUNC and path.is_file():
             self._before_loss(path, _Loss.EMPTIED)
         elif flags & os.O_CREAT and not path.exists():
             self._created.add(path)
 
-    def _before_first_write(self) -> None:
-        """Act before the modules open their first file for writing."""
+    def _note_change(self) -> None:
+        if not self._has_changed:
+            self._before_first_change()
+        self._has_changed = True
+
+    def _before_first_change(self) -> None:
+        """Act before the modules first write, rename or remove anything."""
 
     def _before_loss(self, path: Path, loss: _Loss) -> None:
         if self._is_discarded_on_import(path):
@@ -131,6 +135,7 @@ class RestoredFiles(WrittenFiles):
         super().__init__(modules)
         self._process, self._working_directory = os.getpid(), Path.cwd()
         self._open_before: dict[io.FileIO, Path] = {}
+        """The run's own open files."""
         self._hidden: dict[Path, Path] = {}
         """The hidden folders, by their parents."""
         self._originals: dict[Path, Path] = {}
@@ -176,7 +181,7 @@ class RestoredFiles(WrittenFiles):
             original.replace(path)
         original.unlink(missing_ok=True)  # a rename also leaves it if both are links to one file
 
-    def _before_first_write(self) -> None:
+    def _before_first_change(self) -> None:
         flush_open_files()  # what is appended must follow the run's own lines
         self._open_before = find_open_files()
 
@@ -201,7 +206,7 @@ class RestoredFiles(WrittenFiles):
                 if parent not in self._hidden:
                     self._hidden[parent] = Path(mkdtemp(prefix=".quorbit-before-rerun-", dir=parent))
                 original = self._originals[path] = self._hidden[parent] / name
-                _move_aside(path, original, loss)
+                _keep_original(path, original, loss)
             if os.path.lexists(self._originals.get(path) or ""):
                 return True
         return False
@@ -214,14 +219,15 @@ def _destroys(event: str, path: Path) -> bool:
     return event == "shutil.rmtree" or (event in ("os.rmdir", "os.rename") and not any(path.iterdir()))
 
 
-def _move_aside(path: Path, original: Path, loss: _Loss) -> None:
+def _keep_original(path: Path, original: Path, loss: _Loss) -> None:
     """Keep what is at `path` as `original`, and leave in its place what the operation needs."""
     if loss is _Loss.EMPTIED:
         shutil.copyfile(path, f"{original}.partial")
         os.rename(f"{original}.partial", original)
         return
     if loss is _Loss.REMOVED and not _is_folder(path):
-        with suppress(OSError, NotImplementedError):  # with a hard link, readers see no gap before a replacement
+        # With a hard link, readers see no gap before a replacement. Systems without such links move the file instead.
+        with suppress(OSError, NotImplementedError):
             os.link(path, original, follow_symlinks=False)
             return
     path.rename(original)

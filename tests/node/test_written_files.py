@@ -206,6 +206,12 @@ def run_top_level(files, text):
     return variables
 
 
+ARCHIVE = "os.rename('out', 'before'); log = Path('before/log')"
+LINK = "os.symlink('out/log', 'latest'); log = Path('latest'); log.write_text('new')"
+NEW_FILES = {ARCHIVE: {"before": False, "before/log": b"old"}, LINK: {"latest": b"old"}}
+"""What these changes create, and so leave behind."""
+
+
 def snapshot():
     return {file: file.is_file() and file.read_bytes() for file in Path().rglob("*")}
 
@@ -222,8 +228,8 @@ def snapshot():
         ("log.rename('lab.toml'); log = Path('lab.toml')", "old"),
         ("shutil.copy('lab.toml', log)", SCENARIO),
         ("os.rename('out', 'before'); os.mkdir('out'); log.write_text('new'); shutil.rmtree('before')", "new"),
-        ("os.rename('out', 'before'); log = Path('before/log')", "old"),
-        ("os.symlink('out/log', 'latest'); log = Path('latest'); log.write_text('new')", "new"),
+        (ARCHIVE, "old"),
+        (LINK, "new"),
         ("with tempfile.TemporaryDirectory(dir='.') as made: shutil.copy(log, made)", "old"),
         ("with tempfile.NamedTemporaryFile(dir='.'): pass", "old"),
         ("os.makedirs('out/new'); os.removedirs(os.path.abspath('out/new'))", "old"),
@@ -235,8 +241,7 @@ def test_a_reruns_import_reads_what_it_wrote_and_changes_no_earlier_file(change,
     before, files = snapshot(), RestoredFiles({"mine"})
     assert run_top_level(files, f"log = Path('out/log')\n{change}\nseen = log.read_text()")["seen"] == seen
     files.restore()
-    assert snapshot().items() >= before.items()
-    assert not list(Path().glob(".quorbit-*"))
+    assert snapshot() == before | {Path(name): content for name, content in NEW_FILES.get(change, {}).items()}
 
 
 @pytest.mark.parametrize("journal", ["delete", "wal"])
@@ -268,6 +273,21 @@ def test_a_compressed_log_that_is_still_empty_gets_nothing_from_a_rerun():
         files.restore()
         log.write("own")
     late.close()
+    assert lzma.decompress(Path("out/log").read_bytes()) == b"own"
+
+
+@pytest.mark.parametrize("has_hard_links", [True, False])
+@pytest.mark.parametrize("removal", ["os.remove('out/log')", "shutil.rmtree('out')"])
+def test_the_runs_open_log_outlives_a_rerun_that_only_removes_it(removal, has_hard_links, monkeypatch):
+    def refuse(*arguments, **options):
+        raise PermissionError
+
+    if not has_hard_links:
+        monkeypatch.setattr(os, "link", refuse)
+    with lzma.open("out/log", "wt", preset=0) as log:
+        log.write("own")
+        run_top_level(files := RestoredFiles({"mine"}), removal)
+        files.restore()
     assert lzma.decompress(Path("out/log").read_bytes()) == b"own"
 
 
