@@ -100,9 +100,11 @@ class _Outages:
         """Return the links that are down from `phase` to the end of the run."""
         if not self._lasting:
             last = self.phase(self._rules.duration_ns - 1)
-            self._lasting[last] = down = self.out(last)
-            for earlier in reversed(range(last)):
-                self._lasting[earlier] = down = down and down & self.out(earlier)
+            down = self.out(last)
+            for each in range(last, -1, -1):
+                if down:  # otherwise the earlier phases need not be computed
+                    down &= self.out(each)
+                self._lasting[each] = down
         return self._lasting[phase]
 
     def interrupts(self, leg: Leg, phase: int) -> bool:

@@ -57,7 +57,7 @@ class _StrandedLoad(NamedTuple):
     """The share of all transactions that still waited there at the end."""
     submitted_ns: list[int]
     final_ns: list[int]
-    """Of those that became final."""
+    """The times at which some of them became final."""
 
 
 def stranded_load_caveats(

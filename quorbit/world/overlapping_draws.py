@@ -74,14 +74,12 @@ def _overlap(ones_ns: Sequence[tuple[int, int]], others_ns: Sequence[tuple[int, 
 
 def _find_worst_moment(losses: Sequence[_Loss]) -> list[_Loss]:
     """Return those of the `losses` that are active when the most victims are missing."""
-    edges = sorted(
-        (at_ns, begins, index)
-        for index, loss in enumerate(losses)
-        for period_ns in loss.periods_ns
-        for at_ns, begins in zip(period_ns, (True, False), strict=True)
-    )
+    edges: list[tuple[int, bool, int]] = []
+    for index, loss in enumerate(losses):
+        for begin_ns, end_ns in loss.periods_ns:
+            edges += [(begin_ns, True, index), (end_ns, False, index)]
     active, moments = frozenset[int](), set[frozenset[int]]()
-    for _, begins, index in edges:
+    for _, begins, index in sorted(edges):  # at equal times, an end comes first
         active = active | {index} if begins else active - {index}
         moments.add(active)
     candidates = ([losses[index] for index in moment] for moment in sorted(map(sorted, moments)))

@@ -180,8 +180,8 @@ def _with_second_sites(scenario: Scenario) -> Scenario:
 
     In some world both would have the same endpoint.
     """
-    seats, listed = seats_of(scenario), _list_followers(scenario)
-    hosts = {_endpoint_of(seat, scenario.committee[seat.table]) for seat in seats}
+    hosts = {_endpoint_of(seat, scenario.committee[seat.table]) for seat in seats_of(scenario)}
+    listed = _list_followers(scenario)
     following = {each for table in listed if table.on in (GROUND, TERRESTRIAL) for each in table.select} - hosts
     stations, moves = list[GroundStationTable](), dict[str, str]()
     taken = {each.name for each in scenario.ground_station}
@@ -199,12 +199,19 @@ def _with_second_sites(scenario: Scenario) -> Scenario:
         return scenario
     sites = {"ground_station": tuple(stations), "follower": tuple(listed)}
     apart = _with_listed_hosts(scenario, scenario).model_copy(update=sites)
-    targets = {old: [new] for old, new in moves.items()}
-    if scenario.network.hybrid:  # either name of a station then means all of its hosts
-        for old, new in moves.items():
-            replicas = [f"replica/{seat.replica}" for seat in seats if seat.host.station.name == _station_of(old)]
-            targets |= {_attach(old, place): [*replicas, new] for place in (GROUND, TERRESTRIAL)}
-    return _move_users(apart, moves, targets)
+    return _move_users(apart, moves, _map_targets(scenario, moves))
+
+
+def _map_targets(scenario: Scenario, moves: Mapping[str, str]) -> dict[str, list[str]]:
+    """Return what replaces a fault's target, so that it hits the same hosts after followers made these `moves`."""
+    if not scenario.network.hybrid:
+        return {old: [new] for old, new in moves.items()}
+    # In a hybrid network, either name of a station means all of its hosts.
+    seats, targets = seats_of(scenario), dict[str, list[str]]()
+    for old, new in moves.items():
+        replicas = [f"replica/{seat.replica}" for seat in seats if seat.host.station.name == _station_of(old)]
+        targets |= {_attach(old, place): [*replicas, new] for place in (GROUND, TERRESTRIAL)}
+    return targets
 
 
 def _list_followers(scenario: Scenario) -> list[Follower]:
