@@ -276,13 +276,13 @@ def test_a_compressed_log_that_is_still_empty_gets_nothing_from_a_rerun():
     assert lzma.decompress(Path("out/log").read_bytes()) == b"own"
 
 
-@pytest.mark.parametrize("has_hard_links", [True, False])
+@pytest.mark.parametrize("link_error", [None, PermissionError, NotImplementedError])
 @pytest.mark.parametrize("removal", ["os.remove('out/log')", "shutil.rmtree('out')"])
-def test_the_runs_open_log_outlives_a_rerun_that_only_removes_it(removal, has_hard_links, monkeypatch):
+def test_the_runs_open_log_outlives_a_rerun_that_only_removes_it(removal, link_error, monkeypatch):
     def refuse(*arguments, **options):
-        raise PermissionError
+        raise link_error
 
-    if not has_hard_links:
+    if link_error:
         monkeypatch.setattr(os, "link", refuse)
     with lzma.open("out/log", "wt", preset=0) as log:
         log.write("own")
