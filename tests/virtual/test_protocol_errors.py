@@ -426,9 +426,9 @@ sign_us = 0
 """
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """One for all, because a module is loaded once."""
+    """One per process, because the module stays imported, and a worker may return to this file's tests later."""
     folder = tmp_path_factory.mktemp("outside")
     (folder / "outside_errors.py").write_text(OUTSIDE)
     (folder / "scenario.toml").write_text(SCENARIO)
