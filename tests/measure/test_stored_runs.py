@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 from datetime import UTC, datetime
+from functools import partialmethod
 from pathlib import Path
 
 import pytest
@@ -137,7 +138,9 @@ def test_large_tables_are_read_once_and_only_when_they_are_looked_at(short, larg
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="looks into /proc")
-def test_a_result_keeps_no_file_open(short, large):
+def test_a_result_keeps_no_file_open(short, large, monkeypatch):
+    # Arrow's threads may hold the mapping for some milliseconds after a read.
+    monkeypatch.setattr(parquet.ParquetFile, "read", partialmethod(parquet.ParquetFile.read, use_threads=False))
     again = Result.read(large)
     assert again.blocks.equals(short.blocks)
     assert [file for file in Path("/proc/self/fd").iterdir() if large in file.resolve().parents] == []
