@@ -26,6 +26,7 @@ from quorbit.consensus.types import Committee, Leaders, round_robin
 from quorbit.measure.result_structs import Beside, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, reached_at, summary
 from quorbit.network.arrays import IntArray
+from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import numpy_random
 from quorbit.scenario.quantities import seconds
@@ -212,10 +213,31 @@ def _add_fork_rates(found: ScenarioBound, setup: Setup, interval_s: float | None
     forks, stale = predicted_forks(found.mean_delay_ms / 1e3, interval_s, 0, 0)
     loaded = scenario.workload.block_bytes or scenario.workload.transactions_per_s or scenario.client
     slow_cpus = has_slow_cpus(setup, found.mean_delay_ms / 1e3)
-    if loaded or slow_cpus or scenario.network.transport.rules or scenario.network.loss:
-        text = "these rates follow from propagation delay only; a run predicts them from its blocks' own delay"
+    relayed = DISSEMINATIONS[scenario.network.dissemination].relayed
+    delayed = loaded or slow_cpus or relayed or scenario.network.transport.rules or scenario.network.loss
+    if delayed or setup.config.faulty:
+        text = (
+            "these rates follow from propagation delay only, and leave out gossip and attackers;"
+            " a run counts them, and predicts them from its blocks' own delay"
+        )
         found = replace(found, warnings=(*found.warnings, text))
     return replace(found, fork_rate=forks.predicted, stale_rate=stale.predicted)
+
+
+def _sample_leaders(leaders: IntArray, still: Arrive, n: int) -> IntArray:
+    """Return the ascending indices of a sample of `leaders` among `n` replicas. A small committee is taken whole.
+
+    The sample is spread evenly from the most central leader to the most remote. A stride over the replicas' numbers
+    could fall into step with their cities.
+    """
+    stride = max(1, n // LEADERS)
+    if stride == 1:
+        return np.arange(len(leaders))
+    start_ns, replicas = np.zeros(n, dtype=np.int64), np.arange(n)
+    mean_delays_ns = [still(start_ns, np.full(n, leader), replicas).mean() for leader in leaders.tolist()]
+    count = math.ceil(len(leaders) / stride)
+    ranks = (2 * np.arange(count) + 1) * len(leaders) // (2 * count)
+    return np.sort(np.argsort(mean_delays_ns, kind="stable")[ranks])
 
 
 def _add_leader_bounds(
@@ -223,7 +245,9 @@ def _add_leader_bounds(
 ) -> ScenarioBound:
     """Return `found` with a leader-based protocol's bound added. `still` gives message arrival times."""
     # The statistics cover a sample of leaders, each of which proposes at time 0.
-    views = first_views(committee)[:: max(1, committee.n // LEADERS)]
+    all_views = first_views(committee)
+    leaders = successive_leaders(scenario, committee, lead, all_views, turns=1)[:, 0]
+    views = [all_views[index] for index in _sample_leaders(leaders, still, committee.n)]
     proposals = _first_proposals(scenario, facts, views, committee, lead)
     commits_ns = block_bounds(facts, still, proposals, committee, epoch_length_ns(scenario, facts))
     return _add_statistics(found, commits_ns, len(views), committee)
@@ -235,7 +259,7 @@ def _add_dag_bounds(
     """Return `found` with the bound of a DAG with `slots` leaders per round. `still` gives arrival times."""
     # The statistics cover a sample of proposers, in rounds after the warm-up.
     assert shape.decided_after is not None, "shape_of() has asked"
-    some = np.arange(0, committee.n, max(1, committee.n // LEADERS))
+    some = _sample_leaders(np.arange(committee.n), still, committee.n)
     # Extra rounds: a block that reaches all replicas late waits for a leader that has received it.
     rounds = DagRounds.from_start(still, committee, WARM_UP_ROUNDS + 2 * len(some), slots, shape.decided_after, lead)
     numbers, proposers = np.repeat(WARM_UP_ROUNDS + np.arange(len(some)), len(some)), np.tile(some, len(some))

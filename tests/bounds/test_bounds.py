@@ -13,7 +13,7 @@ from hypothesis.extra.numpy import arrays
 
 from quorbit.bounds.dag import DagRounds
 from quorbit.bounds.earliest_arrival import PlanArrivals
-from quorbit.bounds.prediction import monte_carlo_bound
+from quorbit.bounds.prediction import monte_carlo_bound, scenario_bound
 from quorbit.bounds.zero_load import (
     FAR,
     Arrive,
@@ -998,3 +998,18 @@ def test_a_late_proposal_does_not_postpone_streamlets_next_epoch():
     assert result.bound.ok
     assert not result.bound.unchecked
     assert result.bound.finality_ms == pytest.approx(1020 - 300 * 2 / 7), "two of the seven blocks are late"
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("protocol", ["tendermint", "hotstuff", "mysticeti"])
+def test_a_sample_of_leaders_stands_for_all_cities(protocol: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Hosts are dealt to the cities in turn, so every fourth one is in Sydney."""
+    cities = {"Sydney": 1, "London": 1, "Paris": 1, "Frankfurt": 1}
+    committee = [{"on": "terrestrial", "cities": cities, "count": 32}]
+    scenario = make_scenario({"consensus": {"protocol": protocol}, "committee": committee})
+    whole = scenario_bound(scenario)
+    monkeypatch.setattr("quorbit.bounds.prediction.LEADERS", 8)
+    sample = scenario_bound(scenario)
+    assert (whole.leaders, sample.leaders) == (32, 8)
+    for statistic in ("mean", "p50", "max"):
+        assert getattr(sample.finality_ms, statistic) == pytest.approx(getattr(whole.finality_ms, statistic), rel=0.05)

@@ -109,3 +109,17 @@ def test_commands_take_a_lottery_without_a_block_interval(tmp_path, monkeypatch,
     assert "Fork rate" in capsys.readouterr().out
     for command in ("bound own.toml", "report run --run-protocol", "sweep own.toml --repeat 2 --workers 1"):
         assert main(command.split()) == 0
+
+
+@pytest.mark.parametrize(
+    ("tables", "is_warned"),
+    [
+        ({}, False),
+        ({"network": {"model": "fixed", "delay_ms": 100, "dissemination": "gossip"}}, True),
+        ({"fault": [{"kind": "byzantine", "behaviour": "selfish_mining", "target": "replica/0"}]}, True),
+    ],
+)
+def test_a_prediction_says_that_it_leaves_out_gossip_and_attackers(tables, is_warned):
+    found = scenario_bound(mining(**tables))
+    assert found.stale_rate > 0
+    assert sum("leave out gossip and attackers" in warning for warning in found.warnings) == is_warned
