@@ -70,6 +70,10 @@ class VotingGraph:
         found[reached[np.isin(reached[:, 1], most), 0]] = True
         return found & ~down
 
+    def has_quorum(self, down: BoolArray) -> bool:
+        """Return True if a quorum is connected without the nodes in the mask `down`."""
+        return int(self.votes[self.largest_group(down)].sum()) >= self.quorum
+
     def relevant_nodes(self) -> BoolArray:
         """Return a mask of the nodes that have a path to the connected group with the most votes.
 
@@ -156,8 +160,7 @@ def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | N
     graph, domain_of = graph.among(there), domain_of[there]
 
     def halts(domains: Collection[int]) -> bool:
-        left = graph.largest_group(np.isin(domain_of, list(domains)))
-        return int(graph.votes[left].sum()) < graph.quorum
+        return not graph.has_quorum(np.isin(domain_of, list(domains)))
 
     if halts(()):
         return Cut((), 0)

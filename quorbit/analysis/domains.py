@@ -7,7 +7,7 @@ add a kind of domain, write a function that returns `Domains`, and add the funct
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import chain, islice
 from typing import Final
 
@@ -38,6 +38,8 @@ SLAB_KM: Final = 50.0
 (SAT-LOA-20260108-00016) are up to this thick."""
 MAX_CHANGES_CHECKED: Final = 200
 """Maximum number of network changes at which a cut is checked for still stopping the chain."""
+MAX_SEARCHES: Final = 50
+"""Maximum number of further searches for a cut, if other links keep replacing those that fail."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -211,7 +213,8 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
         cut = None if mined else _smallest_cut(graph, two_way, domain_of, count)
         until_s = None if cut is None else _halted_until_s(world, committee, np.isin(domain_of, cut.domains), at_s)
         if cut is not None and until_s == at_s:
-            cut = None if third is None else Cut(third, cut.at_least)
+            lasting = _cut_despite_spare_links(world, committee, graph, domain_of, cut, at_s)
+            cut = lasting or (None if third is None else Cut(third, cut.at_least))
             until_s = None if cut is None else _halted_until_s(world, committee, np.isin(domain_of, cut.domains), at_s)
         rows.append(
             {
@@ -239,6 +242,42 @@ def _smallest_cut(graph: VotingGraph, two_way: VotingGraph, domain_of: IntArray,
     if cut is None or len(two_way.links) == len(graph.links):
         return cut
     return Cut(cut.domains, min(cut.at_least, (smallest_cut(two_way, domain_of, count) or cut).at_least))
+
+
+def _cut_despite_spare_links(
+    world: World, committee: Committee, graph: VotingGraph, domain_of: IntArray, first: Cut, at_s: float
+) -> Cut | None:
+    """Search on after the `first` cut of `graph` has stopped nothing, because other links replaced those that failed.
+
+    Each round adds the replacements to the graph, and cuts it again. Returns None if no cut holds.
+    """
+    count = int(domain_of.max()) + 1
+
+    def holds(domains: Sequence[int]) -> bool:
+        return _halted_until_s(world, committee, np.isin(domain_of, domains), at_s) != at_s
+
+    at_least = first.at_least
+    if at_least == 1:
+        # The links that are in use decide which single domains could be a cut at all.
+        for domain in range(count):
+            if not graph.has_quorum(domain_of == domain) and holds([domain]):
+                return Cut((domain,), 1)
+        at_least = 2
+    failing = first.domains
+    for _ in range(MAX_SEARCHES):
+        without = _without(world, np.isin(domain_of, failing), at_s)
+        spare = voting_graph(without, _votes(world, committee, at_s), committee.quorum, at_s)
+        links = np.unique(np.concatenate((graph.links, spare.links)), axis=0)
+        if len(links) == len(graph.links):
+            return None
+        graph = replace(graph, links=links)
+        cut = smallest_cut(graph, domain_of, count)
+        if cut is None:
+            return None
+        failing = cut.domains
+        if holds(failing):
+            return Cut(failing, at_least)
+    return None
 
 
 def _failures_tolerated(coding: Coding, domains: Domains, holders: IntArray) -> int:
@@ -269,21 +308,27 @@ def _stops(world: World) -> Iterator[Episodes]:
             yield episodes
 
 
+def _without(world: World, down: BoolArray, at_s: float) -> NetworkModel:
+    """Return the network in which the nodes in the mask `down` fail permanently at `at_s`.
+
+    Its links are reconfigured around the failed nodes.
+    """
+    scenario, at_ns, names = world.scenario, round(at_s * SECOND_NS), world.network.mesh().node_names
+    outage = Outage(at_ns, None, frozenset(names[node] for node in np.flatnonzero(down).tolist()))
+    outages = [*outages_of(scenario, world.episodes), outage]
+    delays = build_delay_map(scenario, world.delays.endpoints, world.topology, outages)
+    delays.reuse_links(world.delays, at_ns)
+    return world.over(delays).network
+
+
 def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: float) -> float | None:
     """Return the time until which consensus is halted if the nodes in the mask `down` fail permanently at `at_s`.
 
     That is the first time at which a quorum of replicas is connected, which may be `at_s` itself. Returns None if no
     such time is found within the run.
     """
-    # Links are reconfigured around the failed nodes.
     scenario, at_ns = world.scenario, round(at_s * SECOND_NS)
-    mesh = world.network.mesh()
-    outage = Outage(at_ns, None, frozenset(mesh.node_names[place] for place in np.flatnonzero(down).tolist()))
-    delays = build_delay_map(
-        scenario, world.delays.endpoints, world.topology, [*outages_of(scenario, world.episodes), outage]
-    )
-    delays.reuse_links(world.delays, at_ns)
-    without, lost = world.over(delays).network, down[mesh.senders]
+    without, lost = _without(world, down, at_s), down[world.network.mesh().senders]
     if int(_stakes(committee)[~lost].sum()) < committee.quorum:
         return None
     end_ns = round(scenario.run_s * SECOND_NS)
@@ -291,8 +336,7 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
     changes_ns = sorted(time_ns for time_ns in without.connectivity_changes_ns() | back_ns if at_ns < time_ns < end_ns)
     for time_ns in (at_ns, *changes_ns[:MAX_CHANGES_CHECKED]):
         time_s = time_ns / SECOND_NS
-        left = voting_graph(without, _votes(world, committee, time_s), committee.quorum, time_s)
-        if int(left.votes[left.largest_group(down)].sum()) >= left.quorum:
+        if voting_graph(without, _votes(world, committee, time_s), committee.quorum, time_s).has_quorum(down):
             return time_s
     return None
 

@@ -5,7 +5,7 @@ from itertools import combinations
 import numpy as np
 import pytest
 
-from quorbit import make_scenario
+from quorbit import make_scenario, simulate
 from quorbit.analysis.cuts import Cut, VotingGraph, fewest_with_votes, smallest_cut
 from quorbit.analysis.data_availability import Coding
 from quorbit.analysis.domains import domain_rows, voting_graph
@@ -13,6 +13,7 @@ from quorbit.consensus.types import Committee
 from quorbit.network.arrays import NOWHERE
 from quorbit.world.build import build_world
 from tests.few_satellites import five_satellites
+from tests.laboratory import ZERO_LOAD
 
 FIRST_SHELL = {"planes": 72, "satellites_per_plane": 22, "phasing": 1, "altitude_km": 550, "inclination_deg": 53}
 STAR = {
@@ -236,3 +237,17 @@ def test_a_cut_over_contacts_lasts_until_another_station_comes_back_within_a_day
     out = {"kind": "outage", "target": "gs/troll", "window_s": [0, 100_000]}
     stations = rows(build_world(five_satellites(fault=[out], duration_s=150_000)))["stations"]
     assert (stations["cut"], stations["cut_until_s"]) == (["gs/svalbard"], 86_400)
+
+
+def test_the_search_goes_on_if_stations_turn_to_other_satellites():
+    """Each station has one link. The planes that two stations use are no cut, but others split the shell."""
+    shell = {"planes": 8, "satellites_per_plane": 12, "phasing": 1, "altitude_km": 1200, "inclination_deg": 55}
+    keys = {"ground_stations": ["London", "Tokyo", "New York", "Sydney"], "network": {"gsl_policy": "best"}}
+    planes = rows(world([shell], "ground", duration_s=1, **keys))["planes"]
+    assert (planes["cut_at_least"], planes["cut_at_most"], planes["cut_until_s"]) == (2, 2, None)
+
+    def blocks(failed):
+        tables = {"shell": [shell], "committee": [{"on": "ground"}], "fault": [{"kind": "outage", "target": failed}]}
+        return simulate(make_scenario(tables | keys | ZERO_LOAD | {"duration_s": 1})).consensus.committed_blocks
+
+    assert blocks(planes["cut"]) == 0 < blocks(planes["cut"][:1])
