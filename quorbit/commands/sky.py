@@ -43,7 +43,7 @@ Between = Annotated[
 SpreadFrom = Annotated[
     list[str] | None,
     typer.Option(
-        metavar="PLACE …", help="Show when a block from this place has reached all satellites, e.g. gs/london."
+        metavar="PLACE …", help="Show when an empty block from this place has reached all satellites, e.g. gs/london."
     ),
 ]
 GraphFile = Annotated[

@@ -145,9 +145,8 @@ def arrival_tables(rows: Sequence[Mapping[str, Any]]) -> Group:
     parts: list[RenderableType] = []
     for source in dict.fromkeys(row["source"] for row in rows):
         own = [row for row in rows if row["source"] == source]
-        parts += [
-            _rows_table(f"a block from {source}", [{key: row[key] for key in row if key != "source"} for row in own])
-        ]
+        shown = [{key: row[key] for key in row if key != "source"} for row in own]
+        parts.append(_rows_table(f"an empty block from {source}", shown))
         if len(own) > 2:
             parts.append(Text(_span_sentence(own)))
         parts.append("")

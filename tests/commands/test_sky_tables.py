@@ -119,7 +119,7 @@ def test_a_table_over_time_has_about_a_dozen_rows(until_s: float, count: int, st
 def test_a_block_spreads_from_a_place_over_time(cities: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["sky", cities, "--at", "0..1200:600", "--spread-from", "tokyo"]) == 0
     title, header, *rows, sentence = capsys.readouterr().out.splitlines()
-    assert title.strip() == "a block from gs/tokyo"
+    assert title.strip() == "an empty block from gs/tokyo"
     assert header.split()[:6] == ["at,", "s", "by", "t50,", "ms", "t90,"]
     assert [row.split()[:2] for row in rows[::2]] == [["0", "lasers"], ["600", "lasers"], ["1,200", "lasers"]]
     assert sentence.startswith("The block reaches all satellites after ")
