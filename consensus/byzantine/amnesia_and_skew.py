@@ -40,7 +40,8 @@ class Amnesia(Byzantine):
             return super().fire(timer, now_ns)
         self.now_ns = now_ns
         if not self.active:
-            return ()
+            later_ns = [begin_ns for begin_ns, _ in self._adversary.again_ns if begin_ns > now_ns]
+            return (SetTimer(timer, min(later_ns) - now_ns),) if later_ns else ()
         self.count_deviation()
         self.inner = self._part.make(self.seat)
         blocks = {key: value for key, value in self._kept.items() if isinstance(key, bytes) or key == "final"}

@@ -426,6 +426,16 @@ def test_forgetting_all_but_blocks() -> None:
     assert stage.adversary.fire(timer, 150) == ()
 
 
+def test_forgetting_resumes_in_each_window() -> None:
+    stage = Stage("amnesia", delay_ns=50, begin_ns=70, end_ns=150, again_ns=((400, 480), (700, 780)))
+    (timer,) = (each.timer for each in stage.adversary.start({}, 0) if isinstance(each, SetTimer))
+    now_ns, effects = 70, stage.adversary.fire(timer, 70)
+    while effects:
+        now_ns += effects[0].delay_ns
+        effects = stage.adversary.fire(timer, now_ns)
+    assert [puppet.heard[0][-1] for puppet in Puppet.made[1:]] == [70, 120, 400, 450, 700, 750]
+
+
 def test_a_clock_that_is_ahead_and_fast() -> None:
     stage = Stage("clock_skew", delay_ns=1000, begin_ns=100, end_ns=200)
     (timer,) = stage.says(SetTimer("view", 40), now_ns=50)
