@@ -207,7 +207,7 @@ def _cross_plane_pairs(shell: WalkerShell, policy: IslPolicy) -> IntArray:
     following = level * shell.planes + (plane + 1) % shell.planes
     pairs = np.column_stack((np.arange(shell.count), following * shell.satellites_per_plane + abreast))
     # With two planes, closing the seam would link the same two planes a second time.
-    closed = policy.seam == "closed" and shell.planes > 2 and shell.plane_spacing_deg is None
+    closed = policy.seam == "closed" and shell.planes > 2 and shell.is_evenly_spread
     return pairs if closed else pairs[~last]
 
 

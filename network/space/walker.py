@@ -98,13 +98,21 @@ class WalkerShell:
     @property
     def spacing_deg(self) -> float:
         """The angle between the ascending nodes of neighbouring orbital planes."""
-        whole_deg = 360.0 if self.pattern == "walker_delta" else 180.0
-        return whole_deg / self.planes if self.plane_spacing_deg is None else self.plane_spacing_deg
+        return self._span_deg / self.planes if self.plane_spacing_deg is None else self.plane_spacing_deg
+
+    @property
+    def is_evenly_spread(self) -> bool:
+        """True if the seam is as wide as the other gaps between planes. A tenth is allowed for rounding."""
+        return abs(self._span_deg - self.planes * self.spacing_deg) < self.spacing_deg / 10
 
     @property
     def goes_round(self) -> bool:
         """True if the planes span all 360 degrees, so that the last is an ordinary neighbour of the first."""
-        return self.pattern == "walker_delta" and self.plane_spacing_deg is None
+        return self.pattern == "walker_delta" and self.is_evenly_spread
+
+    @property
+    def _span_deg(self) -> float:
+        return 360.0 if self.pattern == "walker_delta" else 180.0
 
 
 def walker_models(shell: WalkerShell, start: datetime, some: Iterable[int] | None = None) -> Iterator[Satrec]:

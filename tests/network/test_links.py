@@ -69,6 +69,18 @@ def test_the_grid_is_the_same_on_both_sides_of_a_closed_seam():
     assert inner.min() - 30 < seam.min() <= seam.max() < inner.max() + 30
 
 
+@pytest.mark.parametrize(
+    ("pattern", "name", "usual_deg"),
+    [("walker_delta", "plus_grid", 51.42), ("walker_delta", "strides", 51.42), ("walker_star", "plus_grid", 25.7)],
+)
+def test_only_another_spacing_than_the_usual_one_opens_the_seam(pattern, name, usual_deg):
+    def links(**spacing):
+        return set(standing(shell(7, 8, pattern=pattern, **spacing), IslPolicy(name)))
+
+    assert links(plane_spacing_deg=usual_deg) == links()
+    assert links(plane_spacing_deg=0.9 * usual_deg) < links()
+
+
 def test_an_open_seam_leaves_the_first_and_last_plane_with_three_links():
     for pattern in ("walker_delta", "walker_star"):
         pairs = standing(shell(6, 11, pattern=pattern), IslPolicy(seam="open"))
