@@ -38,9 +38,9 @@ class ShredRules:
 
 
 class Shredded:
-    """The state of one erasure-coded message: each shred's relay tree, and how many shreds each replica has."""
+    """The state of one erasure-coded message: each shred's relay tree, and which shreds each replica has."""
 
-    __slots__ = ("count", "parcel", "places", "size_bytes", "trees")
+    __slots__ = ("parcel", "places", "received", "size_bytes", "trees")
 
     def __init__(self, parcel: object, size_bytes: int, members: int, trees: IntArray) -> None:
         """Start tracking the message `parcel`, which has been cut into pieces (shreds) of `size_bytes` each.
@@ -53,7 +53,8 @@ class Shredded:
         self.trees = trees
         self.places = np.zeros((len(trees), members), dtype=np.int32)
         np.put_along_axis(self.places, trees, np.arange(trees.shape[1], dtype=np.int32)[None, :], axis=1)
-        self.count = [0] * members
+        self.received = [0] * members
+        """For each replica, a bit for each shred that it has."""
 
 
 class Shreds(Dissemination):
@@ -95,16 +96,18 @@ class Shreds(Dissemination):
         return -(-size_bytes // self._rules.data) + self._rules.header_bytes
 
     def _on_shred(self, me: int, shred: tuple[Shredded, int], now_ns: int) -> None:
-        """Relay a shred to the children of `me` in its tree, and deliver the message once it can be decoded."""
+        """Relay a new shred to the children of `me` in its tree, and deliver the message once it can be decoded."""
         message, number = shred
         if not self._up(me):
             # Its host counts what it misses.
             self._receivers[me](message.parcel, now_ns)
             return
+        if message.received[me] >> number & 1:
+            return
+        message.received[me] |= 1 << number
         first = int(message.places[number, me]) * self._rules.fanout + 1
         children = message.trees[number, first : first + self._rules.fanout]
         if len(children):
             self._forwarding.carry(me, np.sort(children), message.size_bytes, (message, number), self._take, now_ns)
-        message.count[me] += 1
-        if message.count[me] == self._rules.data:
+        if message.received[me].bit_count() == self._rules.data:
             self._receivers[me](message.parcel, now_ns)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 
+from quorbit.network.spreading.dissemination import Medium
 from quorbit.network.spreading.shreds import ShredRules, Shreds
 from tests.network.spreading import NEVER, Line, Party, steady
 
@@ -56,9 +58,9 @@ def test_relays_pass_on_at_once_to_so_many() -> None:
     assert Counter(at_ns // MS for at_ns in party.got_ns) == {0: 1, 10: 1, 20: 3, 30: 9, 40: 6}
 
 
-def one_lost(number: int) -> Line:
+def one_lost(number: int, copies: int = 8) -> Line:
     """Loses the first copy of some of the eight shreds as they leave the source."""
-    left = iter(range(8))
+    left = iter(range(copies))
 
     def delays(source: int, targets, size_bytes: int):
         lost = source == 0 and next(left) < number
@@ -81,6 +83,17 @@ def test_one_shred_too_few_gives_nobody_the_message() -> None:
     party.spread(shreds(party), size_bytes=BYTES)
     party.run()
     assert party.got_ns[1:] == [NEVER] * (N - 1)
+
+
+@pytest.mark.parametrize(("lost", "reached"), [(4, N - 1), (5, 0)])
+def test_a_duplicate_of_a_shred_is_neither_counted_nor_relayed(lost: int, reached: int) -> None:
+    party = Party(N, one_lost(2 * lost, copies=16))
+    carry_one = party.transport.carry_one
+    twice = SimpleNamespace(carry=party.transport.carry, carry_one=lambda *copy: [carry_one(*copy) for _ in range(2)])
+    party.spread(Shreds(Medium(party.clock, twice, party.receivers()), RULES, random.Random(1)), size_bytes=BYTES)
+    party.run()
+    assert party.times == reached
+    assert sum(source != 0 for source, _, _, _ in party.line.sent) == (8 - lost) * (N - 2)
 
 
 def test_parity_makes_up_for_losses_on_the_way() -> None:
