@@ -97,7 +97,7 @@ def handover_rows(
     handovers = sum(turn.handovers for turn in turns)
     acquisitions = sum(turn.acquisitions for turn in turns)
     lasers = sum(turn.lasers for turn in turns) / len(turns)
-    stations = len(topology.stations)
+    stations = sum(not station.customer for station in topology.stations)  # the others have no antenna
     return [
         {
             "until_s": spent_s,

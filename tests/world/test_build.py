@@ -546,7 +546,9 @@ def test_a_larger_committee_flies_on_the_same_satellites():
 def test_handovers_in_a_survey():
     """Half an hour of the grid at most, and counts for all stations, also those without a member."""
     shell = SHELL | {"polar_cutoff_deg": 40.0}
-    found = scenario({"on": "s1", "count": 4}, shell=[shell], ground_station=[QUITO, TOKYO], duration_s=7200.0)
+    stations = [QUITO, TOKYO, {"name": "Madrid", "customer": True}]  # a customer has no antenna
+    tables = {"shell": [shell], "ground_station": stations, "network": {"hybrid": True}}
+    found = scenario({"on": "s1", "count": 4}, **tables, duration_s=7200.0)
     (row,) = survey(found, [0.0])["handovers"]
     topology = build_world(found).topology
     assert topology is not None
