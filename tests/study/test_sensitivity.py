@@ -154,6 +154,22 @@ def test_no_change_is_ruled_out_or_named_beyond_what_the_repetitions_show():
     assert "changes most" not in made_up(both, finality_ms((0.7, 1.5, 3))).verdict
 
 
+def test_a_change_from_zero_or_to_zero_has_no_factor():
+    options = {"sensitivity": True, "vary": ("consensus.protocol=pbft,hotstuff",), "metric": "stalls.longest_ms"}
+    both = plan_study(Path("smoke"), options)
+
+    def row(name, number):
+        stall_ms = (3000.0 + number) * ("random" in name if "hotstuff" in name else "radiation" not in name.lower())
+        numbers = {"engine.virtual_s": 5.0, "consensus.committed_blocks": 20.0, "stalls.longest_ms": stall_ms}
+        numbers |= {"network.messages": 1.0, "network.bytes": 1.0}
+        return Row(key="", variant=name, repetition=number, ok=True, numbers=numbers, digest=str(stall_ms))
+
+    rows = [row(name, number) for name in both.design.variants for number in range(3)]
+    verdict = both.analyse(rows).verdict
+    assert "random placement (a rise from 0)" in verdict
+    assert "processors (a fall to 0)" in verdict
+
+
 def compared():
     def finality_ms(name, number):
         slow = name.startswith("hotstuff") or name == "pbft radiation-hardened processors"

@@ -276,16 +276,21 @@ class _Analyst:
         return round(found.ratio, 6), round(low, 6), round(high, 6)
 
     def _size(self, effect: Effect) -> float:
-        """Return the largest factor by which a change moves a variant, or the new value if it is 0 as written."""
-        sizes = []
+        """Return what ranks a change: its factor, or the new value of a single variant that is 0 as written."""
+        if self.compared or list(effect.ratios) != [None]:
+            return self._largest_factor(effect)
+        mean = self.writer.estimates[effect.variants[0]].mean
+        return 0.0 if math.isnan(mean) else mean
+
+    def _largest_factor(self, effect: Effect) -> float:
+        """Return the largest factor by which a change moves a variant: infinite from or to 0, and 0 if it has none."""
+        factors, estimates = [0.0], self.writer.estimates
         for name, ratio in zip(effect.variants, effect.ratios, strict=True):
-            if ratio is None:
-                sizes.append(self.writer.estimates[name].mean)
-            elif ratio[0] == 0:
-                sizes.append(math.inf)
-            else:
-                sizes.append(max(ratio[0], 1 / ratio[0]))
-        return max((size for size in sizes if not math.isnan(size)), default=0.0)
+            if ratio is not None:
+                factors.append(max(ratio[0], 1 / ratio[0]) if ratio[0] else math.inf)
+            elif name in self.pairs and estimates[self.written[name]].mean == 0 < estimates[name].mean:
+                factors.append(math.inf)
+        return max(factors)
 
     def _label(self, name: str) -> str:
         return self.design.label(name, self.compared)
@@ -356,12 +361,19 @@ class _Analyst:
             yield f"there is no comparison with {_join_changes(by['partial'])}, which some variants cannot have"
         effects = [*by["other_verdict"], *by["unsure"], *by["same_verdict"], *by["partial"]]
         large = sorted(filter(self._moves_some, effects), key=self._size, reverse=True)[:MOST_LISTED]
-        if named := [f"{each.change} (a factor of up to {format_ratio(self._size(each))})" for each in large]:
+        if named := [f"{each.change} ({self._describe_factor(each)})" for each in large]:
             yield f"{self.writer.subject} changes most with {join_words(named)}"
 
+    def _describe_factor(self, effect: Effect) -> str:
+        factor = self._largest_factor(effect)
+        if math.isfinite(factor):
+            return f"a factor of up to {format_ratio(factor)}"
+        return "a fall to 0" if any(ratio and not ratio[0] for ratio in effect.ratios) else "a rise from 0"
+
     def _moves_some(self, effect: Effect) -> bool:
-        """Return True if a change has a ratio, and a large effect on one of the compared variants."""
-        return any(effect.ratios) and any(self._judge(name).outcome == "large" for name in effect.variants)
+        """Return True if a change has a factor, and a large effect on one of the compared variants."""
+        is_large = any(self._judge(name).outcome == "large" for name in effect.variants)
+        return is_large and self._largest_factor(effect) > 0
 
 
 def _has_view_changes(row: Row) -> bool:
