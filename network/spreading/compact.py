@@ -12,7 +12,7 @@ asks the sender of each copy. After that it asks nobody.
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import NamedTuple
@@ -76,8 +76,6 @@ class Compact(Forwarding):
         - `up`: a function that says whether a replica is running
         - `name_of`: a function that gives the same value for all messages with the same block
         """
-        self.spared_bytes = 0
-        """Total bytes omitted from compact copies. Later requests and replies are not subtracted."""
         # A replica that is down neither requests nor supplies missing transactions. Requests are not retried, because
         # protocols fetch missing blocks themselves.
         self._up = up
@@ -103,6 +101,13 @@ class Compact(Forwarding):
         block = self._blocks[name]
         block.have[source] = True
         return block
+
+    def spared_bytes(self, source: int, targets: Iterable[int], size_bytes: int, parcel: object) -> int:
+        """Return the bytes omitted from the copies of `parcel` to `targets`. Later requests are not subtracted."""
+        if self.rules[source] is None:
+            return 0
+        copies = sum(self.rules[target] is not None for target in targets)
+        return copies * self.sizes(parcel, size_bytes)[1]
 
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
@@ -136,7 +141,6 @@ class Compact(Forwarding):
         copy = source, left_out_bytes, self.note_sender(source, parcel, now_ns), parcel, actions
         if self.rules[source] is None:
             return self._forwarding.carry_one(source, target, size_bytes, copy, self._take_complete, now_ns)
-        self.spared_bytes += left_out_bytes
         due_ns = self._forwarding.carry_one(source, target, compact_bytes, copy, self._take_header, now_ns)
         return UNDER_WAY if due_ns >= 0 else due_ns
 

@@ -120,6 +120,11 @@ class Dissemination(ABC):
         Copies that other nodes relay, or that are requested later, do not count.
         """
 
+    def first_receivers(self, targets: IntArray) -> Sequence[int]:
+        """Return the `targets` of the latest broadcast to which its source sends a copy unasked, if it `compacts`."""
+        receivers: list[int] = targets.tolist()
+        return receivers
+
 
 class Unicast(Dissemination):
     name = "unicast"

@@ -208,6 +208,7 @@ class Gossip(Dissemination):
         self.peers: Peers = complete_graph(count) if medium.peers is None else medium.peers()
         self.refresh_peers: Callable[[], None] | None = None
         """Called before a replica passes a message on, if `peers` may be out of date."""
+        self._last_pushed: Sequence[int] = ()
         self._take_body = [partial(self._on_body, member) for member in range(count)]
         self._take_announcement = [partial(self._on_announcement, member) for member in range(count)]
         self._take_request = [partial(self._on_request, member) for member in range(count)]
@@ -248,6 +249,10 @@ class Gossip(Dissemination):
         told = min(self._rules.lazy, len(self.peers[source]) - pushed)
         return pushed * size_bytes + told * self._rules.announced_bytes(size_bytes)
 
+    def first_receivers(self, targets: IntArray) -> Sequence[int]:
+        """Return the peers that the source has just chosen for its push. Their copies may leave after a wait."""
+        return self._last_pushed
+
     def _pass_on(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
         """Send `copy`, a pair (message, peer that sent it), in full to some peers, and announce it to others."""
         rumour, sender = copy
@@ -272,7 +277,7 @@ class Gossip(Dissemination):
             self._clock.at(now_ns + rules.round_ns, self._push_again, (me, rumour, rules.rounds - 1))
 
     def _push(self, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> Sequence[int]:
-        chosen = self._sample_peers(peers, self._rules.push)
+        chosen = self._last_pushed = self._sample_peers(peers, self._rules.push)
         if self._waits:
             self._send_after_waits(self._send_bodies, me, rumour, chosen, now_ns)
         elif chosen:

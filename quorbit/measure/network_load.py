@@ -14,6 +14,7 @@ from quorbit.consensus.float_sums import sum_in_order
 from quorbit.measure.block_log import BlockLog
 from quorbit.measure.result_structs import GERVAIS16, NEITHER, AtMost, Beside, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS, Summary, summary
+from quorbit.network.arrays import FloatArray
 from quorbit.network.delivery.relay_buffers import Waiting
 from quorbit.network.routes.handover import ReconfigurationCounts
 from quorbit.network.routes.mesh import LinkClass
@@ -270,7 +271,7 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     """Mean rate at which a replica sends, including messages that it relays, over replicas. Not over MQTT."""
     egress_peak_mbps: Annotated[Summary | None, Unit("Mbit/s"), GERVAIS16, Beside("copies")] = None
     """Rate at which a replica sends in its busiest second, over replicas. Seconds are counted from the start of the
-    run. Not over MQTT."""
+    run. It is at least the mean rate, also in a run of under a second. Not over MQTT."""
     ingress_mbps: Annotated[Summary | None, Unit("Mbit/s"), GERVAIS16, Beside("copies")] = None
     """Mean rate at which a replica receives, over replicas; duplicates are included. Not over MQTT."""
     leader_egress_kb: Annotated[
@@ -343,7 +344,7 @@ def network_metrics(
         drops=drops,
         copies=None if carried.copies is None else Copies(*carried.copies),
         egress_mbps=summary(np.array(carried.sent_bytes) * 8e-6 / seconds) if metered else None,
-        egress_peak_mbps=summary(np.array(carried.peak_bytes) * 8e-6) if counted else None,
+        egress_peak_mbps=summary(_peak_bytes_per_s(carried, seconds) * 8e-6) if counted else None,
         ingress_mbps=summary(np.array(carried.received_bytes) * 8e-6 / seconds) if metered else None,
         leader_egress_kb=summary(np.array(carried.egress_bytes) / 1e3) if counted else None,
         delays_ms=_delay_parts(carried),
@@ -426,6 +427,12 @@ def _busy_link(link: tuple[str, str], use: LinkUse) -> BusyLink:
         queueing_ms=None if waited_ns is None else _mean_ms(waited_ns, use.messages),
         longest_queueing_ms=None if longest_ns is None else longest_ns / MS,
     )
+
+
+def _peak_bytes_per_s(carried: NetworkUsage, seconds: float) -> FloatArray:
+    """Return each replica's peak rate. The run covers its last second only in part, so that can seem below the mean."""
+    peaks = np.array(carried.peak_bytes, dtype=np.float64)
+    return np.maximum(peaks, np.array(carried.sent_bytes) / seconds) if seconds > 0 else peaks
 
 
 def _delay_parts(carried: NetworkUsage) -> DelayParts | None:

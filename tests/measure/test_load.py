@@ -16,6 +16,7 @@ from quorbit.network.traffic_statistics import CopyCounts, LinkUse, NetworkUsage
 def report_of(lasers: int | None = None, **carried: Any) -> dict[str, Any]:
     """Ten seconds in which four replicas sent 60 copies."""
     told = {"links": {}, "drops": {}, "copies": CopyCounts(60, 60, 0, 0), "sent_bytes": [0] * 4, **carried}
+    told.setdefault("peak_bytes", told["sent_bytes"])
     return network_metrics(NetworkUsage(**told), BlockLog(4), 10.0, None, lasers=lasers).to_dict()
 
 

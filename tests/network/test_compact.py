@@ -95,9 +95,10 @@ def test_what_was_spared_is_counted_for_copies_that_went_compactly(source: int, 
     compact = Compact(party.transport, lambda parcel, size: (HEADER, LEFT_OUT), rules, random.Random(1))
     others = np.delete(np.arange(len(rules)), source)
     compact.carry(source, others, WHOLE, "news", [lambda parcel, now_ns: None] * len(rules), 0)
-    assert sum(size for _, _, size, _ in line.sent) == WHOLE * len(others) - compact.spared_bytes
+    spared_bytes = compact.spared_bytes(source, others, WHOLE, "news")
+    assert sum(size for _, _, size, _ in line.sent) == WHOLE * len(others) - spared_bytes
     party.run()
-    assert compact.spared_bytes == copies * LEFT_OUT
+    assert compact.spared_bytes(source, others, WHOLE, "news") == copies * LEFT_OUT
 
 
 @pytest.mark.parametrize("able", [KNOWS_ALL, None])

@@ -25,7 +25,7 @@ from quorbit.virtual.assemble import assemble
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import validated
-from tests.laboratory import ZERO_LOAD, run_matrix
+from tests.laboratory import ZERO_LOAD, constant, run_matrix
 from tests.simulation.runs import failed, kinds
 
 INF = float("inf")
@@ -365,18 +365,28 @@ def test_goodput_is_a_share_of_what_was_really_sent(way: dict[str, Any]) -> None
 
 
 @pytest.mark.quick_cases(1)
-@pytest.mark.parametrize("dissemination", ["unicast", "gossip"])
-def test_a_leader_sends_whole_blocks_to_those_who_take_no_others(dissemination: str) -> None:
+@pytest.mark.parametrize(
+    "broadcast",
+    [{}, {"dissemination": "gossip"}, {"dissemination": "gossip", "gossip": {"flush_ms": 10}}],
+    ids=["unicast", "gossip", "copies that leave later"],
+)
+def test_a_leader_sends_whole_blocks_to_those_who_take_no_others(broadcast: dict[str, Any]) -> None:
     """Of four receivers two have no part in compact blocks: half of what it sends is whole."""
     egress_kb = {}
     for whole in (0, 2, 4):
         members = [{"on": "laboratory", "count": 5 - whole}, {"on": "laboratory", "count": whole, "receiver": "whole"}]
-        network = {"model": "fixed", "delay_ms": 20, "dissemination": dissemination, "compact": {"enabled": True}}
+        network = {"model": "fixed", "delay_ms": 20, "compact": {"enabled": True}, **broadcast}
         committee = members if whole else members[:1]
         report = run(network, committee=committee, shell=[], workload={"transactions_per_s": 2000}).to_dict()
         egress_kb[whole] = report["network"]["leader_egress_kb"]["mean"]
     assert egress_kb[4] > 20 * egress_kb[0]
     assert egress_kb[2] == pytest.approx((egress_kb[0] + egress_kb[4]) / 2, abs=1e-3)
+
+
+def test_the_peak_rate_of_a_run_under_a_second_is_its_mean_rate() -> None:
+    network = run_matrix("pbft", constant(4, 10), 0.1).network
+    assert network.egress_peak_mbps.max == pytest.approx(network.egress_mbps.max)
+    assert network.egress_mbps.max > 0
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
 from quorbit.virtual.batched_mining.batch import BatchArrivals, BlockBatch
-from quorbit.virtual.batched_mining.gossip_arrays import HEADER, REQUESTED, TOLD, GossipArrays, GossipMessages, Numbers
+from quorbit.virtual.batched_mining.gossip_arrays import REQUESTED, TOLD, GossipArrays, GossipMessages, Numbers
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock
 
 
@@ -94,8 +94,6 @@ class BatchedGossip:
         told_bytes = _sums(teller, news_bytes, n)
         heard_bytes = np.array([told_bytes[list(peers)].sum() for peers in self._gossip.peers], np.int64)
         messaging.meter.came_together += heard_bytes + _sums(sent.target, sent.size_bytes, n)
-        if messaging.compact is not None:
-            messaging.compact.spared_bytes += int(self._left_out_bytes[sent.block[sent.causes == HEADER]].sum())
         counters.rumours += len(mined_blocks)
         counters.announcements += int(told.sum())
         counters.requests += int((sent.after == TOLD).sum())
