@@ -56,15 +56,18 @@ class StoreAndForwardRules:
 class _Outages:
     """Tells which links are down at each time of a run.
 
-    Time is divided into numbered phases. A new phase starts whenever an outage or a fault begins or ends.
+    Time is divided into numbered phases. A new phase starts whenever an outage or a partition begins or ends. Routes
+    are planned anew at each *change*: at those times, and when any other fault begins or ends.
     """
 
-    def __init__(self, rules: StoreAndForwardRules, faults: Sequence[FaultSpec]) -> None:
+    def __init__(self, rules: StoreAndForwardRules, faults: Sequence[tuple[FaultSpec, NetworkFault]]) -> None:
         edges = {time for outage in rules.outages for time in outage.boundaries_ns}
-        for fault in faults:
-            for strike in fault.strikes:
-                edges |= {strike.begin_ns, *(() if strike.end_ns is None else (strike.end_ns,))}
+        others: set[int] = set()
+        for spec, fault in faults:
+            times = (time for strike in spec.strikes for time in (strike.begin_ns, strike.end_ns) if time is not None)
+            (edges if fault.divides else others).update(times)
         self.edges_ns = sorted(edges)
+        self._changes_ns = sorted(edges | others)
         self._rules = rules
         self._links = {(contact.tail, contact.head) for contact in rules.plan.contacts}
         self._known: dict[int, frozenset[Edge]] = {}
@@ -77,6 +80,16 @@ class _Outages:
     def end_ns(self, phase: int) -> int:
         """Return the end time of `phase`, or `FAR_NS` if it never ends."""
         return self.edges_ns[phase] if phase < len(self.edges_ns) else FAR_NS
+
+    def next_change_ns(self, now_ns: int) -> int:
+        """Return the time of the first change after `now_ns`, or `FAR_NS` if there is none."""
+        index = bisect_right(self._changes_ns, now_ns)
+        return self._changes_ns[index] if index < len(self._changes_ns) else FAR_NS
+
+    def last_change_ns(self, until_ns: int) -> int:
+        """Return the time of the last change up to `until_ns`, or 0 if there is none."""
+        index = bisect_right(self._changes_ns, until_ns)
+        return self._changes_ns[index - 1] if index else 0
 
     def out(self, phase: int) -> frozenset[Edge]:
         """Return the links (from node, to node) that are down in `phase`; (node, node) is the node itself."""
@@ -136,7 +149,7 @@ class StoreAndForward(Channel):
         self._rng = rng
         self.rules = rules
         self.graph = ContactGraph(rules.plan.contacts, len(rules.plan.names))
-        self.outages = _Outages(rules, [spec for spec, _ in faults])
+        self.outages = _Outages(rules, faults)
         self.parting = [fault for _, fault in faults if fault.divides]
         self.striking = [fault for _, fault in faults if not fault.divides]
         self.stores: dict[int, RelayBuffer] = {}
@@ -280,13 +293,19 @@ class _Journey:
     def _travel(self, phase: int, out: frozenset[Edge], fragments: list[_Journey]) -> Drop | None:
         """Move the message along its route until it arrives or must be rerouted. Return a `Drop` reason if it is lost.
 
-        - `phase` is the index of the current period, in which no outage or fault begins or ends.
+        - `phase` is the index of the current period, in which no outage or partition begins or ends.
         - `out` has the links that are down in this period.
         - `fragments` collects any part of the message that is split off to travel separately.
         """
         outages, graph, size_bytes, limit = self._channel.outages, self._channel.graph, self._size_bytes, None
-        changes_ns = outages.end_ns(phase)
         route = self._plan_route(phase, out)
+        # While the message waits, each change would confirm its plan, and a dish makes thousands of them per day.
+        confirmed_ns = outages.last_change_ns(min(_first_departure_ns(route), outages.end_ns(phase)))
+        if confirmed_ns > self._now_ns:
+            self._now_ns = confirmed_ns
+            return None
+        changes_ns = outages.next_change_ns(self._now_ns)
+        route = list(takewhile(lambda leg: (leg.before, leg.node) not in out, route))
         if not all(leg.complete for leg in route):
             size_bytes, route, limit = graph.largest_fragment(route, self._now_ns, size_bytes)
         for leg in route:
@@ -311,7 +330,7 @@ class _Journey:
         return None
 
     def _plan_route(self, phase: int, out: frozenset[Edge]) -> list[Leg]:
-        """Return the hops to take while the links `out` are down: a whole route, or else the working start of one."""
+        """Return a route that avoids the links `out`, or else one whose working start the message should take."""
         graph = self._channel.graph
         route = graph.route(self._node, self._goal, self._now_ns, self._size_bytes, out, self._used_up)
         if route or not out:
@@ -322,7 +341,7 @@ class _Journey:
         for avoided in dict.fromkeys((elsewhere, lasting)):
             if avoided != out and not route:
                 route = graph.route(self._node, self._goal, self._now_ns, self._size_bytes, avoided, self._used_up)
-        return list(takewhile(lambda leg: (leg.before, leg.node) not in out, route))
+        return route
 
     def _split(self, size_bytes: int, limit: Contact) -> _Journey:
         """Keep `size_bytes`, and return a new journey for the rest, for which the contact `limit` is too short."""
@@ -360,3 +379,13 @@ class _Journey:
             self._channel.stores[self._node] = RelayBuffer(self._rules.storage_bytes)
         stay = Stay(self._since_ns, end_ns, self._size_bytes)
         return None if self._channel.stores[self._node].try_reserve(stay, self._sent_ns) else Drop.STORAGE_FULL
+
+
+def _first_departure_ns(route: Sequence[Leg]) -> int:
+    """Return the time before which no part of a message begins its `route`; `FAR_NS` if it has none."""
+    if not route:
+        return FAR_NS
+    if all(leg.complete for leg in route):
+        return route[0].leaves_ns
+    assert route[0].contact is not None, "only the start of a search has none"
+    return route[0].contact.begin_ns  # a fragment may fit into an earlier gap than the whole message

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import random
 from functools import partial
+from itertools import combinations
 from typing import Any
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -14,7 +17,7 @@ from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.channel_stack import ChannelConfig, ChannelStack, channels
 from quorbit.network.delivery.faults import FaultSpec, Strike
 from quorbit.network.delivery.relay_buffers import RelayBuffer, Stay
-from quorbit.network.delivery.store_and_forward import StoreAndForwardRules
+from quorbit.network.delivery.store_and_forward import StoreAndForwardRules, _Outages
 from quorbit.network.routes.contacts import Contact
 from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.node.random_streams import numpy_random
@@ -303,3 +306,35 @@ def test_who_leaves_makes_room_for_who_comes() -> None:
     assert storage.try_reserve(Stay(10, 20, 60), 0)
     assert not storage.try_reserve(Stay(5, 11, 60), 0)
     assert storage.waiting().most_bytes == 60
+
+
+def pauses(every_s):
+    """Return a fault like a dish's."""
+    begins_ns = range(SECOND_NS // 7, 100 * SECOND_NS, round(every_s * 1e9))
+    return FaultSpec(0, "slow", tuple(Strike(at_ns, at_ns + 10**6, (0,)) for at_ns in begins_ns), {"delay_ms": 50})
+
+
+@pytest.mark.parametrize(("sent_s", "arrives_s"), [(0, 30), (65, FAR_NS)])
+def test_a_waiting_message_is_not_routed_again_at_every_pause(sent_s, arrives_s):
+    made = stack(*RELAYED, faults=(pauses(0.1),))
+    made.channel.graph.route = searches = Mock(wraps=made.channel.graph.route)
+    assert due_s(made, sent_s) == arrives_s
+    assert searches.call_count <= 5
+
+
+def arrivals_in_random_network(seed):
+    rng = random.Random(seed)
+    contacts = [
+        contact(*pair, begin_s, begin_s + rng.randint(1, 15), ns_per_byte=1e6)
+        for pair in combinations(range(4), 2)
+        for begin_s in range(rng.randint(0, 30), 100, rng.randint(16, 60))
+    ]
+    outage = Outage(rng.randint(1, 30) * SECOND_NS, 50 * SECOND_NS, frozenset({f"sat/s/{rng.randrange(4)}"}))
+    made = stack(*both_ways(*contacts), faults=(pauses(5),), nodes=4, outages=(outage,))
+    return [due_s(made, sent_s, rng.choice([100, 3_000, 20_000])) for sent_s in range(0, 40, 8)]
+
+
+def test_skipping_the_changes_during_a_wait_moves_no_arrival(monkeypatch):
+    skipping = list(map(arrivals_in_random_network, range(30)))
+    monkeypatch.setattr(_Outages, "last_change_ns", lambda *_: 0)
+    assert list(map(arrivals_in_random_network, range(30))) == skipping
