@@ -39,8 +39,7 @@ def free_bytes(root: Path = Path("/"), mapped_bytes: float = 0) -> float:
 
     `mapped_bytes` is what the process has used of `ulimit -v`.
     """
-    found = [_read_number(root / "proc/meminfo", after="MemAvailable:") * 1024]
-    found += _free_in_cgroups(root)
+    found = _free_for_all_processes(root)
     try:
         import resource
     except ImportError:  # Windows
@@ -49,6 +48,11 @@ def free_bytes(root: Path = Path("/"), mapped_bytes: float = 0) -> float:
         limit = resource.getrlimit(resource.RLIMIT_AS)[0]
         found.append(max(1, limit - mapped_bytes) if limit != resource.RLIM_INFINITY else 0)
     return min((each for each in found if each > 0), default=ASSUMED_FREE_BYTES)
+
+
+def shared_free_bytes(root: Path = Path("/")) -> float:
+    """Return the memory available to several processes together. Each of them has its own `ulimit -v`."""
+    return min((each for each in _free_for_all_processes(root) if each > 0), default=ASSUMED_FREE_BYTES)
 
 
 def mapped_and_resident_bytes() -> tuple[int, int]:
@@ -70,6 +74,10 @@ def peak_memory_bytes() -> float | None:
     if peak_kib := _read_number(Path("/proc/self/status"), after="VmHWM:"):
         return peak_kib * 1024
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
+
+
+def _free_for_all_processes(root: Path) -> list[float]:
+    return [_read_number(root / "proc/meminfo", after="MemAvailable:") * 1024, *_free_in_cgroups(root)]
 
 
 def _free_in_cgroups(root: Path) -> Iterator[float]:

@@ -1,7 +1,7 @@
 """Generates a study's jobs, one per variant and repetition, and tracks which jobs already have stored results.
 
-All variants of one repetition run in order on the same worker, so that they can share a network. Results are looked up
-by cache key, so an interrupted study resumes where it stopped.
+The variants of one repetition are a group, so that a worker can share a network among them. Results are looked up by
+cache key, so an interrupted study resumes where it stopped.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from quorbit.study.runs.run_key import run_key, user_code
 from quorbit.world.build import start_of
 
 Execute = Callable[[Sequence[Sequence[Job]], Path], Iterator[None]]
-"""A function that runs groups of jobs, each group in one worker, and appends their rows to a file as they finish.
+"""A function that runs groups of jobs, and appends their rows to a file as they finish.
 
 It yields once its workers have started, and then periodically, so that the caller can show progress.
 """

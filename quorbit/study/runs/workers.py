@@ -1,25 +1,36 @@
-"""Runs a study's jobs in a pool of local worker processes, by default one per core."""
+"""Runs a study's jobs in a pool of local worker processes, by default one per core.
+
+A worker takes a whole group of jobs, which can then share a network. Once no group is left, it joins another worker's.
+"""
 
 from __future__ import annotations
 
 import multiprocessing
 import os
+import time
 from collections.abc import Generator, Iterator, Sequence
-from concurrent.futures import Future, ProcessPoolExecutor, wait
+from concurrent.futures import Future, ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager, suppress
-from itertools import zip_longest
+from multiprocessing.context import BaseContext
 from pathlib import Path
+from queue import Empty, SimpleQueue
 from typing import Final
 
-from quorbit.launch.worker_process import begin_worker, pool_size, shield_children_from_ctrl_c, start_context
+from quorbit.launch.worker_process import begin_worker, shield_children_from_ctrl_c, start_context
 from quorbit.node.fresh_modules import RecordedCode
 from quorbit.node.run_isolation import is_isolating
 from quorbit.scenario import Walker
-from quorbit.study.runs.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs_in_worker
+from quorbit.study.runs.job_claims import JobClaims
+from quorbit.study.runs.row import PROCESS_DIED, Job, append_rows, error_row, run_jobs_in_worker
+from quorbit.study.runs.worker_count import count_workers
 
 _LARGE: Final = 500
 """Number of satellites above which a few short runs search enough routes to repay the import of scipy."""
+_YIELD_S: Final = 1.0
+
+_claims: JobClaims | None = None
+"""In a worker, those of its pool. Shared memory can be handed to a process only when it starts."""
 
 
 def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | None = None) -> Iterator[None]:
@@ -29,10 +40,11 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
     """
     # Killing the study loses only the runs in progress. If a worker dies, for example from lack of memory, the pool
     # ends. The jobs that were in progress are retried one by one, and a new pool goes on with the others.
-    count, modules = pool_size(workers), _modules_for(groups)
+    count = count_workers([[job.scenario for job in group] for group in groups], workers)
+    modules = _modules_for(groups)
     while groups:
         unfinished = yield from _run_in_pool(groups, file, count, modules)
-        suspects, groups = unfinished[:count], unfinished[count:]  # a pool begins its groups in order
+        suspects, groups = unfinished[:count], unfinished[count:]
         for job in (job for group in suspects for job in group):
             if (yield from _run_in_pool([[job]], file, 1, modules)):
                 append_rows(file, [error_row(job, PROCESS_DIED, outside=True)])
@@ -42,23 +54,64 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
 def _run_in_pool(
     groups: Sequence[Sequence[Job]], file: Path, workers: int, modules: list[str]
 ) -> Generator[None, None, list[Sequence[Job]]]:
-    """Run groups of jobs in a new pool, and return those that are unfinished because a worker died."""
-    started: list[Future[int]] = []
-    futures: list[Future[list[Row]]] = []
-    lost: set[Future[list[Row]]] = set()
-    with _pool(min(workers, len(groups)), modules) as pool:
-        with shield_children_from_ctrl_c(), suppress(BrokenProcessPool):
-            started.append(pool.submit(os.getpid))  # any trivial call shows that a worker is ready
-            for group in groups:
-                futures.append(pool.submit(run_jobs_in_worker, group, file))
-        wait(started)
+    """Run groups of jobs in a new pool. If a worker dies, return the unfinished jobs, those in progress first."""
+    context, workers = start_context(modules), min(workers, sum(map(len, groups)))
+    claims = JobClaims(groups, context)
+    with _pool(workers, context, claims) as pool, suppress(BrokenProcessPool):
+        tasks = _Tasks(pool, workers, groups, file, claims)
+        tasks.begin()
         yield
-        waiting = set(futures)
-        while waiting:
-            done, waiting = wait(waiting, timeout=1)
-            lost.update(filter(_worker_died, done))
+        while tasks.unfinished:
+            tasks.wait(_YIELD_S)
             yield
-    return [group for group, future in zip_longest(groups, futures) if future is None or future in lost]
+    return claims.unfinished(groups)
+
+
+class _Tasks:
+    """The tasks of a pool: one for each group, and then one for each worker that would otherwise idle.
+
+    The methods raise what a task has raised, and `BrokenProcessPool` if a worker has died.
+    """
+
+    def __init__(
+        self, pool: ProcessPoolExecutor, workers: int, groups: Sequence[Sequence[Job]], file: Path, claims: JobClaims
+    ) -> None:
+        self._pool, self._workers, self._groups, self._file, self._claims = pool, workers, groups, file, claims
+        self._ended: SimpleQueue[Future[None]] = SimpleQueue()
+        self.unfinished = 0
+
+    def begin(self) -> None:
+        """Submit all groups, and wait until a worker is ready."""
+        with shield_children_from_ctrl_c():
+            started = self._pool.submit(os.getpid)  # any trivial call shows that a worker is ready
+            for number in range(len(self._groups)):
+                self._submit(number, backwards=False)
+        self._employ_idle_workers()
+        started.result()
+
+    def wait(self, longest_s: float) -> None:
+        """Keep the workers busy until all tasks have ended, or for `longest_s`."""
+        until_s = time.monotonic() + longest_s
+        while self.unfinished and (left_s := until_s - time.monotonic()) > 0:
+            try:
+                task = self._ended.get(timeout=left_s)
+            except Empty:
+                return
+            task.result()
+            self.unfinished -= 1
+            self._employ_idle_workers()
+
+    def _employ_idle_workers(self) -> None:
+        # They begin at a group's end, so that its first worker keeps the neighbouring variants, which most often share
+        # a network. Most sweeps also end with their longest runs.
+        while self.unfinished < self._workers and (number := self._claims.first_waiting_group()) is not None:
+            with shield_children_from_ctrl_c():
+                self._submit(number, backwards=True)
+
+    def _submit(self, number: int, *, backwards: bool) -> None:
+        task = self._pool.submit(_run_group, number, self._groups[number], self._file, backwards=backwards)
+        task.add_done_callback(self._ended.put)
+        self.unfinished += 1
 
 
 def _modules_for(groups: Sequence[Sequence[Job]]) -> list[str]:
@@ -72,12 +125,12 @@ def _modules_for(groups: Sequence[Sequence[Job]]) -> list[str]:
 
 
 @contextmanager
-def _pool(workers: int, modules: list[str]) -> Iterator[ProcessPoolExecutor]:
+def _pool(workers: int, context: BaseContext, claims: JobClaims) -> Iterator[ProcessPoolExecutor]:
     """Provide a process pool whose workers are terminated, even in mid-run, if the `with` block raises."""
     others = set(multiprocessing.active_children())  # those of the user's script or notebook
     # A script or a notebook that has edited a file probably means the new text, so its workers say to reload it.
     code = RecordedCode.of_this_process() if is_isolating() else None
-    with ProcessPoolExecutor(workers, start_context(modules), _begin_with, (code,)) as pool:
+    with ProcessPoolExecutor(workers, context, _begin_with, (code, claims)) as pool:
         try:
             yield pool
         except BaseException:
@@ -86,17 +139,16 @@ def _pool(workers: int, modules: list[str]) -> Iterator[ProcessPoolExecutor]:
             raise
 
 
-def _begin_with(code: RecordedCode | None) -> None:
+def _begin_with(code: RecordedCode | None, claims: JobClaims) -> None:
     """Initialise a worker. It may start long after the study, when the user has edited the files of `code`."""
+    global _claims
+    _claims = claims
     begin_worker()
     if code is not None:
         code.install()
 
 
-def _worker_died(made: Future[list[Row]]) -> bool:
-    """Wait for a future, and return True if its worker process died before finishing."""
-    try:
-        made.result()
-    except BrokenProcessPool:
-        return True
-    return False
+def _run_group(number: int, group: Sequence[Job], file: Path, *, backwards: bool) -> None:
+    """Run those jobs of a group that no other worker takes first."""
+    assert _claims is not None, "a worker gets them when it starts"
+    run_jobs_in_worker(_claims.take(number, group, backwards=backwards), file)
