@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from quorbit.report.line import Claim, Line, Subject
 from quorbit.report.number_format import counted, format_percent, format_rate, name_targets, time_text
 from quorbit.result.compared_figures import GOES_ON, PASSES_CHECKS, SAFE, STARTED
-from quorbit.result.fault_findings import Change, Cost, can_rerun_faults, findings_of
+from quorbit.result.fault_findings import Change, Cost, FaultFindings, can_rerun_faults, findings_of
 from quorbit.result.outcome import UNSAFE
 from quorbit.scenario.fault_kinds import FAULTS
 
@@ -41,10 +41,21 @@ def name_victims(fault: FaultReport) -> str:
 def _name(fault: FaultReport) -> str:
     if fault.behaviour is not None:
         return f'the attack "{fault.behaviour}" by {name_victims(fault)}'
-    kind = FAULTS[fault.kind]
-    if kind.stops_nodes or kind.isolates() or kind.harms == "places":
+    if _is_noun(fault.kind):
         return f"the {fault.kind} of {name_victims(fault)}"
     return f'the fault "{fault.kind}" on {name_victims(fault)}'
+
+
+def _is_noun(name: str) -> bool:
+    kind = FAULTS[name]
+    return kind.stops_nodes or kind.isolates() or kind.harms == "places"
+
+
+def _count_faults(result: Result, numbers: Sequence[int]) -> str:
+    """Return a phrase such as "99 outages", or "99 faults" if their kinds differ."""
+    kind, *others = {result.faults[number].kind for number in numbers}
+    noun = kind if _is_noun(kind) and not others else "fault"
+    return f"{len(numbers):,} {noun}{'es' if noun.endswith('sh') else 's'}"
 
 
 def _name_faults(result: Result, numbers: Sequence[int], conjunction: str) -> str:
@@ -56,18 +67,32 @@ def _name_faults(result: Result, numbers: Sequence[int], conjunction: str) -> st
 
 def describe_costs(result: Result) -> Iterator[Line]:
     """Yield a line for each fault that changed a figure, and for those that only do so together; the gravest first."""
-    costs = sorted(_choose_costs(findings_of(result).costs), key=_gravity, reverse=True)
+    findings = findings_of(result)
+    yield from _describe_together(result, findings)
+    costs = sorted(_choose_costs(findings.costs), key=_gravity, reverse=True)
     for cost in costs[:MOST_COSTS]:
         changes = _choose_changes(cost.changes)
         faults = _name_faults(result, cost.faults, "and") + (" together" if cost.faults[1:] else "")
-        harms = changes[0].harm > 0
-        conjunction = ", and " if (changes[-1].harm > 0) == harms else ", but "
-        effects = conjunction.join(map(_describe_change, changes))
-        claim = Claim(frozenset(cost.faults), "blames" if harms else "names", changes[0].figure.key)
-        yield Line(f"Without {faults}, {effects}.", claim=claim)
+        claim = Claim(frozenset(cost.faults), "blames" if changes[0].harm > 0 else "names", changes[0].figure.key)
+        yield Line(f"Without {faults}, {_describe_changes(changes)}.", claim=claim)
     if others := sorted({number for cost in costs[MOST_COSTS:] for number in cost.faults}):
         faults = _name_faults(result, others, "and")
         yield Line(f"The JSON's fault_costs has the smaller effects of {faults}.", claim=Claim(frozenset(others)))
+
+
+def _describe_together(result: Result, findings: FaultFindings) -> Iterator[Line]:
+    """Describe the rerun without all faults. The line has no claim, because it neither blames nor clears any one."""
+    if (together := findings.together) is None:
+        return
+    faults = f"all {_count_faults(result, together.faults)}"
+    if len(together.faults) < sum(not each.of_dish for each in result.scenario.active_faults):
+        faults += " that acted"
+    if findings.is_together_unclear:
+        yield Line(f"Removing {faults} changes no more than other random losses would.")
+    elif together.changes:
+        yield Line(f"Without {faults}, {_describe_changes(_choose_changes(together.changes))}.")
+    else:
+        yield Line(f"Without {faults}, {_describe_no_change(result)}.")
 
 
 def _choose_costs(costs: Sequence[Cost]) -> list[Cost]:
@@ -95,6 +120,11 @@ def _choose_changes(changes: Sequence[Change]) -> list[Change]:
         return [first, gains[0]]
     largest = max(large, key=lambda each: each.size)
     return [first] if largest is first else [first, largest]
+
+
+def _describe_changes(changes: Sequence[Change]) -> str:
+    conjunction = ", and " if (changes[-1].harm > 0) == (changes[0].harm > 0) else ", but "
+    return conjunction.join(map(_describe_change, changes))
 
 
 def _describe_change(change: Change) -> str:
@@ -126,10 +156,13 @@ def describe_other_faults(result: Result, named: Collection[Subject]) -> Iterato
     if unmeasured := [number for number in findings.unmeasured if number not in named]:
         has_failed = any(not each.figures for each in result.fault_costs or ())
         option = "--cross-check" if can_rerun_faults(result) and not has_failed else ""
-        faults = _name_faults(result, unmeasured, "and")
-        text = (
-            f"The costs of {faults} were not measured." if unmeasured[1:] else f"The cost of {faults} was not measured."
-        )
+        if findings.together is not None and len(unmeasured) > MOST_NAMED:
+            unmeasured = list(findings.unmeasured)  # a count names none, so it repeats no other line
+            text = f"The separate costs of {_count_faults(result, unmeasured)} were not measured."
+        elif unmeasured[1:]:
+            text = f"The costs of {_name_faults(result, unmeasured, 'and')} were not measured."
+        else:
+            text = f"The cost of {name_fault(result, unmeasured[0])} was not measured."
         yield Line(text, option=option, claim=Claim(frozenset(unmeasured)))
 
 

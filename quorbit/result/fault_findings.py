@@ -4,6 +4,9 @@ The same procedure asks for the reruns and later reads the stored ones, so the t
 fault alone, and then all together, because faults can hide each other. If that gains what no single removal explains,
 it puts each fault back in turn, to find those that matter.
 
+Among many faults, there may be only the rerun without them all. It says nothing of any single one: two may cancel each
+other, and one may do all the harm.
+
 Under random loss, any removal also changes which messages are lost. So a change must then exceed those between reruns
 that keep all faults, and only draw their losses anew.
 """
@@ -22,6 +25,8 @@ if TYPE_CHECKING:
 
 EXPLAINED: Final = 0.5
 """Single removals explain a joint gain if their gains add up to this share of it."""
+MANY_FAULTS: Final = 5
+"""Number of faults from which the rerun without them all comes first, and stands alone if need be."""
 DRAWS: Final = 4
 """Number of reruns with other random losses."""
 MOST_MARGIN: Final = 2.0
@@ -86,6 +91,14 @@ class FaultFindings(NamedTuple):
     unmeasured: Faults
     unclear: Faults = ()
     """Faults whose effects may all come from other random losses."""
+    together: Cost | None = None
+    """What the removal of all faults changes, which may be nothing. Only if some were not removed alone."""
+    is_together_unclear: bool = False
+    """True if that removal had changes, and all of them may come from other random losses."""
+
+    @property
+    def all_costs(self) -> Sequence[Cost]:
+        return self.costs if self.together is None else [*self.costs, self.together]
 
     def innocent_of(self, keys: Collection[str]) -> set[int]:
         """Return the faults that did not cause the main harm in these figures; none while any is unmeasured."""
@@ -131,11 +144,14 @@ def may_be_random(result: Result, cost: Cost) -> bool:
 def _without_random_changes(
     result: Result, findings: FaultFindings, draws: Sequence[Mapping[str, float]]
 ) -> FaultFindings:
-    costs = []
-    for cost in findings.costs:
+    def certain_part(cost: Cost) -> Cost:
         changes = [each for each in cost.changes if not may_be_random(result, cost) or _stands_out(each, draws)]
-        if changes:
-            costs.append(Cost(cost.faults, changes))
+        return Cost(cost.faults, changes)
+
+    if findings.together is not None and findings.together.changes:
+        together = certain_part(findings.together)
+        findings = findings._replace(together=together, is_together_unclear=not together.changes)
+    costs = [cost for cost in map(certain_part, findings.costs) if cost.changes]
     unclear = _faults_of(findings.costs) - _faults_of(costs)
     return findings._replace(costs=costs, unclear=tuple(sorted(unclear)))
 
@@ -157,11 +173,15 @@ def judge_faults(result: Result, figures_without: FiguresWithout) -> FaultFindin
     acting, figures = list_acting_faults(result), list_figures(result)
     reruns = {number: rerun for number in acting if (rerun := figures_without((number,)))}
     costs = [Cost((number,), changes) for number, rerun in reruns.items() if (changes := _compare(figures, rerun))]
-    joint = _find_joint_cost(result, figures, costs, figures_without) if len(reruns) == len(acting) else None
+    joint, together = None, None
+    if len(reruns) == len(acting):
+        joint = _find_joint_cost(result, figures, costs, figures_without)
+    elif len(acting) >= MANY_FAULTS and (rerun := figures_without(acting)):
+        together = Cost(acting, _compare(figures, rerun))
     if joint is not None and joint.changes:
         costs.append(joint)
     others = tuple(sorted(set(acting) - _faults_of(costs)))
-    return FaultFindings(costs, (), others) if joint is None else FaultFindings(costs, others, ())
+    return FaultFindings(costs, (), others, together=together) if joint is None else FaultFindings(costs, others, ())
 
 
 def _compare(figures: Sequence[Figure], rerun: Mapping[str, float]) -> list[Change]:

@@ -11,9 +11,11 @@ import pytest
 from msgspec.structs import replace
 
 from quorbit import Result, load_scenario, make_scenario, simulate
+from quorbit.diagnosis.fault_cost import FaultCost
 from quorbit.node.trace_observers import Observer
 from quorbit.report.answer import answer
-from quorbit.result.fault_findings import findings_of
+from quorbit.result.compared_figures import LONGEST_PAUSE, list_figures
+from quorbit.result.fault_findings import DRAWS, findings_of
 from quorbit.virtual.reruns import fault_reruns
 from quorbit.virtual.reruns.cross_check import with_cross_check
 
@@ -95,6 +97,54 @@ def test_a_budget_for_one_rerun_clears_no_fault_and_the_option_lifts_it(monkeypa
     assert [each.without for each in result.fault_costs] == [[0]]
     assert findings_of(result).unmeasured == (0, 1)
     assert findings_of(with_cross_check(run, forced=True)).harmless == (0,)
+
+
+def among_many(monkeypatch, faults, reruns, **tables):
+    """Return a checked run whose budget covers that many reruns without all its faults."""
+    run = simulate(scenario_with(*faults, **{"duration_s": 2} | tables))
+    trial = fault_reruns._FaultReruns(run, fault_reruns.BUDGET)
+    trial.figures_without(tuple(range(len(faults))))
+    monkeypatch.setattr(fault_reruns, "BUDGET", reruns * trial._expected)
+    return with_cross_check(run, forced=False)
+
+
+def test_among_many_faults_the_one_rerun_is_that_without_them_all(monkeypatch):
+    result = among_many(monkeypatch, [*[HARMLESS] * 5, SLOW], reruns=3.5)
+    assert [each.without for each in result.fault_costs] == [[0, 1, 2, 3, 4, 5]]
+    without_ms = simulate(scenario_with(duration_s=2)).running.finality_ms.p50
+    assert f"Without all 6 faults, median finality would be {without_ms:.0f} ms instead of" in result.answer
+    assert "The separate costs of 6 faults were not measured." in result.answer
+    assert {stance for number in range(6) for stance in stances(result, number)} == {"names"}
+
+
+def test_a_rerun_without_all_faults_that_changes_nothing_clears_none(monkeypatch):
+    result = among_many(monkeypatch, [HARMLESS] * 5, reruns=2)
+    assert "Without all 5 faults, the chain's times and throughput would be about the same." in result.answer
+    assert stances(result, 0) == ["names"]
+    assert not findings_of(result).innocent_of(["stalled_ms"])
+
+
+def test_many_faults_of_one_kind_are_counted_by_its_name(monkeypatch):
+    crashes = [{"kind": "crash", "target": "replica/3", "window_s": [n / 4, n / 4 + 0.1]} for n in range(1, 6)]
+    assert "Without all 5 crashes, " in among_many(monkeypatch, crashes, reruns=2, protocol="pbft").answer
+
+
+@pytest.mark.validate
+def test_many_faults_are_still_removed_alone_if_the_budget_covers_most(monkeypatch):
+    faults = [SLOW, *[HARMLESS] * 5]
+    some = findings_of(among_many(monkeypatch, faults, reruns=5.5))
+    assert ([cost.faults for cost in some.all_costs], some.harmless) == ([(0,), (0, 1, 2, 3, 4, 5)], ())
+    whole = findings_of(among_many(monkeypatch, faults, reruns=20))
+    assert ([cost.faults for cost in whole.all_costs], whole.harmless) == ([(0,)], (1, 2, 3, 4, 5))
+
+
+def test_a_change_without_all_faults_must_exceed_those_of_other_random_losses():
+    run = simulate(scenario_with(*[HARMLESS] * 5, network={"model": "fixed", "delay_ms": 50, "loss": 0.001}))
+    pause = next(each for each in list_figures(run) if each.key == LONGEST_PAUSE)
+    together = FaultCost(without=list(range(5)), figures={pause.key: pause.value / 2})
+    draws = [FaultCost(without=[], figures={pause.key: pause.value / 3})] * DRAWS
+    assert "Without all 5 faults, the longest pause" in replace(run, fault_costs=[together]).answer
+    assert "Removing all 5 faults changes no more than" in replace(run, fault_costs=[together, *draws]).answer
 
 
 def test_no_rerun_begins_if_the_routes_of_gossiping_satellites_exceed_the_budget():

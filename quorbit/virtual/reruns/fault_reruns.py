@@ -19,7 +19,9 @@ from quorbit.result.build_result import build_result
 from quorbit.result.compared_figures import list_figures
 from quorbit.result.fault_findings import (
     DRAWS,
+    MANY_FAULTS,
     Faults,
+    FiguresWithout,
     can_rerun_faults,
     judge_faults,
     list_acting_faults,
@@ -48,11 +50,16 @@ _RESULT: Final = 2_500.0
 
 def measure_fault_costs(result: Result, *, forced: bool) -> list[FaultCost] | None:
     """Return the reruns that fit into the budget; None if there are none. `forced` ignores the budget."""
-    if not list_acting_faults(result) or not can_rerun_faults(result):
+    acting = list_acting_faults(result)
+    if not acting or not can_rerun_faults(result):
         return None
     reruns = _FaultReruns(result, inf if forced else BUDGET)
-    findings = judge_faults(result, reruns.figures_without)
-    if any(may_be_random(result, cost) for cost in findings.costs):
+    figures_without: FiguresWithout = reruns.figures_without
+    # That rerun also shows what the others would cost, which the run's result does only roughly.
+    if len(acting) >= MANY_FAULTS and figures_without(acting) and not reruns.can_afford(len(acting) / 2):
+        figures_without = {acting: reruns.made[acting, 0]}.get
+    findings = judge_faults(result, figures_without)
+    if any(cost.changes and may_be_random(result, cost) for cost in findings.all_costs):
         for draw in range(1, DRAWS + 1):
             reruns.figures_without((), draw)
     return [FaultCost(without=list(faults), figures=figures) for (faults, _), figures in reruns.made.items()] or None
@@ -71,8 +78,11 @@ class _FaultReruns:
         self.made: dict[tuple[Faults, int], Mapping[str, float]] = {}
         """The figures of each rerun that was not given up, by its faults and its draw; empty if it failed."""
 
+    def can_afford(self, reruns: float) -> bool:
+        return reruns * self._expected <= self._left
+
     def figures_without(self, faults: Faults, draw: int = 0) -> Mapping[str, float] | None:
-        if (faults, draw) not in self.made and self._expected <= self._left:
+        if (faults, draw) not in self.made and self.can_afford(1):
             try:
                 with redirect_stdout(StringIO()):  # the run itself has shown what a protocol prints
                     figures = self._rerun(faults, draw)
