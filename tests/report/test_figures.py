@@ -334,6 +334,19 @@ def test_a_paper_column_holds_every_label() -> None:
             assert not any(one.overlaps(other) for one, other in pairwise(boxes)), (name, which)
 
 
+@pytest.mark.validate
+@pytest.mark.parametrize("width_in", [2.5, 3.5])
+def test_an_axis_of_six_decades_has_labels_with_units_that_do_not_overlap(width_in):
+    """A miner has its own block after microseconds, and the last replica after seconds."""
+    consensus = {"protocol": "longest_chain", "parameters": {"block_interval_s": 60, "confirmations": 1}}
+    slow = {"kind": "slow", "target": "replica/3", "delay_ms": 8_000}
+    (axes,) = laboratory(consensus=consensus, fault=[slow], duration_s=900).plot.finality(width_in=width_in).axes
+    labels = [label for label in axes.get_xticklabels() if label.get_text()]
+    assert labels[0].get_text() == "100 µs"
+    assert axes.get_xlabel() == "Time since proposal"
+    assert not any(one.overlaps(other) for one, other in pairwise(label.get_window_extent() for label in labels))
+
+
 def test_lines_too_close_for_labels_have_a_legend() -> None:
     """A longer axis would only push them together."""
     _, axes = new_figure(3.5, 2.5)

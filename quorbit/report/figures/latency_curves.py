@@ -94,6 +94,7 @@ def finality(result: Result, width_in: float = HALF_IN) -> Figure:
     scope = "after the first epoch" if result.running.warm_up_s else "by replica"
     _label_percent_axes(axes, f"Blocks {state} (%), {scope}", with_unit(axes.xaxis, unit, "Time since proposal"))
     label_lines(axes, lines)
+    thin_time_labels(axes)
     return figure
 
 
@@ -185,6 +186,7 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
     _set_range_from_zero(axes, medians_ms, typical_ms, slow_ms, unit)
     _label_percent_axes(axes, "Replicas reached (%)", with_unit(axes.xaxis, unit, "Time since proposal"))
     label_lines(axes, lines)
+    thin_time_labels(axes)
     return figure
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 from matplotlib.ticker import FixedLocator, FuncFormatter, LogLocator, MaxNLocator, NullLocator
 
-from quorbit.time_units import SECONDS, TimeUnit
+from quorbit.time_units import TimeUnit
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -26,6 +26,9 @@ CLOCK_STEPS: Final = {
 }
 """Allowed tick spacings for time units that are not decimal."""
 LOG_TIME_TICKS: Final = {
+    "1 µs": 0.001,
+    "10 µs": 0.01,
+    "100 µs": 0.1,
     "1 ms": 1.0,
     "10 ms": 10.0,
     "100 ms": 100.0,
@@ -70,7 +73,7 @@ def format_axis_ticks(axis: Axis, unit: TimeUnit | None = None) -> None:
     if axis.get_scale() == "log":
         axis.set_minor_locator(NullLocator())
         low, high = axis.axes.get_xlim() if axis is axis.axes.xaxis else axis.axes.get_ylim()
-        if unit is not None and unit > SECONDS and high > WIDE_RANGE_RATIO * low:
+        if unit is not None and high > WIDE_RANGE_RATIO * low:
             seen = {name: ms / unit.ms for name, ms in LOG_TIME_TICKS.items() if low <= ms / unit.ms <= high}
             axis.set_ticks(list(seen.values()), list(seen))
             return
