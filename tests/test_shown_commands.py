@@ -60,7 +60,7 @@ def test_commands_are_understood(page: Path) -> None:
 
 WALKTHROUGH = re.compile(r"^<!-- (\w+): kept true by tests/test_walkthroughs.py -->.*?^<!-- /\1 -->", re.S | re.M)
 READS = re.compile(r"quorbit (plot|report|trace|view|export|\w+ (runs|studies)/)")
-NEEDS_MORE = re.compile(r"quorbit (emulate|serve|node|transfer|balance|fuzz) |.*://")
+NEEDS_MORE = re.compile(r"quorbit (emulate|serve|node|transfer|balance|fuzz) |.*://|.*neighbours\.csv")
 """Commands that need a server, a cluster or another program, or that only take time. Their features' tests run them."""
 MINERS = "--set consensus.parameters.block_interval_s=0.5 committee.0.count=10 workload.block_bytes=1000"
 ASSUMED = {
