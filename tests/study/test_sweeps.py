@@ -354,7 +354,6 @@ def test_ctrl_c_before_there_is_anything_to_compare(
 ) -> None:
     def interrupted(groups: Sequence[Sequence[Job]], rows: Rows, *_: object) -> None:
         run_jobs(groups[0][:1], rows.file)
-        rows.read_new_rows()
         raise KeyboardInterrupt
 
     monkeypatch.chdir(tmp_path)
