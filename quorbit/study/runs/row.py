@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -193,7 +193,7 @@ def read_row(line: bytes, file: Path) -> Row | None:
 
 
 @raising_on_ctrl_c()
-def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
+def run_jobs(jobs: Iterable[Job], file: Path | None = None) -> list[Row]:
     """Run jobs in order and return a summary row for each. Consecutive jobs with the same network build it only once.
 
     If `file` is given, each row is appended to the file as soon as its run ends. A run that Ctrl-C stops has no row.
@@ -223,7 +223,7 @@ def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
 
 
 @isolating_runs()
-def run_jobs_in_worker(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
+def run_jobs_in_worker(jobs: Iterable[Job], file: Path | None = None) -> list[Row]:
     """Run jobs as `run_jobs` does, each with its own import of the user's modules."""
     return run_jobs(jobs, file)
 
