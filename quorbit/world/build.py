@@ -24,8 +24,9 @@ from quorbit.network.space.isl import pairs_in, read_pairs
 from quorbit.network.space.links import Links, Topology
 from quorbit.network.spreading.dissemination import Flood
 from quorbit.network.tables.table_files import TableError
+from quorbit.node.protocol_registry import needs_import
 from quorbit.scenario import CommitteeTable, Fault, Scenario, ScenarioError
-from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
+from quorbit.scenario.checks.protocol import is_lottery, load_scenario_attacks, load_scenario_protocol
 from quorbit.scenario.cities import cities, suggest_city
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.files.contact_files import read_contacts
@@ -475,7 +476,7 @@ def _route_warnings(
         on_isls = warnings[0]
     on_clients = dict(_unreachable_client_warnings(scenario, network.delays, len(members))) if detour_ns is None else {}
     warnings += on_clients.values()
-    if detour_ns is None or scenario.consensus.delta_ms * 1e6 < scenario.network.delays_per_broadcast * detour_ns:
+    if detour_ns is None or scenario.consensus.delta_ms * 1e6 < _delta_span(scenario)[0] * detour_ns:
         on_delta = next(short_delta_warning(scenario, delays), "")
     return _RouteWarnings([*warnings, *filter(None, [on_delta])], on_isls, on_delta, on_clients)
 
@@ -514,7 +515,7 @@ def world_for(scenario: Scenario, world: World) -> World:
     warnings, on_delta = world.warnings, world.delta_warning
     if told != to_tell:
         warnings = (*to_tell, *(each for each in warnings if each not in told))
-    if wanted.consensus.delta_ms != built.consensus.delta_ms:
+    if wanted.consensus.delta_ms != built.consensus.delta_ms or _delta_span(wanted) != _delta_span(built):
         before = set(short_delta_warning(built, world.delays))
         on_delta = next(short_delta_warning(wanted, world.delays), "")
         warnings = (*(each for each in warnings if each not in before), *filter(None, [on_delta]))
@@ -673,6 +674,17 @@ def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistak
             yield Mistake(("fault", number, "target"), text, target)
 
 
+def _delta_span(scenario: Scenario) -> tuple[int, float]:
+    """Return what Δ must cover: a number of delays in a row, and a wait in ms.
+
+    That is a whole broadcast, except among miners. They use Δ only to fetch a block, which they ask one peer for.
+    """
+    name, network = scenario.consensus.protocol, scenario.network
+    if not needs_import(name, None) and is_lottery(name):  # opening a stored run must execute none of its code
+        return 1, 0.0
+    return network.delays_per_broadcast, network.broadcast_wait_ms
+
+
 def broadcast_ms(scenario: Scenario, delays: DelayMap) -> tuple[float, float]:
     """Return the slowest route's delay at time 0, and a broadcast's time over such routes without transmission."""
     slowest_ms = delays.at(0).slowest_ns / 1e6
@@ -681,8 +693,9 @@ def broadcast_ms(scenario: Scenario, delays: DelayMap) -> tuple[float, float]:
 
 def short_delta_warning(scenario: Scenario, delays: DelayMap) -> Iterator[str]:
     """Yield a warning if the protocol's delay bound Δ (`consensus.delta_ms`) is too short for a broadcast."""
-    hops, delta_ms = scenario.network.delays_per_broadcast, scenario.consensus.delta_ms
-    (slowest_ms, needed_ms), waits_ms = broadcast_ms(scenario, delays), scenario.network.broadcast_wait_ms
+    (hops, waits_ms), delta_ms = _delta_span(scenario), scenario.consensus.delta_ms
+    slowest_ms, _ = broadcast_ms(scenario, delays)
+    needed_ms = hops * slowest_ms + waits_ms
     if delta_ms < needed_ms:
         why = f", and a broadcast may take {hops} such delays" if hops > 1 else ""
         why += f" and wait {waits_ms:g} ms for gossip's sleep and flush" if waits_ms else ""

@@ -479,6 +479,18 @@ def test_a_delta_below_what_a_broadcast_takes_gets_a_warning(delta_ms, network, 
     assert found.warnings == (() if told is None else (sentence,))
 
 
+def test_the_delta_of_miners_must_only_cover_one_route_even_in_a_shared_world():
+    def gossiping(protocol, delta_ms):
+        network = {"model": "fixed", "delay_ms": 50, "dissemination": "gossip"}
+        consensus = {"protocol": protocol, "delta_ms": delta_ms}
+        return scenario({"on": "laboratory", "count": 4}, shell=None, network=network, consensus=consensus)
+
+    assert build_world(gossiping("longest_chain", 49)).delta_warning.endswith("takes 50 ms; use more than 50")
+    mined, voted = (build_world(gossiping(protocol, 50)) for protocol in ("longest_chain", "pbft"))
+    assert world_for(voted.scenario, mined).warnings == voted.warnings != ()
+    assert world_for(mined.scenario, voted).warnings == mined.warnings == ()
+
+
 @pytest.mark.parametrize("network", [{}, {"ground_relay": True}])
 def test_routes_wait_until_somebody_needs_them(network, monkeypatch):
     """That all members reach each other, and within what time, shows without them."""
