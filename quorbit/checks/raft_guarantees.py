@@ -33,7 +33,8 @@ class Elections(Check):
         self._first: dict[View, Block] = {}
         self._last: dict[View, Block] = {}
         self._final: dict[View, Block] = {}
-        """For each view, the highest block that its leader committed while leading it."""
+        """For each view, the highest block that its leader was the first to commit while leading it."""
+        self._committed: set[BlockId] = set()
 
     def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
         self._views[replica] = view
@@ -62,6 +63,9 @@ class Elections(Check):
             self.violate(sentence, now_ns, [replica], [last.id, block.id])
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        if block.id in self._committed:  # a former leader may fetch final blocks without learning of their term
+            return
+        self._committed.add(block.id)
         view = self._views.get(replica)
         if view is not None and self._leaders.get(view) == replica:
             self._final[view] = block

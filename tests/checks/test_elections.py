@@ -58,6 +58,19 @@ def test_what_a_later_leader_made_final_an_earlier_one_may_lack() -> None:
     assert not elections(FIRST, SECOND, entry(FIRST, 2, 2), third, (0, FIRST), (0, SECOND), (0, third))
 
 
+def test_a_block_is_final_since_the_term_of_its_first_commit() -> None:
+    """The leader of term 1 returns, and fetches the blocks of term 2 without entering it."""
+    second = entry(FIRST, 2, 2)
+    third = entry(second, 2, 2)
+    assert not elections(FIRST, (1, FIRST), second, third, (2, second), (2, third), (1, second), (1, third))
+
+
+def test_a_former_leader_may_not_commit_a_rival_of_a_final_block() -> None:
+    rival = entry(FIRST, 2, 2)
+    found = elections(FIRST, SECOND, (1, FIRST), rival, (2, rival), (1, SECOND))
+    assert found == ["replica 2 leads term 2 without height 2, final since term 1"]
+
+
 def test_liars_are_not_its_business() -> None:
     check = Elections(frozenset({0}), str)
     for leader in (1, 2):
