@@ -7,8 +7,8 @@ stratum of miners through the same network, and `bounds/stale_races.py` evaluate
 from __future__ import annotations
 
 import math
-from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -31,7 +31,7 @@ from quorbit.node.isolated_calls import Purpose, isolated
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import Fault, ScenarioError
 from quorbit.scenario.fault_kinds import FAULTS
-from quorbit.virtual.assemble import assemble
+from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.reruns.sample_checks import (
     are_crowded,
     are_lost,
@@ -87,6 +87,8 @@ class _Planned(NamedTuple):
     at_ns: int
     miner: int
     power: float
+    simulation: int = 0
+    """The number of the simulation that sends it."""
 
 
 def with_sampled_rates(result: Result, setup: Setup, monitor: SampleMonitor, *, by_group: bool) -> Result:
@@ -142,6 +144,8 @@ def _take_samples(
     def send(world: World) -> Samples:
         world = _with_whole_periods(world, count)
         planned = _schedule_samples(world, rules, strata, gaps, count)
+        if _is_timed(world) and world.scenario.network.transport.kind != "none":
+            planned = _as_sparse_as_blocks(planned, rules, intermittent, world.scenario.duration_s)
         return _send_samples(world, setup, planned, _mean_payload(result), mines, intermittent, monitor)
 
     samples = send(world)
@@ -191,6 +195,22 @@ def _schedule_samples(
     if rules.slot_s and any(fault.every_s for fault in world.scenario.active_faults):
         planned = sorted(_in_slots(planned, rules))
     return [each for each in planned if each.at_ns < duration_ns]
+
+
+def _as_sparse_as_blocks(
+    planned: Sequence[_Planned], rules: MiningRules, intermittent: BoolArray, duration_s: float
+) -> list[_Planned]:
+    """Deal the samples of `intermittent` miners to so many simulations that none has more than they would mine.
+
+    A connection backs off from the first block that it cannot deliver. Among dense samples, that is always at the start
+    of a gap. They are dealt at random, because mined blocks are not evenly spaced either.
+    """
+    rng, dealt = python_random(rules.seed, "simulations of sample blocks"), {}
+    for miner, count in Counter(each.miner for each in planned if intermittent[each.miner]).items():
+        blocks = max(1.0, rules.power[miner] * duration_s / rules.interval_s)
+        simulations = math.ceil(count / blocks)
+        dealt[miner] = iter(rng.sample([number % simulations for number in range(count)], count))
+    return [each._replace(simulation=next(dealt[each.miner])) if each.miner in dealt else each for each in planned]
 
 
 def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, float]:
@@ -385,17 +405,14 @@ def _send_samples(
     monitor: SampleMonitor,
 ) -> Samples:
     """Simulate the spread of the sample blocks. One that never arrives takes `NEVER_S`."""
-    times_ns: dict[int, list[int]] = defaultdict(list)
-    for each in planned:
-        times_ns[each.miner].append(each.at_ns)
-    machine, end_ns = assemble(world, _sender_of(setup.protocol, times_ns, payload)), world.network.duration_ns
-    block_log = machine.watch.block_log
+    world, end_ns = _with_warm_connections(world), world.network.duration_ns
+    at_ns, miner, power, simulation = map(np.array, zip(*planned, strict=True))
+    delay_s = np.empty((len(planned), setup.hosts))
     advance = monitor.begin("sent", len(planned))
-    while machine.clock.run(end_ns, _EVENTS_PER_CHECK):
-        advance(len(block_log.blocks))
-    at_ns, miner, power = map(np.array, zip(*planned, strict=True))
-    missing = block_log.held_ns == NOT_YET
-    delay_s = np.where(missing, NEVER_S, (block_log.held_ns - block_log.proposed_ns[:, None]) / SECOND_NS)
+    for number in np.unique(simulation).tolist():
+        own = [each for each in planned if each.simulation == number]
+        machine = assemble(world, _sender_of(setup.protocol, own, payload))
+        delay_s[simulation == number] = _simulate_delays_s(machine, end_ns, advance, int((simulation < number).sum()))
     if intermittent.any() and (mesh := machine.messaging.mesh) is not None:
         # Sample blocks form no chain, so no tip announces them when their miner reconnects.
         usual_s = np.median(delay_s[~intermittent[miner]], axis=0)
@@ -405,6 +422,24 @@ def _send_samples(
                 delay_s[sample] = np.minimum(delay_s[sample], wait_s + usual_s)
     delay_s = np.minimum(NEVER_S, delay_s + _execution_s(setup, payload, miner))
     return Samples(miner, at_ns / SECOND_NS, delay_s, power)
+
+
+def _with_warm_connections(world: World) -> World:
+    """Return `world` with the connections of a long run. In a large group, each sample is its miner's first block."""
+    network = world.scenario.network
+    if network.transport.kind == "none":
+        return world
+    warm = network.model_copy(update={"transport": network.transport.model_copy(update={"warm": True})})
+    return replace(world, scenario=world.scenario.model_copy(update={"network": warm}))
+
+
+def _simulate_delays_s(machine: Machine, end_ns: int, advance: Callable[[int], None], sent_before: int) -> FloatArray:
+    """Run one simulation, and return the delays of its samples, indexed [sample, host]."""
+    block_log = machine.watch.block_log
+    while machine.clock.run(end_ns, _EVENTS_PER_CHECK):
+        advance(sent_before + len(block_log.blocks))
+    missing = block_log.held_ns == NOT_YET
+    return np.where(missing, NEVER_S, (block_log.held_ns - block_log.proposed_ns[:, None]) / SECOND_NS)
 
 
 def _execution_s(setup: Setup, payload: Payload, miners: IntArray) -> FloatArray:
@@ -426,8 +461,11 @@ def _wait_for_contact_s(reachability: Reachability, sample: _Planned, steady: Bo
     return (at_ns - sample.at_ns) / SECOND_NS if at_ns <= end_ns else NEVER_S
 
 
-def _sender_of(protocol: type[Replica], times_ns: Mapping[int, Sequence[int]], payload: Payload) -> type[Replica]:
-    """Return a protocol in which each replica publishes blocks at its given times, and reports those that arrive."""
+def _sender_of(protocol: type[Replica], planned: Sequence[_Planned], payload: Payload) -> type[Replica]:
+    """Return a protocol in which each replica publishes its `planned` blocks, and reports those that arrive."""
+    times_ns: dict[int, list[int]] = defaultdict(list)
+    for each in planned:
+        times_ns[each.miner].append(each.at_ns)
 
     class SampleSender(Replica):
         facts, Parameters, messages = LongestChain.facts, protocol.Parameters, (Mined,)
