@@ -72,6 +72,21 @@ def test_throughput_counts_stalls_and_queues_but_not_the_wait_for_finality(took_
     assert found.transactions_per_s == pytest.approx(expected, rel=0.01)
 
 
+@pytest.mark.parametrize(
+    ("last_count", "goes_on", "expected"),
+    [(10, True, 5), (9, False, 5), (9, True, 6.6)],
+    ids=["full blocks", "a stop", "a chain that will catch up"],
+)
+def test_an_earlier_stall_excuses_a_last_one_only_if_the_chain_will_catch_up(last_count, goes_on, expected):
+    """Blocks come for 50 s of every 100 s."""
+    times = {"proposed_ns": np.r_[0:50, 100:150] * 10**9, "finality_ns": [10**8] * 100}
+    counts = [10] * 99 + [last_count]
+    blocks = pa.table({"height": np.arange(1, 101), "final": [True] * 100, "transactions": counts, **times})
+    run = {"until_ns": 200 * 10**9, "warm_up_s": 0, "is_mined": False, "has_full_blocks": True, "goes_on": goes_on}
+    found = measure_running_chain(blocks, {}, sent_bytes=0, **run)
+    assert found.transactions_per_s == pytest.approx(expected, rel=0.01)
+
+
 @pytest.mark.parametrize("name", chain_names())
 def test_a_run_in_format_7_gets_the_same_figures(name, tmp_path):
     result = run(name)
