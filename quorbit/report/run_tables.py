@@ -40,7 +40,7 @@ from quorbit.report.number_format import (
 )
 from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import count_blocks, unsent_blocks
-from quorbit.result.run_stalls import has_stall_in_lead_in
+from quorbit.result.run_stalls import has_stall_in_lead_in, kept_up_until_last_stall
 from quorbit.result.stable_leader import lasting_leaders, sole_leader
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, format_duration, unit_of
@@ -172,7 +172,9 @@ def is_overloaded(result: Result) -> bool:
     workload = result.workload
     if any(each.kind == STRANDED_LOAD for each in result.caveats or ()):
         return False
-    return workload.stable is False and not workload.backlog_at_clients and not result.outcome.ends_in_pause
+    if workload.stable is not False or workload.backlog_at_clients or result.outcome.ends_in_pause:
+        return False
+    return not kept_up_until_last_stall(result)
 
 
 def describe_pending(result: Result) -> str:

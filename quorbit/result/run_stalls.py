@@ -15,6 +15,7 @@ from quorbit.consensus.byzantine.withholding import SendLate
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.latency_windows import LatencyWindow, TransactionWaits
 from quorbit.measure.pauses import STALL_FACTOR, pauses_ns
+from quorbit.measure.running_chain import has_room_at_end
 from quorbit.measure.stalls import (
     Period,
     RouteGap,
@@ -42,6 +43,8 @@ NEGLIGIBLE_LOSSES: Final = 0.1
 """A random loss is no cause if it is expected to hit fewer packets than this."""
 BRIEF_SHARE: Final = 0.25
 """Late faults that cover less of a pause do not explain it, even with timers that back off for as long again."""
+KEPT_UP: Final = 0.95
+"""A chain has kept up if its throughput is this share of the offered load."""
 
 GapFinder = Callable[[Period, int], list[RouteGap]]
 """Returns the gaps in the routes during a pause, given the usual time of a block in ns."""
@@ -62,6 +65,14 @@ def stalls_of(result: Result) -> Stalls:
 def has_stall_in_lead_in(result: Result) -> bool:
     since_ns = _counted_period(result).begin_ns
     return any(each.begin_ns < since_ns for each in stalls_of(result).periods)
+
+
+def kept_up_until_last_stall(result: Result) -> bool:
+    """Return True if a run ends in a stall, and had carried its load before. The backlog is then that of the stall."""
+    stalls = stalls_of(result).periods
+    if not stalls or stalls[-1].end_ns < _counted_period(result).end_ns or not has_room_at_end(result.blocks):
+        return False
+    return (result.running.transactions_per_s or 0.0) >= KEPT_UP * (result.workload.submitted_per_s or 0.0)
 
 
 def measure_stalls(
