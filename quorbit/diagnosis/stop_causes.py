@@ -176,16 +176,37 @@ def _familiar_pause_ns(setup: Setup, metrics: BlockMetrics) -> float:
 
 def _stop_for_good(setup: Setup, metrics: BlockMetrics, at_s: float | None, since_ns: int) -> Stop | None:
     """Return a stop if the faults that have begun by `since_ns`, and never end, rule out further final blocks."""
-    episodes = lasting_episodes(setup, since_ns)
-    inactive = inactive_hosts(setup, episodes) | lost_hosts(setup, since_ns)
     if setup.facts.reverts:
+        inactive = _inactive_for_good(setup, since_ns)
         has_miners = any(weight and host not in inactive for host, weight in enumerate(setup.committee.weights))
         return None if has_miners else Stop(at_s, Cause("no miner is left", FEWER_FAULTS))
-    gone = inactive | cut_off_hosts(setup, episodes)
-    if (cause := _too_few_votes(setup, metrics, gone)) is not None:
+    gone = _gone_for_good(setup, since_ns)
+    cause = _too_few_votes(setup, metrics, gone)
+    if cause is not None and not goes_on_without_quorum(setup, metrics):
         return Stop(at_s, cause, lacks_votes=True)
     cause = _divided(setup, metrics, gone, since_ns) or _too_few_leaders(setup, metrics, gone)
     return None if cause is None else Stop(at_s, cause)
+
+
+def _inactive_for_good(setup: Setup, by_ns: int) -> set[int]:
+    return inactive_hosts(setup, lasting_episodes(setup, by_ns)) | lost_hosts(setup, by_ns)
+
+
+def _gone_for_good(setup: Setup, by_ns: int) -> set[int]:
+    return _inactive_for_good(setup, by_ns) | cut_off_hosts(setup, lasting_episodes(setup, by_ns))
+
+
+def goes_on_without_quorum(setup: Setup, metrics: BlockMetrics) -> bool:
+    """Return True if the chain has shown that it needs no quorum of all replicas, as that of a council or of shards.
+
+    It must have gone on without one for longer than its last pause, because a real node crashes a little late.
+    """
+    rows = metrics.chain.rows
+    if not len(rows):
+        return False
+    since_ns = max(0, int(metrics.block_log.proposed_ns[rows[-1]] - metrics.pauses_ns[-1]))
+    epoch = 0 if setup.scenario.consensus.epochs is None else epoch_of(metrics.block_log.blocks[rows[-1]])
+    return _count_votes(setup, _committees(setup)[epoch], _gone_for_good(setup, since_ns)) is not None
 
 
 def _divided(

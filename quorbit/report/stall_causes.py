@@ -18,6 +18,7 @@ from quorbit.network.arrays import SECOND_NS, IntArray
 from quorbit.report.fault_sentences import name_victims
 from quorbit.report.line import SHORT_TIMEOUT, Claim, Subject
 from quorbit.report.number_format import counted, format_percent, format_seconds, named_replicas
+from quorbit.report.told_stalls import list_blocking_gaps
 from quorbit.result.compared_figures import GOES_ON, LONGEST_PAUSE, STALLED, STARTED, TIMEOUTS
 from quorbit.result.fault_findings import findings_of
 from quorbit.result.run_stalls import (
@@ -30,7 +31,6 @@ from quorbit.result.run_stalls import (
     find_timeouts_ns,
     has_harmful_loss,
     list_periods,
-    list_quorum_gaps,
     may_explain,
 )
 from quorbit.result.stable_leader import sole_leader
@@ -79,7 +79,7 @@ def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: 
     # Blocks that were under way when a fault ended may still become final before the chain stalls.
     span = Period(pause.begin_ns - usual_ns, pause.end_ns)
     matters = partial(may_explain, pause=pause, onset=find_onset(result, pause, span.begin_ns))
-    down, unrouted = span.clip(list_quorum_gaps(result)), span.clip(_list_route_gaps(result))
+    down, unrouted = span.clip(list_blocking_gaps(result)), span.clip(_list_route_gaps(result))
     down = down if matters(down) else []
     crashed = [replica for replica, periods in find_down(result, *span).items() if matters(periods)]
     crashes = list(_describe_crashes(result, span, down, crashed, _OF_STALLS))
@@ -140,7 +140,7 @@ def list_lasting_causes(result: Result) -> list[Clause]:
         return [TOO_SHORT_TIMEOUT]
     whole = Period.of_seconds((0, result.engine.virtual_s))
     matters = partial(_met_many_timeouts, result, np.array(find_timeouts_ns(result, *whole), dtype=np.int64))
-    gaps, down = list_quorum_gaps(result), find_down(result, *whole)
+    gaps, down = list_blocking_gaps(result), find_down(result, *whole)
     faults = [each for each in find_harmful_faults(result, *whole) if matters(list_periods(result, each))]
     causes: list[Clause] = []
     if matters(list(chain(*down.values()))):
@@ -207,7 +207,7 @@ def _describe_crashes(
     elif gaps:
         down = _describe_down(result, gaps[0].begin_ns, gaps[-1].end_ns)
         # A quiet chain may have lost its quorum long before a transaction came.
-        whole = [each for each in list_quorum_gaps(result) if each.clip(gaps)]
+        whole = [each for each in list_blocking_gaps(result) if each.clip(gaps)]
         lacked = format_seconds(total_ns(whole) / SECOND_NS, 0.01)
         yield Clause(f"{down}, which left no quorum for {lacked}", crashes)
     elif replicas:

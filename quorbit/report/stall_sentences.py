@@ -23,9 +23,10 @@ from quorbit.report.stall_causes import (
     list_lasting_causes,
 )
 from quorbit.report.time_sentences import describe_length
+from quorbit.report.told_stalls import told_stalls
 from quorbit.result.compared_figures import TIMEOUTS
 from quorbit.result.outcome import SPLIT
-from quorbit.result.run_stalls import has_stall_in_lead_in, stalls_of
+from quorbit.result.run_stalls import has_stall_in_lead_in
 from quorbit.result.stable_leader import replicas_with
 from quorbit.time_units import format_duration
 
@@ -37,12 +38,12 @@ FEWEST_FOR_PACE: Final = 5
 
 def has_unusual_stall(result: Result) -> bool:
     """Return True if the answer leads with a stall that the chain came out of. A split outweighs that."""
-    return result.outcome.kind != SPLIT and stalls_of(result).unusual
+    return result.outcome.kind != SPLIT and told_stalls(result).unusual
 
 
 def is_stalled_from_outside(result: Result) -> bool:
     """Return True if a fault or missing routes met the longest stall, so that it may be the cause of a backlog."""
-    stalls = stalls_of(result)
+    stalls = told_stalls(result)
     longest = longest_of(stalls.finished)
     if longest.times_s[1] <= (result.engine.lead_in_s or 0.0):  # the backlog's growth is measured later
         return False
@@ -61,7 +62,7 @@ def describe_stalls(result: Result) -> Iterator[Line]:
     """Describe the unusual stalls that a chain came out of. The outcome tells of a last one that did not end."""
     if not has_unusual_stall(result):
         return
-    stalls = stalls_of(result)
+    stalls = told_stalls(result)
     pauses, median_ms = stalls.finished, stalls.median_pause_ms or 0.0
     longest = longest_of(pauses)
     clauses = list_causes(result, longest, stalls.usual_ns)
@@ -100,7 +101,7 @@ def describe_missing_start(result: Result) -> Iterator[Line]:
     outcome, utilisation = result.outcome, result.compute.utilisation
     if not outcome.ends_in_pause or outcome.at_s is not None or outcome.detail:
         return
-    if stalls_of(result).route_gaps:
+    if told_stalls(result).route_gaps:
         yield from describe_last_pause(result, 0.0)
     elif utilisation is not None and utilisation.p50 > SATURATED:
         cause = blame_processors(utilisation.p50)
@@ -136,7 +137,7 @@ def has_many_timeouts(result: Result) -> bool:
 
 def describe_pauses(result: Result) -> Iterator[Line]:
     """Give the longest stall of a run without an unusual one."""
-    stalls = stalls_of(result)
+    stalls = told_stalls(result)
     clauses = _list_untold_causes(result)
     causes, claim = join_causes(clauses), blame(clauses)
     has_stall_line = result.running.finality_ms is not None and result.consensus.reversals is None
@@ -152,7 +153,7 @@ def describe_pauses(result: Result) -> Iterator[Line]:
 
 def _list_untold_causes(result: Result) -> list[Clause]:
     """Return the causes of the longest stall, without what `describe_timeouts` says in the same answer."""
-    stalls = stalls_of(result)
+    stalls = told_stalls(result)
     if not stalls.count:
         return []
     told = list_lasting_causes(result) if has_many_timeouts(result) else []
@@ -162,7 +163,7 @@ def _list_untold_causes(result: Result) -> list[Clause]:
 
 def is_long_pause(result: Result) -> bool:
     """Return True if nothing was committed for an hour or more, in a chain that went on."""
-    return not result.outcome.ends_in_pause and stalls_of(result).longest_ms >= LONG_STALL_MS
+    return not result.outcome.ends_in_pause and told_stalls(result).longest_ms >= LONG_STALL_MS
 
 
 def has_stalled(result: Result) -> bool:
@@ -172,7 +173,7 @@ def has_stalled(result: Result) -> bool:
         return True
     if has_many_timeouts(result):
         return True
-    stalls = stalls_of(result)
+    stalls = told_stalls(result)
     if workload.stable is False or result.outcome.is_interrupted or stalls.count:
         return True
     return bool(result.active_faults) and stalls.notable_pause_s is not None
