@@ -39,7 +39,7 @@ class LatencyParts(ReportPart, frozen=True, kw_only=True):
     consensus: float
     """Time from the proposal to the commit: by the replica whose reply confirms it, or else by the median replica."""
     reply: float
-    """Time that the confirming reply took; 0 if the run measures no confirmations."""
+    """Time that the confirming reply took; 0 if these are the parts of the transaction latency."""
 
 
 class Finished(NamedTuple):

@@ -104,16 +104,17 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     confirmation_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS._replace(got="")] = None
     """Time from a transaction's submission until its client has replies from f + 1 replicas that committed it, over
     the transactions that were confirmed during the run. Replies wait for contacts and outages, but do not queue and
-    meet no other fault. Only with a customer, or with clients under epochs or store and forward."""
+    meet no other fault. BFT papers call this latency. Only with clients."""
     confirmation_without_wait_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS._replace(got="")] = None
     """`confirmation_ms` without the wait for a block: the time to the first replica, the route delay from there to the
     proposer, and the time from the proposal until the client has its replies. It leaves out the block interval,
     `workload.share_interval_ms` and pauses of the chain. Only with clients under epochs."""
     confirmed_share: Annotated[float | None, MORE, AtMost(1.0)] = None
-    """Share of submitted transactions that were confirmed during the run; only these count in `confirmation_ms`."""
+    """Share of submitted transactions that were confirmed during the run; only these count in `confirmation_ms`. Only
+    with a customer, or with clients under epochs or store and forward."""
     median_parts_ms: Annotated[LatencyParts | None, Unit("ms"), LESS] = None
-    """Parts of the median of `confirmation_ms` or, without that, of `consensus.transaction_latency_ms`. Only with
-    clients."""
+    """Parts of the median of `consensus.transaction_latency_ms`, or of `confirmation_ms` if `confirmed_share` is above
+    0. Only with clients."""
     censored: Censorship | None = None
     """Clients whose transactions Byzantine replicas leave out of their blocks; only where there are any."""
 

@@ -94,7 +94,8 @@ def test_the_margin_between_two_rates_is_not_read_as_points():
 
 def test_a_ranking_by_finality_also_gives_that_by_confirmation():
     rows, *rest = rows_of([TWO], [(100, 101, 102), (200, 202, 204)])
-    waits = [{"workload.confirmation_ms.p50": 1000 - 2 * row.numbers[FINALITY]} for row in rows]
+    confirmed = {"workload.confirmed_share": 1.0}
+    waits = [confirmed | {"workload.confirmation_ms.p50": 1000 - 2 * row.numbers[FINALITY]} for row in rows]
     rows = [msgspec.structs.replace(row, numbers=row.numbers | wait) for row, wait in zip(rows, waits, strict=True)]
     study = analyse(rows, *rest)
     assert words_of(study) == {("lost", "booked"): "higher"}

@@ -20,6 +20,8 @@ from quorbit.study.verdict.wording import Writer
 
 WAITS: Final = ("workload.confirmation_ms.p50", "consensus.transaction_latency_ms.mean")
 """The latencies that clients see. Unlike finality, they include the wait for a block. The first that exists counts."""
+_CONFIRMED: Final = "workload.confirmed_share"
+"""Only the runs whose summaries include the replies to clients have it, and only those are judged by confirmations."""
 THROUGHPUT: Final = "running.transactions_per_s"
 """Shows the pace of a chain whose blocks are filled, so that no transaction waits."""
 SIDE_CLAIMS: Final = 5
@@ -137,7 +139,10 @@ def _pace_metrics(rows: Sequence[Row], metric: Metric) -> list[str]:
     """Return the first of the `WAITS` that some run has, or else the throughput; none unless `metric` is a finality."""
     if ".finality_ms." not in metric.key:
         return []
-    for key in (*WAITS, THROUGHPUT):
+    confirmation, latency = WAITS
+    if any(confirmation in row.numbers and _CONFIRMED in row.numbers for row in rows):
+        return [confirmation]
+    for key in (latency, THROUGHPUT):
         if any(key in row.numbers for row in rows):
             return [key]
     return []
