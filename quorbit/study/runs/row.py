@@ -39,6 +39,7 @@ from quorbit.study.published_statistics import Probe
 from quorbit.study.runs.failure_causes import is_outside, runs_only_our_code
 from quorbit.study.runs.run_costs import CostReporter
 from quorbit.study.runs.run_key import digest_of, user_code
+from quorbit.study.runs.unserved_load import find_unserved_load
 from quorbit.virtual.reruns.cross_check import run_cross_check
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
@@ -76,6 +77,10 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     """When the last block became final; 0 if none did, or if an earlier release wrote the row."""
     overloaded: bool = False
     """True if the backlog of transactions grew significantly in the second half of a run that went on."""
+    unserved_share: float = 0.0
+    """The share of the load that reached no replica which proposes it; 0 in rows before format 9."""
+    stranded_share: float = 0.0
+    """The share of the load that is unserved, and waits instead of being dropped."""
     mined: bool = False
     """True if the run used a longest-chain protocol."""
     partitioned: bool = False
@@ -130,7 +135,7 @@ def with_cut(found: dict[str, Any]) -> dict[str, Any]:
 
 ROW: Final = StoredFormat(
     "row",
-    8,
+    9,
     {
         1: lambda found: {"warnings": [], **found},
         2: _with_cause,
@@ -139,11 +144,12 @@ ROW: Final = StoredFormat(
         5: unchanged,
         6: with_cut,
         7: unchanged,
+        8: unchanged,
     },
     unnamed=lambda found: 2 if "warnings" in found else 1,
 )
 """The format of a line in `runs.jsonl`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of
-0.2.0 to 1.2.0, 4 that of 1.3.0, 5 that of 1.4.0, 6 that of 1.5.0, and 7 that of 1.6.0."""
+0.2.0 to 1.2.0, 4 that of 1.3.0, 5 that of 1.4.0, 6 that of 1.5.0, 7 that of 1.6.0, and 8 that of 1.7.0 to 1.9.0."""
 
 
 class Job(msgspec.Struct, frozen=True):
@@ -301,6 +307,8 @@ def with_functions(row: Row, result: Result, functions: Sequence[MetricFunction]
 def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
     """Reduce a run's full `result` to the summary (`Row`) that a study stores. `key` is the run's cache key."""
     result = msgspec.structs.replace(result, stalls=stalls_of(result))  # a stored run may lack them
+    last_final_s = _last_final_s(result)
+    unserved = find_unserved_load(result, last_final_s)
     return Row(
         key=key,
         variant=variant,
@@ -311,8 +319,10 @@ def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
         warnings=result.warnings,
         caveats=result.caveats or (),
         never_committed=result.consensus.never_committed,
-        last_final_s=_last_final_s(result),
+        last_final_s=last_final_s,
         overloaded=is_overloaded(result),
+        unserved_share=unserved.share,
+        stranded_share=unserved.stranded_share,
         outcome="" if result.partial else result.outcome.kind,
         outcome_detail=result.outcome.detail,
         outcome_cut=result.outcome.cut or "",

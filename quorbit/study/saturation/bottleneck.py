@@ -59,7 +59,7 @@ def _gain_under_load(knee: Knee, doubled: Scenario, overload: Trial) -> Search[f
     trial = yield from _overload(knee, doubled)
     if not trial.is_carried and trial.throughput <= LEAST_GAIN * max(overload.throughput, knee.highest_per_s):
         return 1.0
-    raised = yield from close_in(doubled, knee.lengths, 2 * knee.highest_per_s)
+    raised = yield from close_in(doubled, knee.lengths, knee.rate_at(2))
     return raised.highest_per_s / knee.highest_per_s
 
 

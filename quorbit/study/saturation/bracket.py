@@ -1,4 +1,7 @@
-"""Judges the trial runs of a search for the knee, and chooses the next load from them."""
+"""Judges the trial runs of a search for the knee, and chooses the next load from them.
+
+A load is judged by the transactions that reach a replica which proposes them. The others would fail at any load.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from quorbit.measure.backlog import SEGMENTS, STUDENT
 from quorbit.study.runs.row import Row
 
 THROUGHPUT: Final = "workload.steady_transactions_per_s"
@@ -49,9 +53,17 @@ class Trial:
     """The doubtful trial that this one repeats."""
 
     @property
+    def served_share(self) -> float:
+        return 1 - self.row.unserved_share
+
+    @property
+    def served_rate(self) -> float:
+        return self.served_share * self.rate
+
+    @property
     def throughput(self) -> float:
         """The steady throughput, without the excess of a backlog that drains."""
-        return min(throughput_of(self.row), self.rate)
+        return min(throughput_of(self.row), self.served_rate)
 
     @property
     def latency_s(self) -> float:
@@ -74,11 +86,17 @@ class Trial:
 
     @property
     def _piles_up(self) -> bool:
-        return self.row.overloaded and self.row.numbers["workload.backlog_growth_per_s"] > LEAST_GROWTH * self.rate
+        row = self.row
+        if not row.overloaded:
+            return False
+        growth = row.numbers["workload.backlog_growth_per_s"] - row.stranded_share * self.rate
+        # That the whole backlog grows significantly says nothing about the rest of it.
+        margin = STUDENT[SEGMENTS] * row.numbers["workload.backlog_growth_se"] if row.stranded_share else 0.0
+        return growth > max(LEAST_GROWTH * self.rate, margin)
 
     def _lacks(self, share: float) -> bool:
         """Return True if the throughput is below the load by more than `share` and two standard deviations."""
-        offered = self.row.numbers.get("workload.submitted_per_s")
+        offered = self.served_share * self.row.numbers.get("workload.submitted_per_s", 0.0)
         if not offered or not self.throughput:
             return True
         # The load is a Poisson count over the whole run, and the throughput one over its last two thirds.
@@ -121,12 +139,17 @@ class Bracket:
             return max((each.throughput for each in self.failed), default=0.0)
         return max(self.carried.throughput, self._find_plateau() if self.failed else 0.0)
 
+    def rate_for(self, throughput: float) -> float:
+        """Return the load to offer, so that `throughput` reaches the replicas which propose."""
+        lowest = self.carried or next(iter(self.failed), None)
+        return throughput if lowest is None else throughput / lowest.served_share
+
     def choose_rate(self, growth: float) -> float | None:
         """Return the next load to try, or None if the knee is known. It rises by `growth` until one has failed."""
         low = self.carried.rate if self.carried else 0.0
         if not self.failed:
             return growth * low
-        high, plateau = self.failed[0].rate, self._find_plateau()
+        high, plateau = self.failed[0].rate, self.rate_for(self._find_plateau())
         if plateau and low * _SLACK < BELOW * plateau:
             return max(BELOW * plateau, 0.0 if low else high / WIDE_STEP)
         if not low:
@@ -142,6 +165,6 @@ class Bracket:
         a DAG go on while the slow ones fall behind. Nor is it if it merely follows the load.
         """
         first, *others = (each.throughput for each in self.failed[:2])
-        if first == self.failed[0].rate or (self.carried and first * _SLACK < self.carried.throughput):
+        if first == self.failed[0].served_rate or (self.carried and first * _SLACK < self.carried.throughput):
             return 0.0
         return first if all(first / _SLACK <= each <= first * _SLACK for each in others) else 0.0

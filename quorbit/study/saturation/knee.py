@@ -94,7 +94,8 @@ class Knee:
 
     def rate_at(self, share: float) -> float:
         """Return `share` times the knee. A chain that sustains nothing still gets a load, to show what stops it."""
-        return round_rate(share * (self.highest_per_s or LEAST_TRANSACTIONS / self.lengths.shortest_s))
+        offered = self.bracket.rate_for(self.highest_per_s)
+        return round_rate(share * (offered or LEAST_TRANSACTIONS / self.lengths.shortest_s))
 
     def scenario_at(self, share: float) -> Scenario:
         """Return the scenario at `share` times the knee. All shares get the same length."""
