@@ -260,7 +260,7 @@ def with_repeated_outage(monkeypatch, *groups):
 def test_the_samples_of_a_repeated_outage_do_not_grow_with_the_miners(monkeypatch):
     _, few, _ = with_repeated_outage(monkeypatch, 36)
     result, many, forecast = with_repeated_outage(monkeypatch, 120)
-    assert few == many == 32 + 6 * 33
+    assert few == many == 32 + 6 * 34  # 33 would meet each of the three periods at the same moments
     assert forecast == pytest.approx(many, rel=0.2)
     monkeypatch.setattr(sample_blocks, "MOST_SENDERS", 120)
     from_all, sent, _ = with_repeated_outage(monkeypatch, 120)

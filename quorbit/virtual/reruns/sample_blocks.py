@@ -158,8 +158,11 @@ def _take_samples(
 
 def _fault_period_s(world: World) -> float:
     """Return the longest period of the faults that the samples must cover evenly, or 0."""
-    periods_s = (fault.every_s or 0.0 for fault in world.scenario.active_faults)
-    return 0.0 if _is_timed(world) else max(periods_s, default=0.0)
+    return 0.0 if _is_timed(world) else _longest_period_s(world)
+
+
+def _longest_period_s(world: World) -> float:
+    return max((fault.every_s or 0.0 for fault in world.scenario.active_faults), default=0.0)
 
 
 def _with_whole_periods(world: World, count: int) -> World:
@@ -184,10 +187,12 @@ def _schedule_samples(
     world: World, rules: MiningRules, strata: IntArray, gaps: BoolArray, count: int
 ) -> list[_Planned]:
     span_ns = duration_ns = world.network.duration_ns
+    periods = 1
     periods_ns = whole_periods_ns(world.scenario, (1 - SAMPLED_SHARE) * world.scenario.duration_s)
     if periods_ns and _is_timed(world):  # such a world cannot be lengthened to whole periods
         span_ns = min(duration_ns, round(periods_ns / SAMPLED_SHARE))
-    planned = sorted(_plan_samples(rules.power, strata, gaps, span_ns, count))
+        periods = max(1, round(periods_ns / SECOND_NS / _longest_period_s(world)))
+    planned = sorted(_plan_samples(rules.power, strata, gaps, span_ns, count, periods))
     # Without this shift, all runs of a study would meet a brief fault, or all would miss it.
     shift_s = python_random(rules.seed, "sample blocks").random() * _fault_period_s(world) / count
     begin_ns = round(SAMPLED_SHARE * (duration_ns - span_ns) + shift_s * SECOND_NS)
@@ -343,9 +348,12 @@ def _find_gaps(world: World, power: FloatArray, monitor: SampleMonitor) -> BoolA
 
 
 def _plan_samples(
-    power: FloatArray, strata: IntArray, gaps: BoolArray, duration_ns: int, per_stratum: int
+    power: FloatArray, strata: IntArray, gaps: BoolArray, duration_ns: int, per_stratum: int, periods: int = 1
 ) -> Iterator[_Planned]:
-    """Yield the sample blocks of each stratum, from its miners by their power, and from some that have `gaps`."""
+    """Yield the sample blocks of each stratum, from its miners by their power, and from some that have `gaps`.
+
+    The samples span so many `periods` of a repeated fault.
+    """
     steady = np.where(gaps.any(axis=0), 0.0, power)
     mining = np.unique(strata[steady > 0]).tolist()
     for number, stratum in enumerate(mining):
@@ -355,6 +363,8 @@ def _plan_samples(
     senders = sorted(_choose_senders(power, strata, gaps))
     for number, (miner, share) in enumerate(senders):
         count = max(SAMPLES, INTERMITTENT_SAMPLES // len(senders))
+        while math.gcd(count, periods) > 1:  # they would meet the gaps at the same few moments
+            count += 1
         times_ns = _times_ns(count, duration_ns, (number + 0.4) / len(senders))
         yield from (_Planned(at_ns, miner, share / count) for at_ns in times_ns)
 
