@@ -17,7 +17,7 @@ from quorbit.measure.reversals import revenue
 from quorbit.measure.running_chain import measure_running_chain, warm_up_s_of
 from quorbit.measure.statistics import wilson
 from quorbit.result.columns import messages_table, transactions_table, values_table
-from quorbit.result.outcome import beside_main_chain, decide_outcome
+from quorbit.result.outcome import STOPPED, beside_main_chain, decide_outcome
 from quorbit.result.stored_run import LazyTable
 from quorbit.stored_format import Migration, unchanged
 
@@ -189,6 +189,7 @@ def _with_running_chain(found: dict[str, Any]) -> dict[str, Any]:
         warm_up_s=warm_up_s,
         is_mined="reversals" in found["consensus"],
         has_full_blocks=found["scenario"].get("workload", {}).get("block_bytes") is not None,
+        goes_on=found["outcome"]["kind"] != STOPPED,
     )
     copied = {
         "transaction_latency_ms": found["consensus"]["transaction_latency_ms"],
