@@ -84,7 +84,8 @@ def bound_table(found: ScenarioBound) -> RenderableType:
     unit = _common_unit([value for _, value in summaries])
     title = Text(found.title or "bound", "bold")
     single = Table(show_header=False, box=None)
-    spread = Table(box=None, title=f"over leaders, {unit.name}", title_justify="left")
+    over = f"over leaders, {unit.name}; each leader counts once, and proposes at the start"
+    spread = Table(box=None, title=over, title_justify="left")
     spread.add_column("Lower bound")
     for name in STATISTICS:
         spread.add_column(name, justify="right")

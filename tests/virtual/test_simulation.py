@@ -289,6 +289,7 @@ def bound_text(tables: dict[str, Any]) -> str:
 
 def test_the_bound_command_knows_every_shape() -> None:
     assert "300.0" in bound_text(LABORATORY)
+    assert "each leader counts once, and proposes at the start" in " ".join(bound_text(LABORATORY).split())
     assert "700.0" in bound_text({**LABORATORY, "consensus": {"protocol": "hotstuff"}})
     assert "300.0" in bound_text({**LABORATORY, "consensus": {"protocol": "simplex"}})
     assert "200.0" in bound_text({**LABORATORY, "consensus": {"protocol": "minimmit"}})
