@@ -7,7 +7,9 @@ Replies are computed after the run, so they add no load and do not change it.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
@@ -65,20 +67,82 @@ def confirmed_transactions(
     metrics: BlockMetrics, lanes: Lanes, network: NetworkModel, committee: Committee
 ) -> Iterator[Finished]:
     """Yield the transactions that were confirmed during the run, by block and client."""
+    waiting = []
+    for replies in _send_replies(metrics, lanes, network, committee):
+        if replies.first_lost_ns < replies.confirmed_ns:
+            waiting.append(replies)
+        elif replies.confirmed_ns <= metrics.duration_ns:
+            yield replies.finished()
+    if waiting:
+        _wait_for_routes(waiting, network)
+        yield from (replies.finished() for replies in waiting if replies.confirmed_ns <= metrics.duration_ns)
+
+
+@dataclass(slots=True)
+class _Replies:
+    """The replies to one client's transactions in the block `row`. The last three arrays are indexed by replica."""
+
+    committee: Committee
+    row: int
+    client: int
+    places: IntArray
+    submitted_ns: IntArray
+    hosts: IntArray
+    committed_ns: IntArray
+    """`FAR_NS` for a replica that does not reply."""
+    arrivals_ns: IntArray
+    confirmed_ns: int = FAR_NS
+    first_lost_ns: int = FAR_NS
+    """When the first reply was sent that has found no route yet."""
+
+    def __post_init__(self) -> None:
+        self._count()
+
+    def _count(self) -> None:
+        self.confirmed_ns = int(reached_at(self.arrivals_ns, self.committee.f + 1, self.committee.stakes))
+        self.first_lost_ns = int(self.committed_ns[self.arrivals_ns == FAR_NS].min(initial=FAR_NS))
+
+    def resend(self, now_ns: int, network: NetworkModel) -> None:
+        """Send again those replies that have found no route before `now_ns`."""
+        lost = np.flatnonzero((self.arrivals_ns == FAR_NS) & (self.committed_ns < now_ns))
+        sent_ns = np.full(len(lost), now_ns)
+        self.arrivals_ns[lost] = network.reply_arrivals_ns(self.hosts[lost], [self.client], sent_ns)[0]
+        self._count()
+
+    def finished(self) -> Finished:
+        replied_ns = int(self.committed_ns[self.arrivals_ns == self.confirmed_ns].min())
+        return Finished(self.row, self.places, self.confirmed_ns - self.submitted_ns, replied_ns, self.confirmed_ns)
+
+
+def _send_replies(
+    metrics: BlockMetrics, lanes: Lanes, network: NetworkModel, committee: Committee
+) -> Iterator[_Replies]:
     block_log = metrics.block_log
     for row in metrics.chain.rows.tolist():
-        block, committed_ns = block_log.blocks[row], block_log.committed_ns[row]
-        senders = np.array(lanes.senders(block.payload))
-        submitted_ns = np.array(lanes.arrivals_ns(block.payload), dtype=np.int64)
-        repliers = np.flatnonzero(metrics.honest & (committed_ns != NOT_YET)).tolist()
-        hosts = metrics.hosts[row].tolist()
-        for client in np.unique(senders).tolist():
-            replies_ns = np.full(committee.n, FAR_NS)
-            replies_ns[repliers] = [network.reply_arrival_ns(hosts[i], client, int(committed_ns[i])) for i in repliers]
-            confirmed_ns = int(reached_at(replies_ns, committee.f + 1, committee.stakes))
-            if confirmed_ns <= metrics.duration_ns:
-                places, replied_ns = np.flatnonzero(senders == client), committed_ns[replies_ns == confirmed_ns].min()
-                yield Finished(row, places, confirmed_ns - submitted_ns[places], int(replied_ns), confirmed_ns)
+        payload, hosts = block_log.blocks[row].payload, metrics.hosts[row]
+        senders = np.array(lanes.senders(payload))
+        if not len(senders):
+            continue
+        clients, submitted_ns = np.unique(senders).tolist(), np.array(lanes.arrivals_ns(payload), dtype=np.int64)
+        replies = metrics.honest & (block_log.committed_ns[row] != NOT_YET)
+        committed_ns = np.where(replies, block_log.committed_ns[row], FAR_NS)
+        arrivals_ns = np.full((len(clients), committee.n), FAR_NS)
+        arrivals_ns[:, replies] = network.reply_arrivals_ns(hosts[replies], clients, committed_ns[replies])
+        for client, own_ns in zip(clients, arrivals_ns, strict=True):
+            places = np.flatnonzero(senders == client)
+            yield _Replies(committee, row, client, places, submitted_ns[places], hosts, committed_ns, own_ns)
+
+
+def _wait_for_routes(waiting: Sequence[_Replies], network: NetworkModel) -> None:
+    """Try the lost replies again whenever the links change. One pass serves all, because few routes stay cached."""
+    later = deque(sorted(waiting, key=lambda replies: replies.first_lost_ns))
+    due: list[_Replies] = []
+    for change_ns in sorted(network.connectivity_changes_ns()):
+        while later and later[0].first_lost_ns < change_ns:
+            due.append(later.popleft())
+        due = [replies for replies in due if max(change_ns, replies.first_lost_ns) < replies.confirmed_ns]
+        for replies in due:
+            replies.resend(change_ns, network)
 
 
 def in_blocks(finished: Iterable[Finished], mask: BoolArray | None) -> list[Finished]:

@@ -6,6 +6,8 @@ from math import sqrt
 from statistics import fmean, median
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import numpy as np
+
 from quorbit.measure.throughput import FULL
 from quorbit.network.arrays import FAR_NS, SECOND_NS
 from quorbit.node.transactions.batches import DIGEST_BYTES
@@ -49,7 +51,7 @@ def find_supply_delays(setup: Setup) -> SupplyDelays:
     trips_ns = []
     for number, client in enumerate(rules.clients, start=n):
         replica = replica_chooser(client, network, number, n, None)(0)
-        trips_ns.append(network.reply_arrival_ns(replica, number, 0))
+        trips_ns.append(network.reply_arrivals_ns(np.array([replica]), [number], np.array([0])).item())
     trip_ns = max((each for each in trips_ns if each != FAR_NS), default=0)
     return SupplyDelays(_batch_delay_ns(setup), 2 * trip_ns)
 

@@ -36,3 +36,24 @@ def test_the_summary_and_the_parts_stay_with_the_transaction_latency(result):
 def test_a_study_stays_with_the_transaction_latency(result):
     rows = [row_of(result, "key", "variant", 1)]
     assert _pace_metrics(rows, Metric("consensus.finality_ms.p50")) == ["consensus.transaction_latency_ms.mean"]
+
+
+@pytest.mark.parametrize(("outage_s", "confirmed"), [([0.2, 1.0], 1), ([0.2], 0)])
+def test_a_reply_waits_until_its_client_has_a_route_again(tmp_path, outage_s, confirmed):
+    """The client's station fails after the one transaction has arrived, but before it is committed."""
+    (tmp_path / "trace.csv").write_text("at_s\n0.01\n")
+    tables = {
+        "duration_s": 1.5,
+        "constellation": "iridium",
+        "ground_stations": ["London"],
+        "consensus": {"protocol": "pbft", "parameters": {"block_interval_ms": 300}},
+        "committee": [{"on": "s1", "count": 4}],
+        "compute": {"signatures": "modelled"},
+        "client": [{"at": "gs/London", "trace": str(tmp_path / "trace.csv")}],
+        "fault": [{"kind": "outage", "target": "gs/London", "window_s": outage_s}],
+    }
+    result = simulate(make_scenario(tables))
+    assert 200 < result.consensus.transaction_latency_ms.max < 900
+    taken_ms = result.workload.confirmation_ms
+    assert (0 if taken_ms is None else taken_ms.count) == confirmed
+    assert taken_ms is None or 990 < taken_ms.max < 1100
