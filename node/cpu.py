@@ -30,7 +30,7 @@ import numpy as np
 
 from quorbit.consensus.messages import Block
 from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
-from quorbit.node.wire import Envelope
+from quorbit.node.wire import ENCODED_SIGNATURE_BYTES, Envelope
 
 SIGNATURE_CACHE_SIZE = 1 << 12
 """Size of the cache of verified signatures: it holds at least this many of the newest, and at most twice as many."""
@@ -62,6 +62,8 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
     sign_ns: int = 0
     verify_ns: int = 0
     """Cost of verifying one signature alone."""
+    signature_bytes: int = ENCODED_SIGNATURE_BYTES
+    """Size with which a signature is sent and hashed, unless certificates are aggregated."""
     verification: Verification = "single"
     batch_base_ns: int = 0
     """Fixed cost of verifying a batch of two or more signatures."""

@@ -13,6 +13,8 @@ from quorbit.consensus.types import ReplicaId
 if TYPE_CHECKING:  # `quorbit protocols` starts without numpy
     from quorbit.network.arrays import IntArray
 
+ENCODED_SIGNATURE_BYTES: Final = 64
+"""Length of a signature in the encoding of a message, whether it is real or modelled."""
 BLS_SIGNATURE_BYTES: Final = 96
 """Length of a compressed signature of BLS12-381 with public keys of 48 bytes."""
 _encode = msgspec.msgpack.Encoder().encode
@@ -96,10 +98,12 @@ class Envelope:
         to: ReplicaId | None = None,
         second_copy: bool = False,
         aggregated: int = 0,
+        signature_bytes: int = ENCODED_SIGNATURE_BYTES,
     ) -> None:
         """Wrap `message`. `aggregated` is the number of replicas if signatures are aggregated, and otherwise 0.
 
-        With aggregation, `size_bytes` counts each certificate as one signature plus one bit per replica.
+        With aggregation, `size_bytes` counts each certificate as one signature plus one bit per replica. Without,
+        it counts each signature as `signature_bytes`.
         """
         self.sender = sender
         """The replica that sent the message."""
@@ -117,7 +121,8 @@ class Envelope:
         if _CONTENT_KEY in encoded:
             # `payload_bytes` already counts the transactions that the protocol sends with this message.
             self.size_bytes -= _content_bytes(message)
-        self.signatures = frozenset((message.signature, *(signature for _, _, signature in message.evidence())))
+        sent = (message.signature, *(signature for _, _, signature in message.evidence()))
+        self.signatures = frozenset(sent)
         """The sender's signature and all signatures inside the message."""
         self.valid: bool | None = None
         """The result of verifying those signatures, or None until then."""
@@ -125,6 +130,8 @@ class Envelope:
         self._copies: dict[int, Envelope] | None = None
         if aggregated:
             self.size_bytes += _longer_if_aggregated(self.aggregates, self.signatures, aggregated)
+        elif signature_bytes != ENCODED_SIGNATURE_BYTES:
+            self.size_bytes += _longer_if_resized(sent, signature_bytes)
 
     @property
     def aggregates(self) -> tuple[Aggregate, ...]:
@@ -156,6 +163,11 @@ def bundle(envelope: Envelope, receivers: Sequence[ReplicaId]) -> Envelope:
 def own_copy(envelope: Envelope, receiver: int) -> Envelope:
     """Return the envelope that observers saw leave for `receiver`. They match arrivals to sends by identity."""
     return envelope if envelope._copies is None else envelope._copies[receiver]
+
+
+def _longer_if_resized(signatures: Sequence[bytes], signature_bytes: int) -> int:
+    """Return the change in a message's size if each of its `signatures`, also a repeated one, had `signature_bytes`."""
+    return sum(signature_bytes - len(signature) for signature in signatures)
 
 
 def _longer_if_aggregated(aggregates: Sequence[Aggregate], signatures: Set[bytes], n: int) -> int:

@@ -118,7 +118,10 @@ class Dispatcher:
     def _open_message(self, sender: int, encoded: bytes, to: int | None) -> Envelope:
         """Decode a protocol message of `sender`, and verify its signatures."""
         receiver = None if to is None else ReplicaId(to)
-        envelope = Envelope(ReplicaId(sender), self._decode(encoded), receiver, aggregated=self._aggregated)
+        message, signature_bytes = self._decode(encoded), self._shared.config.cpu.signature_bytes
+        envelope = Envelope(
+            ReplicaId(sender), message, receiver, aggregated=self._aggregated, signature_bytes=signature_bytes
+        )
         # The envelope caches the result, so no time is lost when the message is due.
         self._shared.notary.check(envelope)
         return envelope

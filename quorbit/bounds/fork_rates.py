@@ -19,6 +19,7 @@ from quorbit.measure.result_structs import ReportPart
 from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.network.lazy_matrix import weighted_entries
 from quorbit.network.spreading import DISSEMINATIONS
+from quorbit.node.wire import ENCODED_SIGNATURE_BYTES
 from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.shared_parameters import has_own_parameters
@@ -185,7 +186,8 @@ def _mean_delay_of_run_s(setup: Setup, metrics: BlockMetrics) -> float | None:
     # The network model gives the delay of a direct message without size on an idle network. Any other is measured.
     network, conditions = setup.world.network, setup.config.conditions
     indirect = network.queues or DISSEMINATIONS[setup.scenario.network.dissemination].relayed
-    sized = conditions.transport is not None or (conditions.transmission and metrics.payload_bytes > 0)
+    has_size = metrics.payload_bytes > 0 or setup.config.cpu.signature_bytes > ENCODED_SIGNATURE_BYTES
+    sized = conditions.transport is not None or (conditions.transmission and has_size)
     if not (indirect or sized or conditions.loss):
         routes_s = mean_delay_s(setup.world, np.array(setup.committee.weights), metrics.duration_ns)
         rows = metrics.chain.rows

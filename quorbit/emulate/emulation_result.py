@@ -27,7 +27,7 @@ RUNNING_FILE: Final = "running.json"
 _TABLES: Final = ("links", "loads", "log_events")
 _FORMAT: Final = StoredFormat(
     "emulation",
-    8,
+    9,
     {
         1: unchanged,
         2: lambda found: {**found, "log_events": log_events_table(())},
@@ -36,10 +36,11 @@ _FORMAT: Final = StoredFormat(
         5: unchanged,
         6: unchanged,
         7: unchanged,
+        8: unchanged,
     },
 )
 """The stored format and its migrations. Version 2 added a digest that detects another run's tables; 3 added
-log events, 4 to 6 and 8 new keys of the scenario, and 7 the congestion control."""
+log events, 4 to 6, 8 and 9 new keys of the scenario, and 7 the congestion control."""
 _FILES: Final = RunFiles(EMULATION_FILE, _FORMAT, _TABLES, "quorbit emulate")
 
 

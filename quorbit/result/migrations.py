@@ -243,5 +243,6 @@ MIGRATIONS: Final[Mapping[int, Migration]] = {
     11: lambda found: _with_estimates(found) | {"transactions": transactions_table([])},
     12: unchanged,
     13: unchanged,
+    14: unchanged,
 }
 """Maps each earlier version of the result format to the function that upgrades it by one version."""

@@ -10,7 +10,7 @@ from quorbit.consensus.key_roles import Needs, Refines, Small, Varied
 from quorbit.consensus.replica import ProtocolFacts
 from quorbit.scenario.base import Table, with_fields
 from quorbit.scenario.labels import Label, Usual
-from quorbit.scenario.quantities import Choice, MicrosecondsOrZero
+from quorbit.scenario.quantities import Choice, MicrosecondsOrZero, SignatureSize
 from quorbit.scenario.unused import needs
 
 
@@ -24,6 +24,10 @@ _EXECUTION_TIME: Final = Needs(
     lambda _, used: any(each.execute_us for each in used.scenario.group_computes),
     "while execution takes no time; set compute.execute_us",
 )
+_NO_AGGREGATES: Final = Needs(
+    lambda compute, _: compute.verification != "aggregate",
+    'with verification = "aggregate", whose signatures have the 96 bytes of BLS; set compute.verification = "single"',
+)
 
 
 class Compute(Table):
@@ -34,6 +38,9 @@ class Compute(Table):
     ] = "ed25519"
     """Kind of signatures. ed25519: real signatures are made and verified. modelled: only their size and processing time
     are simulated."""
+    signature_bytes: Annotated[SignatureSize, Label("Signature size"), Refines("Processors"), _NO_AGGREGATES] = 64
+    """Size in bytes with which each signature of a replica is sent, such as 2420 for ML-DSA-44. It changes neither the
+    times of signatures nor the size of transactions."""
     preset: Annotated[
         Annotated[Literal["server", "radiation_hardened"], Choice()] | None,
         Usual('"radiation_hardened"', 'or "server"; it sets the times that you leave out'),
@@ -123,7 +130,7 @@ else:
         },
         "GroupCompute",
         __name__,
-        "Processing time of the replicas of one host group. The kind of signatures and the method of"
+        "Processing time of the replicas of one host group. The kind and size of signatures and the method of"
         " verification decide what is sent, so all replicas take them from `[compute]`.",
     )
 

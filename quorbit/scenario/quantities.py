@@ -344,6 +344,9 @@ Seed = Annotated[int, Strict(), Field(ge=0, lt=2**63), Allowed("0 or more", kind
 # Sums of these, such as all bytes of a run, still fit into 64 bits.
 _TRILLION: Final = (10**12, "1,000,000,000,000")
 Count = Annotated[int, Strict(), Field(ge=1), Allowed("at least 1", _INTEGER, _TRILLION), AS_INTEGER]
+SignatureSize = Annotated[
+    int, Strict(), Field(ge=1, le=100_000), Allowed("between 1 and 100,000 bytes", _INTEGER), AS_INTEGER
+]
 Integer = Annotated[int, Strict(), Allowed("", kind=_INTEGER), AS_INTEGER]
 NonNegativeInteger = Annotated[int, Strict(), Field(ge=0), Allowed("0 or more", _INTEGER, _TRILLION), AS_INTEGER]
 

@@ -291,6 +291,7 @@ def cpu_of(scenario: Scenario, group: int | None = None, *, on_arrival: bool = F
     return Cpu(
         sign_ns=rounded(compute.sign_us),
         verify_ns=rounded(compute.verify_us),
+        signature_bytes=compute.signature_bytes,
         verification=compute.verification,
         batch_base_ns=rounded(compute.batch_base_us),
         batch_ns=rounded(compute.batch_us),

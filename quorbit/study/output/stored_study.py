@@ -131,7 +131,7 @@ def _with_margins(found: dict[str, Any]) -> dict[str, Any]:
 
 STUDY: Final = StoredFormat(
     "study",
-    11,
+    12,
     {
         1: _with_ends,
         2: lambda found: {**found, "quorbit": "0.1.0", "asked": "", "runs": ""},
@@ -143,12 +143,13 @@ STUDY: Final = StoredFormat(
         8: lambda found: {**_with_margins(found), "theory": True},
         9: unchanged,
         10: unchanged,
+        11: unchanged,
     },
     unnamed=lambda found: 1 if any("half" in variant for variant in found["variants"]) else 2,
 )
 """The format of `study.json`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of 0.2.0, 4
 that of 0.3.0 and 1.0.0, 5 that of 1.1.0 and 1.2.0, 6 that of 1.3.0, 7 that of 1.4.0, 8 that of 1.5.0, 9
-that of 1.6.0, and 10 that of 1.7.0 and 1.8.0."""
+that of 1.6.0, 10 that of 1.7.0 and 1.8.0, and 11 that of 1.9.0."""
 
 
 def read_stored_study(folder: Path) -> Findings | None:
