@@ -69,6 +69,10 @@ class Within(Message, Generic[Inner], frozen=True, array_like=True):
     def kind(self) -> str:
         return f"group_{self.message.kind}"
 
+    @property
+    def _is_relay(self) -> bool:
+        return self.message._is_relay
+
     def statement(self) -> Message:
         """Return the content that the sender signs: the signed part of the inner message, plus the group's name."""
         return self._covered(self.message.statement())

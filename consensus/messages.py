@@ -164,6 +164,14 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
         """The lower-case name of this message's type, such as "proposal". Traffic statistics are grouped by it."""
         return type(self).__name__.lower()
 
+    @property
+    def _is_relay(self) -> bool:
+        """True if the message only passes on certificates, and what they prove, so that anybody could have sent it.
+
+        Real programs do not sign such a message. Its own signature therefore takes no time, and keeps its usual size.
+        """
+        return False
+
     def statement(self) -> Message:
         """Return the message that the signature covers: by default, this message without its signature."""
         return msgspec.structs.replace(self, signature=b"") if self.signature else self

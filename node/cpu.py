@@ -8,13 +8,14 @@ shows in finality.
 Blocks that are executed on arrival have a second core with its own queue, as in real nodes, whose votes and relaying
 do not wait for an execution.
 
-Three rules are our own and from no paper:
+Four rules are our own and from no paper:
 
 - A block is executed after all other effects of the event that committed it. The commit and the messages sent with it
   therefore carry the time of the decision. Real implementations also vote before they execute. Otherwise a result would
   depend on where in its list of effects a protocol puts the commit. Execution comes before the next event, also before
   messages to oneself, because there is one CPU.
 - A signature that was seen recently, alone or in a certificate, is not verified again.
+- A message that only passes on certificates is not signed. Its receiver verifies just the certificates.
 - An aggregate signature cannot be verified in part. It is free if all its signatures were seen, because the receiver
   could build it itself. Otherwise the CPU is charged for all its signers. Building an aggregate is free. A certificate
   on several statements costs the same as a certificate on one.
@@ -219,7 +220,7 @@ class Processor:
         if queued_ns:
             self._queue(queued_ns)
         if self._verifies:
-            seen, unseen = self._seen, envelope.signatures
+            seen, unseen = self._seen, envelope._charged
             if not (seen.isdisjoint(unseen) and self._seen_before.isdisjoint(unseen)):
                 # Skip signatures that were seen recently, alone or in a certificate.
                 unseen = unseen - seen - self._seen_before
@@ -270,7 +271,7 @@ class Processor:
 
     def seal(self, envelope: Envelope, now_ns: int) -> int:
         """Spend CPU time on signing and hashing an outgoing message, and return the time at which that ends."""
-        if self._cpu.sign_ns:
+        if self._cpu.sign_ns and not envelope.message._is_relay:
             self._sign_ns += self._cpu.sign_ns
             self.busy_until_ns = now_ns = now_ns + self._cpu.sign_ns
         return self._hash(envelope.size_bytes, now_ns) if self.hashes else now_ns
@@ -359,7 +360,7 @@ class UncachedProcessor(Processor):
         if now_ns > due_ns:
             self._queue(now_ns - due_ns)
         if self._verifies:
-            signatures = envelope.signatures
+            signatures = envelope._charged
             cost_ns = self._each_ns * len(signatures) or self._cpu.verifying_ns(envelope, signatures)
             self._verify_ns += cost_ns
             self.busy_until_ns = now_ns = now_ns + cost_ns

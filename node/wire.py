@@ -80,6 +80,7 @@ class Envelope:
 
     __slots__ = (
         "_aggregates",
+        "_charged",
         "_copies",
         "message",
         "second_copy",
@@ -121,9 +122,14 @@ class Envelope:
         if _CONTENT_KEY in encoded:
             # `payload_bytes` already counts the transactions that the protocol sends with this message.
             self.size_bytes -= _content_bytes(message)
-        sent = (message.signature, *(signature for _, _, signature in message.evidence()))
-        self.signatures = frozenset(sent)
+        charged = (message.signature, *(signature for _, _, signature in message.evidence()))
+        self.signatures = frozenset(charged)
         """The sender's signature and all signatures inside the message."""
+        self._charged = self.signatures
+        """Those of them that the modelled CPU verifies."""
+        if message._is_relay:
+            charged = charged[1:]
+            self._charged = frozenset(charged)
         self.valid: bool | None = None
         """The result of verifying those signatures, or None until then."""
         self._aggregates: tuple[Aggregate, ...] | None = None
@@ -131,7 +137,7 @@ class Envelope:
         if aggregated:
             self.size_bytes += _longer_if_aggregated(self.aggregates, self.signatures, aggregated)
         elif signature_bytes != ENCODED_SIGNATURE_BYTES:
-            self.size_bytes += _longer_if_resized(sent, signature_bytes)
+            self.size_bytes += _longer_if_resized(charged, signature_bytes)
 
     @property
     def aggregates(self) -> tuple[Aggregate, ...]:
@@ -146,7 +152,7 @@ class Envelope:
         copy.sender, copy.to, copy.second_copy = self.sender, to, self.second_copy
         copy.message, copy.size_bytes, copy.signatures = self.message, self.size_bytes, self.signatures
         copy.valid, copy._aggregates, copy.targets = self.valid, self._aggregates, None
-        copy._copies = None
+        copy._charged, copy._copies = self._charged, None
         return copy
 
 

@@ -43,6 +43,11 @@ class InEpoch(Message, frozen=True, array_like=True, dict=True):
         kind: str = self.message.kind
         return kind
 
+    @property
+    def _is_relay(self) -> bool:
+        is_relay: bool = self.message._is_relay
+        return is_relay
+
     def statement(self) -> Message:
         """Return the data that the sender signs: the epoch, and the signed part of the inner protocol message."""
         return type(self)(self.epoch, self.message.statement())
@@ -133,6 +138,8 @@ class Proven(Message, frozen=True, array_like=True, tag=True):
     """A message that carries a proof of finality, to tell the receiver how far the sender's chain has grown."""
 
     proof: FinalityProof
+
+    _is_relay = True
 
     @property
     def kind(self) -> str:

@@ -200,6 +200,8 @@ class Certificates(Message, frozen=True, array_like=True, tag=True):
     fallbacks: tuple[FallbackCertificate, ...] = ()
     skipped: tuple[SkipCertificate, ...] = ()
 
+    _is_relay = True
+
     def certificates(self) -> Iterator[Certificate]:
         yield from self.notarized
         yield from self.final

@@ -223,6 +223,8 @@ class Commit(Message, frozen=True, array_like=True, tag=True):
     cut: LaneCut
     certificate: QuorumCertificate
 
+    _is_relay = True
+
     def certificates(self) -> Iterator[Certificate]:
         yield self.certificate
 
@@ -245,6 +247,8 @@ class Cuts(Message, frozen=True, array_like=True, tag=True):
     """
 
     decisions: tuple[Proven, ...]
+
+    _is_relay = True
 
     def certificates(self) -> Iterator[Certificate]:
         for each in self.decisions:

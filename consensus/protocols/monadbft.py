@@ -222,6 +222,8 @@ class Advance(Message, frozen=True, array_like=True, tag=True):
 
     certificate: QuorumCertificate
 
+    _is_relay = True
+
     def certificates(self) -> Iterator[Certificate]:
         yield self.certificate
 

@@ -74,6 +74,8 @@ class Echo(Message, frozen=True, array_like=True, tag=True):
     notarization: QuorumCertificate
     block: Block | None = None
 
+    _is_relay = True
+
     def certificates(self) -> Iterator[Certificate]:
         yield self.notarization
 
