@@ -63,8 +63,9 @@ class Compute(Table):
     ] = "single"
     """Method for verifying several signatures in one message. single: one by one. batch: all in one batch. aggregate:
     each certificate is verified and sent as one signature, of 96 bytes plus one bit per replica. published: the method
-    that the protocol's authors use, with the times of a preset. Recently verified signatures are cached and take no
-    time. When left out, it is aggregate for a protocol whose authors aggregate certificates (alpenglow, monadbft)."""
+    that the protocol's authors use, with the times of a preset; raft then signs nothing. Recently verified signatures
+    are cached and take no time. When left out, it is aggregate for a protocol whose authors aggregate certificates
+    (alpenglow, monadbft)."""
     batch_base_us: Annotated[MicrosecondsOrZero | None, Label("Time per batch"), Refines("Processors")] = None
     """verification = "batch": Fixed time in µs for each batch of two signatures or more."""
     batch_us: Annotated[MicrosecondsOrZero | None, Label("Time per batched signature"), Refines("Processors")] = None

@@ -54,6 +54,7 @@ from quorbit.scenario.merge.origin import (
 from quorbit.scenario.merge.protocol_swap import adapt_to_protocol
 from quorbit.scenario.merge.run_length import convert_duration
 from quorbit.scenario.merge.stored_layer import is_stored, read_record, reopen
+from quorbit.scenario.merge.unsigned_times import zero_signature_times
 from quorbit.scenario.mistakes import ScenarioError, Sources, printable_text
 from quorbit.scenario.models import DEFAULT_START, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
@@ -226,6 +227,7 @@ def _build(given: Input) -> Scenario:
     )
     handed_over = keep_host_values(layers, given.settings, lambda others: _build(given._replace(settings=others)))
     mistakes += expand_sites(tables)
+    unsigned = zero_signature_times(tables, None if protocol is None else protocol.facts)
     _fill_in_defaults(tables, protocol)
     _add_named_cities(tables)
     _normalise_station_names(tables)
@@ -247,7 +249,7 @@ def _build(given: Input) -> Scenario:
     draft._input = given
     draft._duration_blocks = origin.duration_blocks
     draft._excused = handed_over | copied | station_table.explained
-    draft._origin = record if repeats_a_run else record.with_derived(_filled_in(draft, layers, origin))
+    draft._origin = record if repeats_a_run else record.with_derived(_filled_in(draft, layers, origin) | unsigned)
     return draft
 
 

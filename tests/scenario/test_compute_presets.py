@@ -81,6 +81,38 @@ def test_published_stands_for_the_verification_of_the_authors_at_its_own_price(p
     assert published.compute == scenario(preset="server", verification=verification).compute
 
 
+RAFT = "consensus.protocol=raft"
+PUBLISHED = {"preset": "radiation_hardened", "verification": "published"}
+OWN_PROCESSOR = 'committee.0.compute={preset="server"}'
+
+
+def signature_times(made):
+    return [(each.sign_us, each.verify_us) for each in (made.compute, *made.group_computes)]
+
+
+def test_raft_as_published_pays_for_no_signatures_but_for_all_else():
+    published, single = scenario(RAFT, **PUBLISHED), scenario(RAFT, preset="radiation_hardened")
+    assert published.compute == single.compute.model_copy(update={"sign_us": 0, "verify_us": 0})
+    assert signature_times(single) == [(4320, 11_520)] * 2
+    assert signature_times(scenario(RAFT)) == [(50, 130)] * 2
+    assert signature_times(scenario(RAFT, OWN_PROCESSOR, **PUBLISHED)) == [(0, 0)] * 2
+
+
+def test_raft_as_published_keeps_written_times():
+    assert signature_times(scenario(RAFT, **PUBLISHED, verify_us=7)) == [(0, 7)] * 2
+
+
+@pytest.mark.parametrize(
+    "change", ["seed=2", "consensus.protocol=jolteon", "compute.verification=single", "compute.preset=server"]
+)
+def test_a_stored_raft_hands_its_free_signatures_to_nobody_else(change, tmp_path):
+    file, raft = tmp_path / "stored.toml", scenario(RAFT, OWN_PROCESSOR, **PUBLISHED)
+    file.write_text(raft.toml())
+    assert load_scenario(file).group_computes == raft.group_computes
+    changed, expected = load_scenario(file, [change]), scenario(RAFT, OWN_PROCESSOR, change, **PUBLISHED)
+    assert (changed.compute, changed.group_computes) == (expected.compute, expected.group_computes)
+
+
 def test_a_users_protocol_can_aggregate_too(tmp_path: Any) -> None:
     source = (
         "from quorbit.consensus.protocols.simplex import Simplex\n"

@@ -31,6 +31,7 @@ from quorbit.scenario.merge.origin import (
 )
 from quorbit.scenario.merge.paced_times import paced_timeout_ms
 from quorbit.scenario.merge.protocol_swap import read_shared_pace
+from quorbit.scenario.merge.unsigned_times import restore_published
 from quorbit.scenario.models import Consensus, Mqtt
 from quorbit.scenario.network_keys import GroundStationTable, Network
 from quorbit.scenario.overrides import Setting
@@ -70,6 +71,7 @@ def reopen(
         swapped = changes_consensus and _undo_stored_swap(tables, protocol)
         return Origin(swapped=swapped), keys_of_preset(tables) - _weights_beside_own_count(tables)
     if settings:
+        restore_published(tables, origin)
         inherited = undo_choices(tables, origin, keys)
     else:
         _remove_stored_defaults(tables, origin)
