@@ -35,6 +35,7 @@ from quorbit.measure.heads import HeadVotes, VotingValidators
 from quorbit.measure.message_recorder import ListeningRecorder, Recorder
 from quorbit.measure.protocol_values import ValueLog
 from quorbit.measure.signatures import Signatures, watch_signatures
+from quorbit.measure.undeclared_parts import UndeclaredParts, watch_own_messages
 from quorbit.measure.vote_log import Voters
 from quorbit.network.arrays import IntArray
 from quorbit.node.keys import Notary
@@ -73,10 +74,11 @@ class Watch:
     attackers_proofs: Observer | None = None
     head_votes: HeadVotes | None = None
     signatures: Signatures | None = None
+    undeclared: UndeclaredParts | None = None
 
     def observers(self) -> list[Observer]:
         """Return the observers in the order in which they must receive events."""
-        first = [self.digest, self.values, *filter(None, [self.executions])]
+        first = [self.digest, self.values, *filter(None, [self.executions, self.undeclared])]
         signatures = [] if self.signatures is None else [self.signatures.vote_log, self.signatures]
         if self.router is not None:
             from quorbit.checks.chain_of_epochs import InEachEpoch
@@ -122,6 +124,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         executions=ExecutionCounter(honest) if setup.scenario.application else None,
         head_votes=HeadVotes(n, _voting_validators(setup)) if facts.forks_until_final else None,
         signatures=_signatures(setup, block_log, notary),
+        undeclared=watch_own_messages(setup.protocol.messages, honest),
     )
     membership, rules = setup.config.membership, setup.config.sync
     make_checks = partial(_protocol_checks, setup, block_log, watch.group_forks)

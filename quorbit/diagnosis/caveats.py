@@ -85,7 +85,8 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
     """One of overloaded_link, no_transport, handover_gaps, cold_connections, warm_connections, slow_start,
     clustered, no_access_delay, unlimited_antennas, unreachable, undelivered, split_gossip, unscaled_peers,
     full_uplinks, full_buffers, heavy_loss, silent_connections, short_timeout, missed_events, few_blocks,
-    stalled_lead_in, stranded_load, late_execution, derived_pace, real_time_uplinks and forked_group."""
+    stalled_lead_in, stranded_load, late_execution, derived_pace, real_time_uplinks, forked_group and
+    undeclared_contents."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str
