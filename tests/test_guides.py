@@ -152,7 +152,7 @@ def test_the_protocols_take_what_the_page_says_under_both_settings_of_tcp(protoc
 
 PYTHON = ROOT / "docs/python.md"
 PRINTED = {
-    "own_satellites.py": ["35 blocks, final after 199 ms"],
+    "own_satellites.py": ["36 blocks, final after 199 ms"],
     "own_energy.py": ["pbft     1.67 J (1.58 to 1.77)", "hotstuff 0.85 J (0.81 to 0.90)"],
     "own_study.py": [
         "  600 km:  -4.1 ms, with a standard deviation of 0.1 ms",

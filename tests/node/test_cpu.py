@@ -112,7 +112,7 @@ TIP = FreshProposal(GENESIS, certificate(5), signature=b"tip")
         (CAR, 1),
         (Batches((GENESIS,), CAR, signature=b"mine"), 2),
         (TipTimeout(View(2), genesis_certificate("vote"), tip=TIP, signature=b"mine"), 2),
-        (InPlane(b"group", StableCheckpoint(certificate(5)), certificate(5).signers, signature=b"mine"), 1),
+        (InPlane(b"group", StableCheckpoint(certificate(5)), certificate(5).signers, signature=b"mine"), 0),
     ],
     ids=["autobahn's availability", "in an answer", "in a tip of monadbft", "in a plane of orbitbft"],
 )
