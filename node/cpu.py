@@ -95,6 +95,10 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
     def takes_time(self) -> bool:
         return bool(self.sign_ns or self.verifies or self.hash_ps_per_byte or self.execute_ns)
 
+    def sizing(self, voters: int) -> tuple[int, int]:
+        """Return the arguments `aggregated` and `signature_bytes` of an `Envelope` in a committee of `voters`."""
+        return voters if self.verification == "aggregate" else 0, self.signature_bytes
+
     def verifying_ns(self, envelope: Envelope, unseen: Set[bytes]) -> int:
         """Return the CPU time to verify the signatures of a message that are in `unseen`."""
         if self.verification == "aggregate":

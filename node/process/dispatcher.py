@@ -45,7 +45,7 @@ class Dispatcher:
         self._early_receipts: Cache[tuple[int, int], set[int]] = Cache(limit=MAX_RUMOURS)
         """For each gossiped broadcast that this process has not seen yet, the replicas that have received it."""
         self._n = shared.config.hosts
-        self._aggregated = shared.contract.voters if shared.config.cpu.verification == "aggregate" else 0
+        self._sizing = shared.config.cpu.sizing(shared.contract.voters)
 
     def receive(self, topic: str, payload: bytes) -> None:
         """Queue the bytes that arrived on `topic` for verification and delivery."""
@@ -118,10 +118,7 @@ class Dispatcher:
     def _open_message(self, sender: int, encoded: bytes, to: int | None) -> Envelope:
         """Decode a protocol message of `sender`, and verify its signatures."""
         receiver = None if to is None else ReplicaId(to)
-        message, signature_bytes = self._decode(encoded), self._shared.config.cpu.signature_bytes
-        envelope = Envelope(
-            ReplicaId(sender), message, receiver, aggregated=self._aggregated, signature_bytes=signature_bytes
-        )
+        envelope = Envelope(ReplicaId(sender), self._decode(encoded), receiver, False, *self._sizing)
         # The envelope caches the result, so no time is lost when the message is due.
         self._shared.notary.check(envelope)
         return envelope

@@ -103,7 +103,6 @@ def make_block(machine: Machine, parent: Block, timer: MiningTimer, now_ns: int)
     payload = machine.mempool.payloads(me)(timer.found_ns, config.block_max_bytes, parent)
     message = mined(parent, me, timer.serial, payload)
     signed = msgspec.structs.replace(message, signature=machine.notary.sign(me, message))
-    aggregated = config.committee.n if config.cpu.verification == "aggregate" else 0
-    envelope = Envelope(me, signed, aggregated=aggregated, signature_bytes=config.cpu.signature_bytes)
+    envelope = Envelope(me, signed, None, False, *config.cpu.sizing(config.committee.n))
     unknown_ns = np.full(config.committee.n - 1, UNDER_WAY, np.int64)
     return MinedBlock(message.block, timer.found_ns, now_ns, message, envelope, now_ns + config.cpu.sign_ns, unknown_ns)
