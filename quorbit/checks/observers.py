@@ -23,6 +23,7 @@ from quorbit.checks.restored_states import RestoredStates
 from quorbit.checks.state_roots import StateRoots
 from quorbit.checks.stranded_transactions import StrandedTransactions
 from quorbit.checks.transaction_uniqueness import TransactionUniqueness
+from quorbit.checks.undeclared_parts import UndeclaredParts, watch_own_messages
 from quorbit.consensus.messages import Vote
 from quorbit.consensus.replica import Dag
 from quorbit.measure.application import ExecutionCounter
@@ -35,7 +36,6 @@ from quorbit.measure.heads import HeadVotes, VotingValidators
 from quorbit.measure.message_recorder import ListeningRecorder, Recorder
 from quorbit.measure.protocol_values import ValueLog
 from quorbit.measure.signatures import Signatures, watch_signatures
-from quorbit.measure.undeclared_parts import UndeclaredParts, watch_own_messages
 from quorbit.measure.vote_log import Voters
 from quorbit.network.arrays import IntArray
 from quorbit.node.keys import Notary

@@ -9,23 +9,21 @@ from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.node.wire import ENCODED_SIGNATURE_BYTES
 
 if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.measure.undeclared_parts import UndeclaredParts
     from quorbit.world.run_settings import Setup
 
 
-def find_undeclared_parts(setup: Setup, metrics: BlockMetrics, seen: UndeclaredParts | None) -> Iterator[RunCaveat]:
-    """Yield one caveat for the transactions and signatures that the run did not charge for."""
-    if seen is None:
-        return
+def find_undeclared_parts(setup: Setup, free_blocks: Set[str] | None, free_signatures: Set[str]) -> Iterator[RunCaveat]:
+    """Yield one caveat for the types of messages whose transactions or signatures the run did not charge for.
+
+    `free_blocks` is None if transactions were sent, and empty if they were not, but no message had a block.
+    """
     faults, remedies = [], []
-    final_bytes = sum(metrics.block_log.blocks[row].payload.size_bytes for row in metrics.chain.rows.tolist())
-    if seen.sends_blocks_for_free(final_bytes, setup.committee.n):
+    if free_blocks is not None:
         faults.append("blocks are sent without their transactions")
-        remedies.append(f"the property payload_bytes in {_names(seen.with_blocks) or 'the message that has them'}")
-    if seen.with_free_signatures and _signatures_have_a_price(setup):
+        remedies.append(f"the property payload_bytes in {_names(free_blocks) or 'the message that has them'}")
+    if free_signatures and _signatures_have_a_price(setup):
         faults.append("signatures inside messages cost nothing")
-        remedies.append(f"certificates() or evidence() in {_names(seen.with_free_signatures)}")
+        remedies.append(f"certificates() or evidence() in {_names(free_signatures)}")
     if faults:
         summary, remedy = ", and ".join(faults), f"for a fair comparison, define {', and '.join(remedies)}"
         yield RunCaveat(kind="undeclared_contents", summary=summary, detail="", remedy=remedy)

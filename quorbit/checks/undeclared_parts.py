@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Set
 from quorbit.consensus.epochs.messages import InEpoch
 from quorbit.consensus.groups import Within
 from quorbit.consensus.messages import Ancestors, Certificate, Message, nested_blocks, parts_of
+from quorbit.measure.metrics import BlockMetrics
 from quorbit.network.arrays import IntArray
 from quorbit.node.protocol_source import is_ours
 from quorbit.node.trace_observers import Observer
@@ -17,7 +18,7 @@ class UndeclaredParts(Observer):
     """Observes the messages of honest replicas. Types of messages are recorded by name."""
 
     def __init__(self, messages: Collection[type[Message]], honest: Set[int]) -> None:
-        self.with_blocks: set[str] = set()
+        self._with_blocks: set[str] = set()
         """The types that had a block with transactions, before any message had `payload_bytes`."""
         self.with_free_signatures: set[str] = set()
         """The types that had signatures which their `evidence()` leaves out."""
@@ -46,17 +47,19 @@ class UndeclaredParts(Observer):
         if is_ours(type(message).__module__) or not parts_of(message):
             return
         if not self._sends_transactions and any(block.payload.size_bytes for block in nested_blocks(message)):
-            self.with_blocks.add(name)
+            self._with_blocks.add(name)
         if name not in self.with_free_signatures and not declared >= set(_signatures_in(message)):
             self.with_free_signatures.add(name)
 
-    def sends_blocks_for_free(self, final_bytes: int, n: int) -> bool:
-        """Return True if blocks with `final_bytes` of transactions became final among `n` replicas without being sent.
+    def with_free_blocks(self, metrics: BlockMetrics, n: int) -> Set[str] | None:
+        """Return the types that lack `payload_bytes`; None if the final transactions were sent among the `n` replicas.
 
         A protocol that sends headers first has each block fetched. In others, only some are, after a fault.
         """
+        final_bytes = sum(metrics.block_log.blocks[row].payload.size_bytes for row in metrics.chain.rows.tolist())
         copies = min(1, (n - 1) / 2)  # the only peer of a proposer may not have the last blocks yet
-        return not self._sends_transactions and self._fetched_bytes < copies * final_bytes
+        were_sent = self._sends_transactions or self._fetched_bytes >= copies * final_bytes
+        return None if were_sent else self._with_blocks
 
 
 def _signatures_in(message: Message) -> Iterator[bytes]:
