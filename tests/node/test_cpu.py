@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from quorbit.consensus.protocols.autobahn import EMPTY, Availability, Batches, Car
 from quorbit.consensus.protocols.monadbft import FreshProposal, TipTimeout
 from quorbit.consensus.protocols.orbitbft import InPlane
-from quorbit.consensus.protocols.pbft import NewView, StableCheckpoint, ViewChange
+from quorbit.consensus.protocols.pbft import NewView, ViewChange
 from quorbit.node.cpu import Cpu, Processor, Work
 from quorbit.node.wire import Envelope
 from quorbit.protocol import (
@@ -112,7 +112,7 @@ TIP = FreshProposal(GENESIS, certificate(5), signature=b"tip")
         (CAR, 1),
         (Batches((GENESIS,), CAR, signature=b"mine"), 2),
         (TipTimeout(View(2), genesis_certificate("vote"), tip=TIP, signature=b"mine"), 2),
-        (InPlane(b"group", StableCheckpoint(certificate(5)), certificate(5).signers, signature=b"mine"), 0),
+        (InPlane(b"group", ViewChange(2, 0, certificate(5), ()), certificate(5).signers, signature=b"mine"), 1),
     ],
     ids=["autobahn's availability", "in an answer", "in a tip of monadbft", "in a plane of orbitbft"],
 )
