@@ -13,6 +13,8 @@ from quorbit.consensus.types import ReplicaId
 if TYPE_CHECKING:  # `quorbit protocols` starts without numpy
     from quorbit.network.arrays import IntArray
 
+ENCODED_SIGNATURE_BYTES: Final = 64
+"""Length of a signature in the encoding of a message, whether it is real or modelled."""
 BLS_SIGNATURE_BYTES: Final = 96
 """Length of a compressed signature of BLS12-381 with public keys of 48 bytes."""
 _encode = msgspec.msgpack.Encoder().encode
@@ -78,6 +80,7 @@ class Envelope:
 
     __slots__ = (
         "_aggregates",
+        "_charged",
         "_copies",
         "message",
         "second_copy",
@@ -96,10 +99,12 @@ class Envelope:
         to: ReplicaId | None = None,
         second_copy: bool = False,
         aggregated: int = 0,
+        signature_bytes: int = ENCODED_SIGNATURE_BYTES,
     ) -> None:
         """Wrap `message`. `aggregated` is the number of replicas if signatures are aggregated, and otherwise 0.
 
-        With aggregation, `size_bytes` counts each certificate as one signature plus one bit per replica.
+        With aggregation, `size_bytes` counts each certificate as one signature plus one bit per replica. Without,
+        it counts each signature as `signature_bytes`.
         """
         self.sender = sender
         """The replica that sent the message."""
@@ -117,14 +122,22 @@ class Envelope:
         if _CONTENT_KEY in encoded:
             # `payload_bytes` already counts the transactions that the protocol sends with this message.
             self.size_bytes -= _content_bytes(message)
-        self.signatures = frozenset((message.signature, *(signature for _, _, signature in message.evidence())))
+        charged = (message.signature, *(signature for _, _, signature in message.evidence()))
+        self.signatures = frozenset(charged)
         """The sender's signature and all signatures inside the message."""
+        self._charged = self.signatures
+        """Those of them that the modelled CPU verifies."""
+        if message._is_relay:
+            charged = charged[1:]
+            self._charged = frozenset(charged)
         self.valid: bool | None = None
         """The result of verifying those signatures, or None until then."""
         self._aggregates: tuple[Aggregate, ...] | None = None
         self._copies: dict[int, Envelope] | None = None
         if aggregated:
             self.size_bytes += _longer_if_aggregated(self.aggregates, self.signatures, aggregated)
+        elif signature_bytes != ENCODED_SIGNATURE_BYTES:
+            self.size_bytes += _longer_if_resized(charged, signature_bytes)
 
     @property
     def aggregates(self) -> tuple[Aggregate, ...]:
@@ -139,7 +152,7 @@ class Envelope:
         copy.sender, copy.to, copy.second_copy = self.sender, to, self.second_copy
         copy.message, copy.size_bytes, copy.signatures = self.message, self.size_bytes, self.signatures
         copy.valid, copy._aggregates, copy.targets = self.valid, self._aggregates, None
-        copy._copies = None
+        copy._charged, copy._copies = self._charged, None
         return copy
 
 
@@ -156,6 +169,11 @@ def bundle(envelope: Envelope, receivers: Sequence[ReplicaId]) -> Envelope:
 def own_copy(envelope: Envelope, receiver: int) -> Envelope:
     """Return the envelope that observers saw leave for `receiver`. They match arrivals to sends by identity."""
     return envelope if envelope._copies is None else envelope._copies[receiver]
+
+
+def _longer_if_resized(signatures: Sequence[bytes], signature_bytes: int) -> int:
+    """Return the change in a message's size if each of its `signatures`, also a repeated one, had `signature_bytes`."""
+    return sum(signature_bytes - len(signature) for signature in signatures)
 
 
 def _longer_if_aggregated(aggregates: Sequence[Aggregate], signatures: Set[bytes], n: int) -> int:

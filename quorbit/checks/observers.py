@@ -23,6 +23,7 @@ from quorbit.checks.restored_states import RestoredStates
 from quorbit.checks.state_roots import StateRoots
 from quorbit.checks.stranded_transactions import StrandedTransactions
 from quorbit.checks.transaction_uniqueness import TransactionUniqueness
+from quorbit.checks.undeclared_parts import UndeclaredParts, watch_own_messages
 from quorbit.consensus.messages import Vote
 from quorbit.consensus.replica import Dag
 from quorbit.measure.application import ExecutionCounter
@@ -73,10 +74,11 @@ class Watch:
     attackers_proofs: Observer | None = None
     head_votes: HeadVotes | None = None
     signatures: Signatures | None = None
+    undeclared: UndeclaredParts | None = None
 
     def observers(self) -> list[Observer]:
         """Return the observers in the order in which they must receive events."""
-        first = [self.digest, self.values, *filter(None, [self.executions])]
+        first = [self.digest, self.values, *filter(None, [self.executions, self.undeclared])]
         signatures = [] if self.signatures is None else [self.signatures.vote_log, self.signatures]
         if self.router is not None:
             from quorbit.checks.chain_of_epochs import InEachEpoch
@@ -122,6 +124,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         executions=ExecutionCounter(honest) if setup.scenario.application else None,
         head_votes=HeadVotes(n, _voting_validators(setup)) if facts.forks_until_final else None,
         signatures=_signatures(setup, block_log, notary),
+        undeclared=watch_own_messages(setup.protocol.messages, honest),
     )
     membership, rules = setup.config.membership, setup.config.sync
     make_checks = partial(_protocol_checks, setup, block_log, watch.group_forks)
