@@ -23,6 +23,7 @@ import numpy as np
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Outage, Snapshot, count_changed_routes
+from quorbit.network.lazy_matrix import is_large
 from quorbit.network.routes.contacts import ContactFinder, ContactPlan
 from quorbit.network.routes.ground_schedule import GroundSchedule, GroundWindow
 from quorbit.network.routes.handover import Handover, ReconfigurationSchedule, grid_ns
@@ -370,6 +371,7 @@ class OrbitDelays(DelayMap):
             senders=self.senders,
             receivers=self.receivers[: self._receiving],
             routes_all_pairs=type(self)._make_routes is OrbitRoutes,
+            is_large=is_large(self._receiving, has_outages=bool(self.outages)),
             searched=partial(self._searches.of, begin_ns),
             direct=None if direct is None else direct[used],
         )

@@ -82,8 +82,10 @@ class OrbitInterval:
     """The graph node at which each replica or client receives."""
     routes_all_pairs: bool
     """True if the delay map takes all its routes from `trees`, instead of searching them for each sender."""
-    searched: Callable[[Graph, IntArray], Searched | None]
-    """Gives the trees that were searched earlier in this graph, under these costs, if they are kept."""
+    is_large: bool
+    """The result of `lazy_matrix.is_large`."""
+    searched: Callable[[Graph, IntArray], Searched]
+    """Gives the trees that were searched earlier in this graph, under these costs. Only a large network keeps them."""
     direct: BoolArray | None = None
     """The links that their ends use even if another route is faster. Neither end relays, so no other route has them."""
 
@@ -94,7 +96,8 @@ class OrbitInterval:
     @cached_property
     def ways(self) -> ShortestPaths:
         """Shortest paths through the graph, for routes on demand and for hop-by-hop forwarding."""
-        return ShortestPaths(self.graph, self._cost_ns, self.searched(self.graph, self._cost_ns))
+        searched = self.searched(self.graph, self._cost_ns) if self.is_large else None
+        return ShortestPaths(self.graph, self._cost_ns, searched)
 
     @cached_property
     def trees(self) -> RouteTrees:

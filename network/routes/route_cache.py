@@ -8,7 +8,6 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from quorbit.network import lazy_matrix
 from quorbit.network.arrays import IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.routes.routing import Graph, RouteTrees, find_routes
@@ -72,10 +71,8 @@ class RecentSearches:
         self._hosts = hosts
         self._periods: Cache[int, Searched] = Cache(limit=KEPT_PERIODS)
 
-    def of(self, begin_ns: int, graph: Graph, delay_ns: IntArray) -> Searched | None:
-        """Return the trees of the period that begins at `begin_ns`; None if the network is too small to keep them."""
-        if self._hosts < lazy_matrix.LARGE_FROM:
-            return None
+    def of(self, begin_ns: int, graph: Graph, delay_ns: IntArray) -> Searched:
+        """Return the trees of the period that begins at `begin_ns`."""
         if begin_ns <= 0:  # the diagnosis and the reruns need these again
             return ROUTE_CACHE.searched(graph, delay_ns)
         periods = self._periods

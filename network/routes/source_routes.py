@@ -46,6 +46,7 @@ class SourceRoutes:
         self._endpoints = endpoints
         interval = find()
         self.senders, self.receivers, self.within_ns = interval.senders, interval.receivers, interval.within_ns
+        self.is_large = interval.is_large
         self.broadcasters: dict[int, SourceTree] = {}
         """The trees of those that have read many routes at once. They will do so again, so their rows are kept."""
         self._recent: Cache[int, SourceTree] = Cache(limit=_RECENT_TREES)
@@ -162,8 +163,8 @@ class RouteMatrix(LazyMatrix):
     def __getitem__(self, key: Any) -> Any:
         if type(key) is int:
             # Among many hosts, a statistic may read each one's row. A client reads its own for each transaction.
-            hosts = len(self._routes.receivers)
-            return self._row(key, keep=hosts < lazy_matrix.LARGE_FROM or key >= hosts)
+            is_client = key >= len(self._routes.receivers)
+            return self._row(key, keep=is_client or not self._routes.is_large)
         sources, targets = key if type(key) is tuple else (key, slice(None))
         if type(sources) is slice or type(targets) is slice:
             return super().__getitem__(key)
@@ -172,7 +173,7 @@ class RouteMatrix(LazyMatrix):
             return self._row(int(sources), keep=True).take(targets)
         if np.ndim(sources) and not np.ndim(targets) and routes.exact and self.are_many(np.size(sources)):
             return self._column(int(targets)).take(sources)
-        if np.ndim(sources) and np.ndim(targets) and self.shape[1] < lazy_matrix.LARGE_FROM:
+        if np.ndim(sources) and np.ndim(targets) and not routes.is_large:
             return self._dense[key]
         sources, targets = np.broadcast_arrays(sources, targets)
         entries = map(self.item, sources.ravel().tolist(), targets.ravel().tolist())
@@ -193,8 +194,7 @@ class RouteMatrix(LazyMatrix):
 
     def are_many(self, entries: int) -> bool:
         """Return True if this many entries of a row or a column justify computing all of it."""
-        receivers = len(self._routes.receivers)
-        return receivers < lazy_matrix.LARGE_FROM or _MANY * entries >= receivers
+        return not self._routes.is_large or _MANY * entries >= len(self._routes.receivers)
 
     def keeps_row(self, source: int) -> bool:
         return source in self._routes.broadcasters
@@ -227,7 +227,7 @@ class RouteMatrix(LazyMatrix):
         return line
 
     def _whole(self) -> npt.NDArray[Any]:
-        if not (self._are_delays and self._routes.exact and self.shape[1] < lazy_matrix.LARGE_FROM):
+        if self._routes.is_large or not (self._are_delays and self._routes.exact):
             return super()._whole()
         # Faster, and other snapshots and runs share the trees.
         return self._routes.find().delays_ns(self._per_edge)[: self.shape[0], : self.shape[1]]
@@ -266,7 +266,7 @@ class SourceSnapshot(Snapshot):
 
     @cached_property
     def slowest_ns(self) -> int:
-        if self.delay_ns.shape[1] < lazy_matrix.LARGE_FROM:
+        if not self.routes.is_large:
             return super().slowest_ns
         return max(self.median_and_longest_ns(source)[1] for source in range(len(self.delay_ns)))
 
