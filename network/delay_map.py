@@ -139,6 +139,14 @@ class Snapshot:
             found = self._medians_and_longest_ns[source] = routed_ns.item(middle), int(routed_ns.max())
         return found
 
+    def capped_median_ns(self, source: int, cap_ns: float) -> float:
+        """Return the median of `median_and_longest_ns`, but at most `cap_ns`. A low cap may spare a search."""
+        return min(self.median_and_longest_ns(source)[0], cap_ns)
+
+    def longest_bound_ns(self, source: int) -> float:
+        """Return at least the maximum of `median_and_longest_ns`, and more if that spares a search."""
+        return self.median_and_longest_ns(source)[1]
+
     @cached_property
     def _medians_and_longest_ns(self) -> dict[int, tuple[int, int]]:
         return {}

@@ -28,7 +28,6 @@ import math
 import random
 import reprlib
 from collections import deque
-from functools import lru_cache
 from typing import Annotated, ClassVar, Literal
 
 import msgspec
@@ -99,10 +98,16 @@ class LongestChainParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=
 declare_added(PeerTip, beside=Mined)
 
 
-@lru_cache(maxsize=1)
+_last_sum: tuple[tuple[float, ...], float] = (), 0.0
+
+
 def _sum_of_power(weights: tuple[float, ...]) -> float:
-    """Add up the miners' power once, and not for each of them: that took seconds for 10,000."""
-    return sum_in_order(weights)
+    """Add up the miners' power once for all of them. Even hashing it for each would take quadratic time."""
+    global _last_sum
+    last = _last_sum
+    if last[0] is not weights:
+        last = _last_sum = weights, sum_in_order(weights)
+    return last[1]
 
 
 class LongestChain(ChainReplica):

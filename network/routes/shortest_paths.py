@@ -11,6 +11,10 @@ import numpy as np
 from quorbit.network.arrays import NOWHERE, UNREACHABLE, FloatArray, IntArray, find_sorted
 from quorbit.network.routes.routing import HOPS, EdgesByNode, Graph, next_edges
 from quorbit.network.routes.search_meter import SEARCHES
+from quorbit.network.routes.single_hops import SingleHops
+
+_TieBreak = Callable[[Graph, FloatArray, IntArray], IntArray]
+"""Chooses each node's edge, given the least cost of each node, and the edges that lie on a path of that cost."""
 
 
 class Searched(NamedTuple):
@@ -28,17 +32,26 @@ class ForwardingTable:
     """Shortest-path trees by their roots. A tree has one byte per node: the port of the node's edge to the root.
 
     All trees among 10,000 satellites thus take 100 MB, where `RouteTrees` and their matrices would take tens of GB.
+    A tree is searched when a route first needs it, which a route of a single hop does not.
     """
 
     # Memory views give plain integers, and several times as fast as arrays do.
 
     def __init__(
-        self, by_node: EdgesByNode, far_end: IntArray, search: Callable[[int], IntArray], trees: dict[int, memoryview]
+        self,
+        by_node: EdgesByNode,
+        far_end: IntArray,
+        search: Callable[[int], IntArray],
+        single_hop: Callable[[int, int], int | None],
+        trees: dict[int, memoryview],
     ) -> None:
-        """`far_end[edge]` is the end that is nearer to the root. `search` gives what `edges` returns."""
+        """`far_end[edge]` is the end that is nearer to the root. `search` gives what `edges` returns.
+
+        `single_hop` gives the edge that is the whole route between a root and a node, if it knows one.
+        """
         self.trees = trees
         """The trees that have been searched."""
-        self._by_node, self._search = by_node, search
+        self._by_node, self._search, self._single_hop = by_node, search, single_hop
         self._first, self._edges, self._far_end = by_node.first.data, by_node.edges.data, far_end.data
 
     def _ports(self, root: int) -> memoryview:
@@ -53,12 +66,20 @@ class ForwardingTable:
         return edges
 
     def edge(self, root: int, node: int) -> int:
+        """Return the first edge of `walk`, or `NOWHERE`."""
+        ports = self.trees.get(root)
+        if ports is None:
+            return next(iter(self.walk(root, node)), NOWHERE)
         # Every hop comes through here, so the usual case makes no further call.
-        edge: int = self._edges[self._first[node] + (self.trees.get(root) or self._ports(root))[node]]
+        edge: int = self._edges[self._first[node] + ports[node]]
         return edge
 
     def walk(self, root: int, node: int) -> list[int]:
         """Return the edges between `node` and `root`, beginning at `node`; none if no route joins them."""
+        if node == root:
+            return []
+        if root not in self.trees and (only := self._single_hop(root, node)) is not None:
+            return [only]
         ports, first, edges, far_end = self._ports(root), self._first, self._edges, self._far_end
         found: list[int] = []
         while port := ports[node]:
@@ -75,27 +96,34 @@ class ShortestPaths:
 
     def __init__(self, graph: Graph, delay_ns: IntArray, searched: Searched | None = None) -> None:
         """The tables begin with `searched`, which must be of an equal graph, and add to it."""
-        self.graph = graph
+        self.graph, self.delay_ns = graph, delay_ns
         self._searched = searched or Searched({}, {})
         self._cost = (delay_ns * HOPS + 1).astype(np.float64)
 
     @cached_property
+    def _single_hops(self) -> SingleHops:
+        return SingleHops(self.graph, self._cost)
+
+    @cached_property
     def by_target(self) -> ForwardingTable:
         """The routes of `find_routes`, as each node's next edge. Forwarding hop by hop reads these."""
-        search = partial(_search_to, self.graph, self._cost)
-        return ForwardingTable(self.graph.outgoing, self.graph.head, search, self._searched.by_target)
+        graph, hops, trees = self.graph, self._single_hops, self._searched.by_target
+        search = partial(_search_to, graph, self._cost)
+        return ForwardingTable(graph.outgoing, graph.head, search, lambda root, node: hops.edge(node, root), trees)
 
     @cached_property
     def by_source(self) -> ForwardingTable:
         """The same routes, as the edge by which they enter each node. One search gives all routes of a sender."""
-        search = partial(_search_from, self.graph, self._cost, _first_path_wins)
-        return ForwardingTable(self.graph.incoming, self.graph.tail, search, self._searched.by_source)
+        return self._table_by_source(_first_path_wins, self._searched.by_source)
 
     @cached_property
     def multicast(self) -> ForwardingTable:
         """Like `by_source`, but ties go to the lowest-numbered predecessor."""
-        search = partial(_search_from, self.graph, self._cost, _first_predecessor_wins)
-        return ForwardingTable(self.graph.incoming, self.graph.tail, search, {})
+        return self._table_by_source(_first_predecessor_wins, {})
+
+    def _table_by_source(self, choose: _TieBreak, trees: dict[int, memoryview]) -> ForwardingTable:
+        search = partial(_search_from, self.graph, self._cost, choose)
+        return ForwardingTable(self.graph.incoming, self.graph.tail, search, self._single_hops.edge, trees)
 
     def towards(self, target: int) -> IntArray:
         """Return each node's next edge towards `target`; `NOWHERE` for `target` and for nodes without a route."""
@@ -115,10 +143,11 @@ class ShortestPaths:
 
     def arrivals(self, source: int) -> tuple[IntArray, IntArray]:
         """Return the delay in ns (or `UNREACHABLE`) and the hop count from `source` to each node, as two arrays."""
-        cost = self.graph.costs_from(source, self._cost)
-        there = np.isfinite(cost)
-        delay_ns, hops = np.divmod(np.where(there, cost, 0.0).astype(np.int64), HOPS)
-        return np.where(there, delay_ns, UNREACHABLE), hops
+        return _delays_and_hops(self.graph.costs_from(source, self._cost))
+
+    def delays_to_ns(self, target: int) -> IntArray:
+        """Return the delay from each node to `target`, or `UNREACHABLE`."""
+        return _delays_and_hops(self.graph.costs_to(np.array([target]), self._cost)[0])[0]
 
     def cut_off(self, source: int, senders: Sequence[int], receivers: Sequence[int]) -> list[int]:
         """Return the indices of the replicas and clients that cannot be reached from the graph node `source`.
@@ -152,6 +181,12 @@ class DirectPaths(ShortestPaths):
         return self.tree(source)
 
 
+def _delays_and_hops(cost: FloatArray) -> tuple[IntArray, IntArray]:
+    there = np.isfinite(cost)
+    delay_ns, hops = np.divmod(np.where(there, cost, 0.0).astype(np.int64), HOPS)
+    return np.where(there, delay_ns, UNREACHABLE), hops
+
+
 def _search_to(whole: Graph, cost: FloatArray, target: int) -> IntArray:
     targets = np.array([target])
     part = whole.part_to(targets, cost)
@@ -160,10 +195,7 @@ def _search_to(whole: Graph, cost: FloatArray, target: int) -> IntArray:
     return part.in_whole(np.where(np.isfinite(best[0]), edges, NOWHERE))
 
 
-def _search_from(
-    whole: Graph, cost: FloatArray, choose: Callable[[Graph, FloatArray, IntArray], IntArray], source: int
-) -> IntArray:
-    """`choose` gets the least cost of each node, and the edges that lie on a path of that cost. It breaks the ties."""
+def _search_from(whole: Graph, cost: FloatArray, choose: _TieBreak, source: int) -> IntArray:
     part = whole.part_from(source, cost)
     best = part.graph.costs_from(source, part.cost)
     ahead = best.take(part.graph.tail) + part.cost

@@ -6,6 +6,7 @@ few peers, their routes stay in a `ForwardingTable`, and only the pairs that tal
 
 from __future__ import annotations
 
+import math
 from array import array
 from collections.abc import Callable, Sequence
 from functools import cached_property
@@ -19,6 +20,7 @@ from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import Jitter, Snapshot
 from quorbit.network.lazy_matrix import LazyMatrix, Mapped, SparseRows, share_rows
+from quorbit.network.routes.delay_bounds import DelayBounds
 from quorbit.network.routes.orbit_interval import OrbitInterval
 from quorbit.network.routes.shortest_paths import ForwardingTable
 from quorbit.network.routes.source_tree import SourceTree
@@ -27,6 +29,8 @@ _MANY: Final = 8
 """To read at least one in this many entries of a row, computing the whole row is faster than walking each route."""
 _RECENT_TREES: Final = 4
 """Number of trees that are kept of senders that do not broadcast. Each serves several matrices in turn."""
+_SAMPLED_SENDERS: Final = 16
+"""Number of evenly spaced senders from which the slowest route among very many hosts is sought."""
 
 
 class SourceRoutes:
@@ -117,6 +121,25 @@ class SourceRoutes:
         interval, node = self.find(), self.receivers.item(target)
         sources = np.where(self.senders == self.senders[target], node, self.senders)
         return SourceTree(interval.ways.towards(node), interval.graph.head, sources)
+
+    def is_searched(self, source: int) -> bool:
+        return self.senders.item(source) in self._table.trees
+
+    def fastest_neighbour(self, source: int) -> int | None:
+        """Return a receiver whose route from `source` is one link, than which `source` has no faster; or None."""
+        interval = self.find()
+        edges = interval.graph.outgoing.at(self.senders.item(source)).tolist()
+        rates = [interval.ns_per_byte.item(edge) for edge in edges]
+        fastest = min(rates, default=0.0)
+        for edge, rate in zip(edges, rates, strict=True):
+            target = self._receiver_at.get(interval.graph.head.item(edge))
+            if rate == fastest and target is not None and len(self.edges(source, target)) == 1:
+                return target
+        return None
+
+    @cached_property
+    def _receiver_at(self) -> dict[int, int]:
+        return {node: receiver for receiver, node in enumerate(self.receivers.tolist())}
 
     @property
     def _table(self) -> ForwardingTable:
@@ -266,9 +289,33 @@ class SourceSnapshot(Snapshot):
 
     @cached_property
     def slowest_ns(self) -> int:
+        """Among very many hosts it rests on a sample, and may be a little too low. Use it only for warnings."""
         if not self.routes.is_large:
             return super().slowest_ns
-        return max(self.median_and_longest_ns(source)[1] for source in range(len(self.delay_ns)))
+        senders: Sequence[int] = range(len(self.delay_ns))
+        if self.delay_ns.shape[1] >= lazy_matrix.SAMPLED_FROM:
+            # The slowest route usually begins at a host that is the farthest from some other.
+            sample = senders[:: math.ceil(len(senders) / _SAMPLED_SENDERS)]
+            senders = [*sample, *(int(self.delay_ns[source].argmax()) for source in sample)]
+        return max(self.median_and_longest_ns(source)[1] for source in senders)
+
+    def capped_median_ns(self, source: int, cap_ns: float) -> float:
+        if self._may_spare_search(source) and self._bounds.proves_median_from(self.routes.senders.item(source), cap_ns):
+            return cap_ns
+        return super().capped_median_ns(source, cap_ns)
+
+    def longest_bound_ns(self, source: int) -> float:
+        node = self.routes.senders.item(source)
+        bound_ns = self._bounds.most_longest_ns(node) if self._may_spare_search(source) else math.inf
+        return bound_ns if bound_ns < math.inf else super().longest_bound_ns(source)
+
+    def _may_spare_search(self, source: int) -> bool:
+        return self.routes.is_large and not self.routes.is_searched(source)
+
+    @cached_property
+    def _bounds(self) -> DelayBounds:
+        receivers = self.routes.receivers[: self.delay_ns.shape[1]]
+        return DelayBounds(self.routes.find().ways, vars(self)["_link_delay_ns"], receivers)
 
     @property
     def routed(self) -> BoolArray:
@@ -297,7 +344,9 @@ class SourceSnapshot(Snapshot):
     def fastest_ns_per_byte(self, source: int) -> float:
         known = self.routes.fastest_ns_per_byte
         if source not in known:
-            known[source] = super().fastest_ns_per_byte(source)
+            target = self.routes.fastest_neighbour(source) if self._may_spare_search(source) else None
+            is_known = target is not None and target < self.delay_ns.shape[1]
+            known[source] = self.ns_per_byte.item(source, target) if is_known else super().fastest_ns_per_byte(source)
         return known[source]
 
     def among(self, count: int) -> Snapshot:

@@ -39,15 +39,26 @@ class _Sender:
     """The delays and routes of one sender while no link changes."""
 
     def __init__(self, source: int, wiring: Wiring, snapshot: Snapshot) -> None:
-        self._median_ns, self.longest_ns = snapshot.median_and_longest_ns(source)
-        self._source, self._wiring, self._delay_ns = source, wiring, snapshot.delays_from[source]
+        self._source, self._wiring, self._snapshot = source, wiring, snapshot
+        self._delay_ns = snapshot.delays_from[source]
 
     def typical_ns(self, targets: Sequence[int] | IntArray, sending_ns: float) -> float:
         """Return the median delay to `targets` plus `sending_ns`, but at most the median to all receivers."""
         if len(targets) >= len(self._delay_ns) - 1:
-            return self._median_ns
+            return self._snapshot.median_and_longest_ns(self._source)[0]
         routed_ns = sorted(delay_ns for delay_ns in self._delay_ns.take(targets).tolist() if delay_ns > 0)
-        return min(self._median_ns, routed_ns[len(routed_ns) // 2] + sending_ns) if routed_ns else 0
+        if not routed_ns:
+            return 0
+        return self._snapshot.capped_median_ns(self._source, routed_ns[len(routed_ns) // 2] + sending_ns)
+
+    @cached_property
+    def longest_ns(self) -> int:
+        """It takes a search, which a sender to its neighbours rarely needs."""
+        return self._snapshot.median_and_longest_ns(self._source)[1]
+
+    @cached_property
+    def longest_bound_ns(self) -> float:
+        return self._snapshot.longest_bound_ns(self._source)
 
     @cached_property
     def fan(self) -> _Fan:
@@ -139,10 +150,10 @@ class LightMessages(Channel):
         share = LIGHT_SHARE if size_bytes <= self._rules.initial_window_bytes else ROUND_TRIP_SHARE
         return share * self._sender(source).typical_ns(targets, sending_ns)
 
-    def _hazards_for(self, sender: _Sender, size_bytes: int, leaves_ns: float) -> Ends:
+    def _hazards_for(self, longest_ns: float, size_bytes: int, leaves_ns: float) -> Ends:
         """Return the links that may lose a message. It is taken to need slow start from a window of one segment."""
         round_trips = (1 + size_bytes // self._rules.segment_bytes).bit_length() + self._rules.opening_trips
-        return self._hazards.between(self._clock.now_ns, leaves_ns + 2 * round_trips * sender.longest_ns)
+        return self._hazards.between(self._clock.now_ns, leaves_ns + 2 * round_trips * longest_ns)
 
     def refuse(self, source: int, targets: IntArray, size_bytes: int, leaves_ns: float) -> BoolArray:
         """Return a mask of the `targets` for which a message that leaves its sender at `leaves_ns` is not light."""
@@ -152,7 +163,7 @@ class LightMessages(Channel):
         queued_ns = np.frombuffer(self._wiring.free_ns).take(fan.numbers) - now_ns
         owed_ns = (np.frombuffer(self._repaid_ns).take(fan.numbers) - now_ns) * LIGHT_SHARE
         heavy = np.maximum(np.maximum(queued_ns, owed_ns), 0) + takes_ns > np.minimum(fan.buffer_ns, limit_ns)
-        if hazards := self._hazards_for(sender, size_bytes, leaves_ns):
+        if hazards := self._hazards_for(sender.longest_ns, size_bytes, leaves_ns):
             heavy |= fan.among(hazards)
         refused = fan.unrouted | fan.tree.along(heavy, np.logical_or) if heavy.any() else fan.unrouted
         if size_bytes > self._rules.initial_window_bytes:
@@ -166,7 +177,9 @@ class LightMessages(Channel):
         """List the `targets` for which a message is not light. All its copies are assumed to share each link."""
         sender, now_ns = self._sender(source), self._clock.now_ns
         limit_ns = self.limit_ns(source, targets, size_bytes, sending_ns)
-        hazards = self._hazards_for(sender, size_bytes, leaves_ns)
+        hazards = self._hazards_for(sender.longest_bound_ns, size_bytes, leaves_ns)
+        if hazards and self._meets(hazards, source, targets):  # the bound may have looked too far ahead
+            hazards = self._hazards_for(sender.longest_ns, size_bytes, leaves_ns)
         free_ns, repaid_ns, senders = self._wiring.free_ns, self._repaid_ns, self._wiring.senders
         all_bytes, refused = len(targets) * self._rules.wire_bytes(size_bytes), []
         for target in targets:
@@ -188,6 +201,10 @@ class LightMessages(Channel):
                     refused.append(target)
                     break
         return refused
+
+    def _meets(self, hazards: Ends, source: int, targets: Sequence[int]) -> bool:
+        routes = (self._wiring.route(source, target) for target in targets)
+        return any((link.tail, link.head) in hazards for route in routes for link in route.links)
 
     # Sending
 
