@@ -180,6 +180,7 @@ class MessageInFlight:
         "parcel",
         "propagation_ns",
         "queueing_ns",
+        "revision",
         "size",
         "target",
         "trail",
@@ -212,7 +213,9 @@ class MessageInFlight:
         self.link: Link | None = None
         """The link that the copy is on or has crossed last; None before the first link."""
         self.ahead: Iterator[Link] | None = None
-        """The links of the route after `link`, while `link_skipping` knows that they cannot change."""
+        """The links of the route after `link`, for `link_skipping`; None if they must be looked up."""
+        self.revision = NOWHERE
+        """`Wiring.revision` when the copy was given its route."""
         self.begin_ns = now_ns
         """Time at which the copy's transmission on its current link begins."""
         self.delay_ns = 0

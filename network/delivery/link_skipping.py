@@ -100,6 +100,7 @@ class LinkSkipping:
             ahead = flight.ahead or self._wiring.follow(link.head, target)
             for onward in ahead:
                 if blackholes and (link.tail, link.head) in blackholes:
+                    flight.ahead = None  # it lacks `onward` now
                     break
                 # A link may still have a queue from the time when others fed it too.
                 if onward.fed_by is link and skips and free_ns[onward.number] <= head_ns:
@@ -111,7 +112,7 @@ class LinkSkipping:
                         continue
                 flight.link, flight.ahead = onward, ahead
                 return round(head_ns), True
-        flight.link, flight.ahead = link, None  # the routes may have changed by the time it arrives
+        flight.link = link
         return round(head_ns + rest_ns if link.head == target else head_ns), False
 
 

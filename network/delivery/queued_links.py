@@ -167,7 +167,7 @@ class Fabric:
         if node == self.wiring.senders[target]:
             self._deliver_locally(flight, source, now_ns)
         elif self.skipping is not None and (route := self.skipping.claim(source, target)):
-            flight.ahead = iter(route)
+            flight.ahead, flight.revision = iter(route), self.wiring.revision
             self._cross(flight, next(flight.ahead), now_ns)
         else:
             self._route(flight, node, now_ns)
@@ -204,7 +204,10 @@ class Fabric:
 
     def _route(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
         """Send `flight` from `node` over the next link of its route, or drop it if there is no route."""
-        link = self.wiring.next_link(node, flight.target)
+        if flight.revision != self.wiring.revision:
+            flight.ahead = None
+        # Looking up the next link of a known route would take a search for each of a broadcast's targets.
+        link = self.wiring.next_link(node, flight.target) if flight.ahead is None else next(flight.ahead)
         if link is None:
             self._drop(flight, Drop.NO_ROUTE, flight.bound_for())
         else:
