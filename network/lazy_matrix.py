@@ -15,19 +15,10 @@ from quorbit.network.arrays import FloatArray, IntArray
 
 USUAL_SENDERS: Final = 32
 """Number of senders that is assumed when the memory of a snapshot is estimated."""
-LARGE_FROM: Final = 1_000
-"""Number of hosts in orbit from which the routes of all pairs take several times the memory of the rest of a run."""
-LARGE_WITH_OUTAGES_FROM: Final = 500
-"""The same under outages, where they take too long: a connection that is cut off needs a route in many periods."""
-SAMPLED_FROM: Final = 2_000
-"""Number of hosts from which a warning rests on the routes of a sample of senders."""
+LARGE_FROM: Final = 2_000
+"""Number of hosts from which all pairs take too much memory. With their routes in orbit, they would take over 1 GB."""
 _SAMPLED_ROWS: Final = 128
 """Number of rows that stand for a large matrix in a quantile."""
-
-
-def is_large(hosts: int, *, has_outages: bool) -> bool:
-    """Return True if so many hosts in orbit should keep a route only for the pairs that talk."""
-    return hosts >= LARGE_FROM or (has_outages and hosts >= LARGE_WITH_OUTAGES_FROM)
 
 
 class LazyMatrix(NDArrayOperatorsMixin):
@@ -225,7 +216,7 @@ def positive_quantile(matrix: npt.NDArray[Any], share: float) -> float:
     If the matrix is large and computes its rows on demand, evenly spaced rows stand for all.
     """
     if not isinstance(matrix, SharedRows):
-        if isinstance(matrix, LazyMatrix) and len(matrix) >= SAMPLED_FROM:
+        if isinstance(matrix, LazyMatrix) and len(matrix) >= LARGE_FROM:
             matrix = np.array([matrix[row] for row in range(0, len(matrix), math.ceil(len(matrix) / _SAMPLED_ROWS))])
         matrix = np.asarray(matrix)
         positive = matrix[matrix > 0]

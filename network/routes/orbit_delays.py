@@ -16,14 +16,14 @@ Rules of this file:
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import cached_property, partial
-from typing import ClassVar
+from typing import ClassVar, Final
 
 import numpy as np
 
+from quorbit.network import lazy_matrix
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Outage, Snapshot, count_changed_routes
-from quorbit.network.lazy_matrix import is_large
 from quorbit.network.routes.contacts import ContactFinder, ContactPlan
 from quorbit.network.routes.ground_schedule import GroundSchedule, GroundWindow
 from quorbit.network.routes.handover import Handover, ReconfigurationSchedule, grid_ns
@@ -37,6 +37,11 @@ from quorbit.network.routes.source_routes import SourceRoutes, SourceSnapshot
 from quorbit.network.space.constants import DAY_S
 from quorbit.network.space.isl import crosses_planes, pairs_in
 from quorbit.network.space.links import LinkRates, Links, Topology
+
+BY_PAIR_FROM: Final = 1_000
+"""Number of miners from which the routes of all pairs take several times the memory of the rest of a run."""
+BY_PAIR_WITH_OUTAGES_FROM: Final = 500
+"""The same under outages, where they take too long: a connection that is cut off needs a route in many periods."""
 
 
 class OrbitDelays(DelayMap):
@@ -110,6 +115,11 @@ class OrbitDelays(DelayMap):
         linkable = topology.with_unlimited_antennas() if self._scheduled else topology
         self.handover = Handover(linkable, choices, outages, isl_acquisition_ns, gsl_acquisition_ns)
         self._create_caches()
+
+    @classmethod
+    def keeps_routes_by_pair(cls, hosts: int, *, has_outages: bool) -> bool:
+        """Return `OrbitInterval.by_pair`. The lower bound of voters reads all pairs, which is slow one by one."""
+        return hosts >= lazy_matrix.LARGE_FROM
 
     def _create_caches(self) -> None:
         self._now = (0, 0, 0)
@@ -371,7 +381,7 @@ class OrbitDelays(DelayMap):
             senders=self.senders,
             receivers=self.receivers[: self._receiving],
             routes_all_pairs=type(self)._make_routes is OrbitRoutes,
-            is_large=is_large(self._receiving, has_outages=bool(self.outages)),
+            by_pair=self.keeps_routes_by_pair(self._receiving, has_outages=bool(self.outages)),
             searched=partial(self._searches.of, begin_ns),
             direct=None if direct is None else direct[used],
         )
@@ -412,3 +422,8 @@ class LazyOrbitDelays(OrbitDelays):
     """Like `OrbitDelaysBySender`, but with exactly the routes of `OrbitDelays`: equally short ones are chosen alike."""
 
     _make_routes = partial(SourceRoutes, exact=True)
+
+    @classmethod
+    def keeps_routes_by_pair(cls, hosts: int, *, has_outages: bool) -> bool:
+        """Miners have no lower bound, so it pays from fewer of them."""
+        return hosts >= min(lazy_matrix.LARGE_FROM, BY_PAIR_WITH_OUTAGES_FROM if has_outages else BY_PAIR_FROM)

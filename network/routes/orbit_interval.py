@@ -82,10 +82,10 @@ class OrbitInterval:
     """The graph node at which each replica or client receives."""
     routes_all_pairs: bool
     """True if the delay map takes all its routes from `trees`, instead of searching them for each sender."""
-    is_large: bool
-    """The result of `lazy_matrix.is_large`."""
+    by_pair: bool
+    """True if the hosts are so many that routes on demand are kept only for the pairs that talk, and not as rows."""
     searched: Callable[[Graph, IntArray], Searched]
-    """Gives the trees that were searched earlier in this graph, under these costs. Only a large network keeps them."""
+    """Gives the trees that were searched earlier in this graph, under these costs. They are kept only `by_pair`."""
     direct: BoolArray | None = None
     """The links that their ends use even if another route is faster. Neither end relays, so no other route has them."""
 
@@ -96,7 +96,7 @@ class OrbitInterval:
     @cached_property
     def ways(self) -> ShortestPaths:
         """Shortest paths through the graph, for routes on demand and for hop-by-hop forwarding."""
-        searched = self.searched(self.graph, self._cost_ns) if self.is_large else None
+        searched = self.searched(self.graph, self._cost_ns) if self.by_pair else None
         return ShortestPaths(self.graph, self._cost_ns, searched)
 
     @cached_property

@@ -14,6 +14,8 @@ class SearchMeter:
     def __init__(self) -> None:
         self.wall_s = 0.0
         """The time of all searches so far."""
+        self.trees = 0
+        """The number of trees that they have found."""
         self.tree_s = 0.0
         """The recent mean time for the routes of one sender, or to one receiver."""
 
@@ -23,6 +25,7 @@ class SearchMeter:
         yield
         taken_s = time.perf_counter() - began_s
         self.wall_s += taken_s
+        self.trees += trees
         self.tree_s += (taken_s - trees * self.tree_s) / max(trees, _RECENT_TREES)
 
 

@@ -50,7 +50,7 @@ class SourceRoutes:
         self._endpoints = endpoints
         interval = find()
         self.senders, self.receivers, self.within_ns = interval.senders, interval.receivers, interval.within_ns
-        self.is_large = interval.is_large
+        self.by_pair = interval.by_pair
         self.broadcasters: dict[int, SourceTree] = {}
         """The trees of those that have read many routes at once. They will do so again, so their rows are kept."""
         self._recent: Cache[int, SourceTree] = Cache(limit=_RECENT_TREES)
@@ -187,7 +187,7 @@ class RouteMatrix(LazyMatrix):
         if type(key) is int:
             # Among many hosts, a statistic may read each one's row. A client reads its own for each transaction.
             is_client = key >= len(self._routes.receivers)
-            return self._row(key, keep=is_client or not self._routes.is_large)
+            return self._row(key, keep=is_client or not self._routes.by_pair)
         sources, targets = key if type(key) is tuple else (key, slice(None))
         if type(sources) is slice or type(targets) is slice:
             return super().__getitem__(key)
@@ -196,7 +196,7 @@ class RouteMatrix(LazyMatrix):
             return self._row(int(sources), keep=True).take(targets)
         if np.ndim(sources) and not np.ndim(targets) and routes.exact and self.are_many(np.size(sources)):
             return self._column(int(targets)).take(sources)
-        if np.ndim(sources) and np.ndim(targets) and not routes.is_large:
+        if np.ndim(sources) and np.ndim(targets) and not routes.by_pair:
             return self._dense[key]
         sources, targets = np.broadcast_arrays(sources, targets)
         entries = map(self.item, sources.ravel().tolist(), targets.ravel().tolist())
@@ -217,7 +217,7 @@ class RouteMatrix(LazyMatrix):
 
     def are_many(self, entries: int) -> bool:
         """Return True if this many entries of a row or a column justify computing all of it."""
-        return not self._routes.is_large or _MANY * entries >= len(self._routes.receivers)
+        return not self._routes.by_pair or _MANY * entries >= len(self._routes.receivers)
 
     def keeps_row(self, source: int) -> bool:
         return source in self._routes.broadcasters
@@ -250,7 +250,7 @@ class RouteMatrix(LazyMatrix):
         return line
 
     def _whole(self) -> npt.NDArray[Any]:
-        if self._routes.is_large or not (self._are_delays and self._routes.exact):
+        if not (self._are_delays and self._routes.exact and self.shape[1] < lazy_matrix.LARGE_FROM):
             return super()._whole()
         # Faster, and other snapshots and runs share the trees.
         return self._routes.find().delays_ns(self._per_edge)[: self.shape[0], : self.shape[1]]
@@ -290,10 +290,10 @@ class SourceSnapshot(Snapshot):
     @cached_property
     def slowest_ns(self) -> int:
         """Among very many hosts it rests on a sample, and may be a little too low. Use it only for warnings."""
-        if not self.routes.is_large:
+        if not self.routes.by_pair:
             return super().slowest_ns
         senders: Sequence[int] = range(len(self.delay_ns))
-        if self.delay_ns.shape[1] >= lazy_matrix.SAMPLED_FROM:
+        if self.delay_ns.shape[1] >= lazy_matrix.LARGE_FROM:
             # The slowest route usually begins at a host that is the farthest from some other.
             sample = senders[:: math.ceil(len(senders) / _SAMPLED_SENDERS)]
             senders = [*sample, *(int(self.delay_ns[source].argmax()) for source in sample)]
@@ -310,7 +310,7 @@ class SourceSnapshot(Snapshot):
         return bound_ns if bound_ns < math.inf else super().longest_bound_ns(source)
 
     def _may_spare_search(self, source: int) -> bool:
-        return self.routes.is_large and not self.routes.is_searched(source)
+        return self.routes.by_pair and not self.routes.is_searched(source)
 
     @cached_property
     def _bounds(self) -> DelayBounds:

@@ -1,6 +1,7 @@
 """Law 3 for thousands of miners in orbit: the forwarding table gives the results of the trees, and uses no matrix.
 
-The table is forced on a small shell. At full size, one matrix of all pairs would cost a gigabyte.
+The table is forced on a small shell. At full size, one matrix of all pairs would cost a gigabyte. The cases with
+neighbours as peers take the shortcuts that spare a sender its tree.
 """
 
 import pytest
@@ -8,8 +9,10 @@ import pytest
 from quorbit import make_scenario, simulate
 from quorbit.network import lazy_matrix
 from quorbit.network.routes import orbit_interval, route_cache
+from quorbit.network.routes.search_meter import SEARCHES
 from quorbit.network.routes.source_routes import SourceRoutes
 from quorbit.report.globe.page import globe_page
+from quorbit.world.build import build_world
 from quorbit.world.link_limits import SAMPLED_REPLICAS
 
 MINERS = {
@@ -26,9 +29,11 @@ TCP = {"network.model": "latency", "network.transport.kind": "tcp"}
 STATIONS = {"committee.1": {"on": "ground"}, "network.access_jitter_ms": 3}
 FIBRE = {"committee.1": {"on": "terrestrial", "count": 50, "cities": {"Madrid": 1, "Tokyo": 1}}, "network.hybrid": True}
 NEIGHBOURS = {"network.gossip": {"peers_file": "peers.csv", "push": 0, "lazy": 4}}
+LASERS = {"network.gossip": {"peers_file": "lasers.csv", "push": 0, "lazy": 4}}
 PLANE = {"target": "plane/s1/2", "window_s": [4, 12]}
 CRASHES = {"fault": [{"kind": "crash", **PLANE}, {"kind": "crash", "target": "all", "count": 9, "window_s": [8]}]}
 OUTAGE = {"fault": [{"kind": "outage", **PLANE}]}
+VANISHING = {"shell.0.polar_cutoff_deg": 52, "network.reconfiguration_interval_s": 1, "duration_s": 30}
 CASES = {
     "full": {},
     "tcp": TCP,
@@ -52,6 +57,17 @@ CASES = {
     "twenty peers": {"network.gossip": {"peers": 20, "push": 0, "lazy": 20}},
     "unicast": {"network.dissemination": "unicast"},
     "flood": {"network.model": "links", "network.dissemination": "flood"},
+    "neighbours": LASERS,
+    "neighbours on slow lasers": LASERS | {"network.isl_rate_gbps": 0.02},
+    "neighbours on lasers at the limit of light messages": LASERS | {"network.isl_rate_gbps": 1.5},
+    "neighbours with uplinks": LASERS | {"committee.0.uplink_mbps": 20, "network.isl_rate_gbps": 0.7},
+    "neighbours with uplinks over tcp": LASERS | TCP | {"committee.0.uplink_mbps": 3},
+    "neighbours under latency": LASERS | {"network.model": "latency", "network.isl_rate_gbps": 0.02},
+    "neighbours under links": LASERS | {"network.model": "links", "network.isl_rate_gbps": 0.05},
+    "neighbours and an outage": LASERS | OUTAGE,
+    "neighbours and a blackhole": LASERS | {"fault": [{"kind": "blackhole", **PLANE}]},
+    "neighbours and fibre that relays": LASERS | {"network.hybrid": True},
+    "neighbours on lasers that vanish": LASERS | VANISHING,
 }
 
 
@@ -83,10 +99,14 @@ def peers_file(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     pairs = (f"{host},{(host + step) % 80}\n" for host in range(80) for step in (1, 10))
     (tmp_path / "peers.csv").write_text("".join(pairs))
+    lasers = build_world(make_scenario(MINERS), warn=False).topology.links_at(0).isl
+    (tmp_path / "lasers.csv").write_text("".join(f"{one},{other}\n" for one, other in lasers))
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases("full", "tcp", "neighbours that crash", "outage", "stations over tcp")
+@pytest.mark.ci_cases(
+    "full", "tcp", "neighbours that crash", "neighbours on slow lasers", "outage", "stations over tcp"
+)
 @pytest.mark.parametrize("name", CASES)
 def test_the_table_gives_the_result_of_the_trees_without_all_pairs(name, peers_file, monkeypatch):
     scenario = make_scenario(MINERS, set=CASES[name])
@@ -95,6 +115,25 @@ def test_the_table_gives_the_result_of_the_trees_without_all_pairs(name, peers_f
     by_table = simulate(scenario, cross_check=name == "full")
     assert by_trees.propagation.t90_ms.p50 > 0
     assert stored(by_table) == stored(by_trees)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("changes", [{}, TCP, {"network.model": "links"}], ids=["full", "tcp", "links"])
+def test_laser_neighbours_need_no_trees_but_those_of_a_few_senders(changes, peers_file, monkeypatch):
+    force_table(monkeypatch)
+    scenario = make_scenario(MINERS, set=LASERS | changes | {"seed": 2, "duration_s": 40})
+    before = SEARCHES.trees
+    assert simulate(scenario).propagation.t90_ms.p50 > 0
+    assert SEARCHES.trees - before < 80 / 2
+
+
+@pytest.mark.validate
+def test_a_direct_broadcast_in_bursts_needs_no_tree_of_its_receivers(monkeypatch):
+    force_table(monkeypatch)
+    slow = {"network.dissemination": "unicast", "network.isl_rate_gbps": 0.02, "network.update_interval_s": 0.1}
+    before = SEARCHES.trees
+    assert simulate(make_scenario(MINERS, set=slow | {"duration_s": 14})).propagation.t90_ms.p50 > 100
+    assert SEARCHES.trees - before < 80 / 2
 
 
 @pytest.mark.validate

@@ -12,11 +12,13 @@ import pytest
 from quorbit.network import lazy_matrix
 from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.link_table import LinkTable
+from quorbit.network.routes.delay_bounds import DelayBounds
 from quorbit.network.routes.isl_cache import CACHED_STEPS
-from quorbit.network.routes.orbit_delays import LazyOrbitDelays, OrbitDelays
+from quorbit.network.routes.orbit_delays import LazyOrbitDelays, OrbitDelays, OrbitDelaysBySender
 from quorbit.network.routes.route_cache import RecentSearches
 from quorbit.network.routes.routing import Graph, find_routes
 from quorbit.network.routes.shortest_paths import ShortestPaths
+from quorbit.network.space.links import LinkRates
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world import network_objects
@@ -36,6 +38,7 @@ MINERS = {
     "compute": {"signatures": "modelled"},
 }
 WARM = {"network.transport": {"kind": "tcp", "warm": True, "restart_after_idle": False}}
+OUTAGE = {"kind": "outage", "target": "plane/s/2", "window_s": [4, 12]}
 POLAR = {"ground_station.1.latitude_deg": 89, "ground_station.1.elevation_mask_deg": 40}
 
 
@@ -48,6 +51,67 @@ def test_a_senders_tree_breaks_ties_as_the_targets_trees_do(seed):
     for source in range(30):
         last_edges = [(trees.edges(source, target) or [-1])[-1] for target in range(30)]
         assert ways.routes_from(source).tolist() == last_edges
+
+
+def random_graph(seed, nodes, density):
+    rng = np.random.default_rng(seed)
+    tail, head = np.nonzero((rng.random((nodes, nodes)) < density) & ~np.eye(nodes, dtype=bool))
+    return Graph(nodes, tail, head), rng.integers(0, 9, len(tail)), rng
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_link_is_taken_without_a_search_only_if_it_is_the_route(seed):
+    graph, delay_ns, _ = random_graph(seed, 20, 0.2)
+    trees, spared, detours = find_routes(graph, delay_ns, np.arange(20), np.arange(20)), 0, 0
+    for tail, head in zip(graph.tail.tolist(), graph.head.tolist(), strict=True):
+        ways, route = ShortestPaths(graph, delay_ns), trees.edges(tail, head)
+        assert ways.by_source.walk(tail, head)[::-1] == ways.by_target.walk(head, tail) == route
+        assert ways.by_target.edge(head, tail) == route[0]
+        spared += not (ways.by_source.trees or ways.by_target.trees)
+        detours += len(route) > 1
+    assert min(spared, detours) > 5
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_bounds_of_landmarks_hold_after_any_movement_and_without_routes(seed):
+    graph, chosen_ns, rng = random_graph(seed, 30, 0.08)
+    now_ns = np.where(rng.random(len(chosen_ns)) < 0.1, rng.integers(0, 200, len(chosen_ns)), chosen_ns)
+    receivers = rng.integers(0, 30, 40)
+    rows_ns = find_routes(graph, chosen_ns, np.arange(30), receivers).delays_ns(now_ns, -1)
+    bounds, proved = DelayBounds(ShortestPaths(graph, chosen_ns), now_ns, receivers), 0
+    for sender, row_ns in enumerate(rows_ns):
+        routed_ns = np.sort(row_ns[row_ns > 0]).tolist() or [0]
+        assert bounds.most_longest_ns(sender) >= routed_ns[-1]
+        proved += bounds.proves_median_from(sender, 1)
+        assert not bounds.proves_median_from(sender, routed_ns[len(routed_ns) // 2] + 1)
+    assert proved > 15
+
+
+def test_the_fastest_route_of_a_sender_need_not_be_its_fastest_link(monkeypatch):
+    """Most satellites have no host, and a station's fast link leads only to slower ones."""
+    monkeypatch.setattr(lazy_matrix, "LARGE_FROM", 1)
+    world = build_world(make_scenario(MINERS))
+    rates = LinkRates(isl_gbps=np.random.default_rng(0).integers(1, 4, 60) / 100)
+    maps = (each(world.hosts, world.network.orbits.topology, rates=rates) for each in (LazyOrbitDelays, OrbitDelays))
+    lazy, dense = (each.at(20 * 10**9) for each in maps)
+    assert list(map(lazy.fastest_ns_per_byte, range(24))) == list(map(dense.fastest_ns_per_byte, range(24)))
+    assert 0 < sum(map(lazy.routes.is_searched, range(24))) < 24
+
+
+def test_voters_keep_their_rows_where_miners_do_not(monkeypatch):
+    monkeypatch.setattr("quorbit.network.routes.orbit_delays.BY_PAIR_FROM", 24)
+    world = build_world(make_scenario(MINERS), warn=False)
+    maps = (each(world.hosts, world.network.orbits.topology) for each in (LazyOrbitDelays, OrbitDelaysBySender))
+    assert [each.at(0).routes.by_pair for each in maps] == [True, False]
+
+
+@pytest.mark.parametrize(("faults", "expected"), [([], OrbitDelays), ([OUTAGE], LazyOrbitDelays)])
+def test_an_outage_takes_the_table_from_fewer_miners(faults, expected, monkeypatch):
+    monkeypatch.setattr("quorbit.network.routes.orbit_delays.BY_PAIR_WITH_OUTAGES_FROM", 24)
+    scenario = make_scenario(MINERS, set={"fault": faults, "network.dissemination": "gossip"})
+    delays = build_world(scenario, warn=False).network.delays
+    assert type(delays) is expected
+    assert getattr(delays.at(0).routes, "by_pair", False) == bool(faults)
 
 
 @pytest.mark.parametrize("changes", [{}, POLAR])
@@ -155,8 +219,7 @@ def test_a_look_at_later_periods_does_not_evict_the_table_of_the_present(monkeyp
     assert delays.measured(15 * 10**9).slowest_ns == slowest_ns > 0
 
 
-def test_only_a_few_whole_tables_are_kept(monkeypatch):
-    monkeypatch.setattr(lazy_matrix, "LARGE_FROM", 1)
+def test_only_a_few_whole_tables_are_kept():
     recent = RecentSearches(hosts=2)
     for period in range(1, 7):
         recent.of(period, None, None).by_source.update({0: b"", 1: b""})
