@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.routes.search_meter import SEARCHES
-from quorbit.network.spreading.gossip import Gossip
+from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.virtual.cost_meter import Routing
 from quorbit.world.resource_estimate import needs_of
 
@@ -28,8 +28,8 @@ def many_gossip(scenario: Scenario, miners: int) -> bool:
 
 
 def routing_of(setup: Setup) -> Routing:
-    """Begin to follow a run's searches. A block needs every miner's routes, unless they have not changed."""
-    before_s = SEARCHES.wall_s
+    """Begin to follow a run's searches. A block needs the miners' routes anew if they have changed."""
+    before_s, trees_before = SEARCHES.wall_s, SEARCHES.trees
 
     @cache
     def tables_per_block() -> float:
@@ -42,7 +42,13 @@ def routing_of(setup: Setup) -> Routing:
     def memory_bytes() -> float:
         return sum_in_order(need.memory_bytes for need in needs_of(setup.scenario))
 
+    def trees_per_table() -> int:
+        if setup.scenario.network.rules(GossipRules).peers_file is None:
+            return setup.hosts
+        # A miner whose peers are its laser neighbours needs no tree. The first block has shown how many do.
+        return min(setup.hosts, SEARCHES.trees - trees_before)
+
     def per_block_s() -> float:
-        return tables_per_block() * setup.hosts * SEARCHES.tree_s
+        return tables_per_block() * trees_per_table() * SEARCHES.tree_s
 
     return Routing(lambda: SEARCHES.wall_s - before_s, per_block_s, memory_bytes)

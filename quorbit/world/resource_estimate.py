@@ -21,7 +21,7 @@ import msgspec
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.pace import Pace, pace_of
-from quorbit.consensus.replica import AllToAll, Checkpoints, Lockstep, ProtocolFacts, TwoPaths
+from quorbit.consensus.replica import AllToAll, Chained, Checkpoints, Lockstep, ProtocolFacts, TwoPaths
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.space.constants import DAY_S
@@ -504,10 +504,15 @@ def _least_run_s(scenario: Scenario) -> float:
 
 
 def _route_use(scenario: Scenario) -> RouteUse:
-    parameters = msgspec.convert(shared_parameters(scenario), load_scenario_protocol(scenario).Parameters)
+    protocol = load_scenario_protocol(scenario)
+    parameters = msgspec.convert(shared_parameters(scenario), protocol.Parameters)
     run_s, block_s = _least_run_s(scenario), max(_pace(scenario, parameters).interval_s, _SHORTEST_PACE_S)
     period_s = max(scenario.network.reconfiguration_interval_s, block_s)
-    return RouteUse(periods=max(1, math.ceil(run_s / period_s)), blocks=math.ceil(run_s / block_s))
+    return RouteUse(
+        periods=max(1, math.ceil(run_s / period_s)),
+        blocks=math.ceil(run_s / block_s),
+        bounds_all_pairs=isinstance(protocol.facts.shape, AllToAll | Chained),
+    )
 
 
 def _pace(scenario: Scenario, parameters: object) -> Pace:

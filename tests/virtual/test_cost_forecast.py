@@ -104,13 +104,26 @@ def test_routes_in_orbit_are_forecast_by_reconfiguration_and_not_by_block():
     assert (cost.wall_s, cost.memory_bytes) == pytest.approx((30 + 99 * 12, GB + 99 * 0.02 * GB))
 
 
+def gossiping_miners(interval_s, peers_file=None):
+    """What `routing_of` reads of a `Setup`."""
+    delays = SimpleNamespace(link_changes_ns=lambda until_ns: range(15 * 10**9, until_ns + 1, 15 * 10**9))
+    parts = {"config": {"duration_ns": 10**13}, "world": {"all_delays": delays}, "pace": {"interval_s": interval_s}}
+    parts["scenario"] = {"network": SimpleNamespace(rules=lambda _: SimpleNamespace(peers_file=peers_file))}
+    return SimpleNamespace(hosts=10_000, **{name: SimpleNamespace(**each) for name, each in parts.items()})
+
+
 @pytest.mark.parametrize(("interval_s", "tables"), [(0.1, 1 / 150), (15, 0.63), (600, 1)])
 def test_a_block_needs_new_routes_if_it_is_the_first_since_a_reconfiguration(interval_s, tables, monkeypatch):
     monkeypatch.setattr(SEARCHES, "tree_s", 0.002)
-    delays = SimpleNamespace(link_changes_ns=lambda until_ns: range(15 * 10**9, until_ns + 1, 15 * 10**9))
-    parts = {"config": {"duration_ns": 10**13}, "world": {"all_delays": delays}, "pace": {"interval_s": interval_s}}
-    setup = SimpleNamespace(hosts=10_000, **{name: SimpleNamespace(**each) for name, each in parts.items()})
-    assert routing_of(setup).per_block_s() == pytest.approx(20 * tables, rel=0.02)
+    assert routing_of(gossiping_miners(interval_s)).per_block_s() == pytest.approx(20 * tables, rel=0.02)
+
+
+@pytest.mark.parametrize(("searched", "block_s"), [(0, 0), (50, 0.1), (30_000, 20)])
+def test_peers_from_a_file_cost_only_the_trees_that_they_have_needed(searched, block_s, monkeypatch):
+    monkeypatch.setattr(SEARCHES, "tree_s", 0.002)
+    routing = routing_of(gossiping_miners(600, peers_file="neighbours.csv"))
+    monkeypatch.setattr(SEARCHES, "trees", SEARCHES.trees + searched)
+    assert routing.per_block_s() == pytest.approx(block_s, rel=0.02)
 
 
 def test_a_forecast_includes_the_time_for_the_network():

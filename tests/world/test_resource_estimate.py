@@ -331,7 +331,7 @@ ON_FIBRE = 'committee=[{on="orbit",count=1},{on="terrestrial",count=1000,cities=
     [
         (["constellation=starlink_2026"], 1.14),
         (["constellation=kuiper"], 0.4),
-        ([], 0.78),
+        ([], 0.25),
         ([ON_FIBRE, "network.hybrid=true"], 1.1),
     ],
     ids=["9,682 satellites", "3,236 satellites", "1,584 satellites", "one satellite beside fibre"],
@@ -341,6 +341,44 @@ def test_the_memory_of_many_miners_in_orbit_is_estimated_within_a_factor_of_two(
     scenario = load_scenario(EVERY_SATELLITE, [*settings, "network.gossip.peers=8"])
     estimated_gb = sum(need.memory_bytes for need in needs_of(scenario)) / 1e9
     assert measured_gb / 2 < estimated_gb < 1.3 * measured_gb
+
+
+HOTSTUFF = ['consensus={protocol="hotstuff",delta_ms=2000,parameters={block_interval_ms=2000}}']
+
+
+def direct(planes):
+    return ["network.dissemination=unicast", f"shell.0.planes={planes}", "shell.0.satellites_per_plane=40"]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("settings", "measured_gb"),
+    [
+        (direct(50), 0.22),
+        (direct(200), 0.67),
+        ([*direct(200), "network.model=latency"], 0.26),
+        ([*HOTSTUFF, "network.dissemination=unicast"], 0.97),
+        ([*HOTSTUFF, "network.dissemination=unicast", "network.model=latency", "duration_s=60"], 1.9),
+    ],
+    ids=["2,000 miners", "8,000 miners", "8,000 without queues", "HotStuff", "HotStuff for a minute"],
+)
+def test_the_memory_of_direct_broadcasts_in_orbit_is_estimated_within_a_factor_of_two(settings, measured_gb):
+    estimated_gb = sum(need.memory_bytes for need in needs_of(load_scenario(EVERY_SATELLITE, settings))) / 1e9
+    assert measured_gb / 2 < estimated_gb < 1.3 * measured_gb
+
+
+@pytest.mark.validate
+def test_42000_laser_neighbours_fit_where_random_peers_or_an_outage_do_not(tmp_path, monkeypatch):
+    monkeypatch.setattr(resource_estimate, "free_bytes", lambda: 3e9)
+    pairs = (f"{host},{(host + step) % 42_000}\n" for host in range(42_000) for step in (1, 210))
+    (file := tmp_path / "peers.csv").write_text("".join(pairs))
+    shell = ["shell.0.planes=200", "shell.0.satellites_per_plane=210"]
+    neighbours = [*shell, f"network.gossip={{peers_file='{file}',push=0,lazy=8}}"]
+    estimated_gb = sum(need.memory_bytes for need in needs_of(load_scenario(EVERY_SATELLITE, neighbours))) / 1e9
+    assert 2.17 / 2 < estimated_gb < 2.17  # measured
+    for settings in (shell, [*neighbours, 'fault=[{kind="outage",target="plane/s1/3"}]']):
+        with pytest.raises(ScenarioError, match="the routes between 42,000 replicas would need"):
+            check_needs(load_scenario(EVERY_SATELLITE, settings))
 
 
 @pytest.mark.validate
