@@ -55,6 +55,7 @@ JOBS: Final[dict[str, Job]] = {
     "thousand-miners": paper_jobs.thousand_miners,
     "fibre-miners": paper_jobs.fibre_miners,
     "every-satellite": paper_jobs.every_satellite,
+    "laser-neighbours": paper_jobs.laser_neighbours,
     "chains-in-orbit": chains.chains_in_orbit,
     "second-variant": chains.second_variant,
     "stepped": stepped.presets,

@@ -120,16 +120,8 @@ def many_peers(tree: Tree) -> dict[str, float]:
 
 
 def outages(tree: Tree) -> dict[str, float]:
-    # The reruns that measure the faults' costs have a figure of their own, so that they cannot hide slower routes.
-    def cpu_s(count: int, *options: str) -> float:
-        return run_for_result(_with_outages(DEMO, count), tree=tree, options=options)[1]
-
-    plain = ["--no-cross-check"] if tree.has_cross_check else []
-    with_s = cpu_s(100, *plain)
-    figures = {"demo": cpu_s(0), "outages": with_s / cpu_s(0, *plain)}
-    if (tree.root / "quorbit/virtual/reruns/fault_reruns.py").exists():  # since 1.9.0
-        figures["outages-checked"] = cpu_s(100) / with_s
-    return figures
+    (_, without_s), (_, with_s) = (run_command(_with_outages(DEMO, count), tree=tree) for count in (0, 100))
+    return {"demo": without_s, "outages": with_s / without_s}
 
 
 def votes(tree: Tree) -> dict[str, float]:

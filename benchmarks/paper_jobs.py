@@ -6,6 +6,8 @@ import re
 import shutil
 import time
 import tomllib
+from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -120,6 +122,32 @@ def every_satellite(tree: Tree) -> dict[str, float]:
     scenario = tomllib.loads((ROOT / "examples/every_satellite/scenario.toml").read_text(encoding="utf-8"))
     cpu_s, memory_mib, _ = timed_run(tree, scenario, "constellation=starlink_2026")
     return {"every-satellite": cpu_s, "every-satellite-memory": memory_mib}
+
+
+def laser_neighbours(tree: Tree, planes: int = 200, per_plane: int = 210) -> dict[str, float]:
+    """Measure the example `every_satellite` on one large shell, with laser neighbours as peers, and its page."""
+    if not (tree.root / "network/routes/single_hops.py").exists():
+        return {}  # up to 1.9.0, it takes quadratic time
+    scenario = tomllib.loads((ROOT / "examples/every_satellite/scenario.toml").read_text(encoding="utf-8"))
+    del scenario["constellation"]
+    size = {"planes": planes, "satellites_per_plane": per_plane}
+    scenario["shell"] = [size | {"altitude_km": 550, "inclination_deg": 53, "phasing": 0}]
+    scenario["network"]["gossip"] = {"peers_file": "peers.csv", "push": 0, "lazy": 8}
+    with TemporaryDirectory() as name:
+        folder = Path(name)
+        (folder / "scenario.toml").write_text(tomli_w.dumps(scenario), encoding="utf-8")
+        (folder / "peers.csv").write_text("".join(_grid_lines(planes, per_plane)), encoding="utf-8")
+        cpu_s, memory_mib = command_cost(tree, folder, "run", "scenario.toml", "--out", "run")
+        page_s, _ = command_cost(tree, folder, "report", "run")
+    return {"laser-neighbours": cpu_s, "laser-neighbours-memory": memory_mib, "laser-neighbours-page": page_s}
+
+
+def _grid_lines(planes: int, per_plane: int) -> Iterator[str]:
+    """Pair each satellite with the next in its plane, and with the one beside it in the next plane."""
+    for plane, slot in product(range(planes), range(per_plane)):
+        own = plane * per_plane + slot
+        yield f"{own},{plane * per_plane + (slot + 1) % per_plane}\n"
+        yield f"{own},{(plane + 1) % planes * per_plane + slot}\n"
 
 
 def _study_s(tree: Tree, command: str, scenario: Path) -> float:
