@@ -105,6 +105,8 @@ class OrbitDelays(DelayMap):
         self._receiving = len(self.endpoints) if receivers is None else receivers
         self._update_interval_ns = update_interval_ns
         self.outages = tuple(outages)
+        has_clients = len(self.endpoints) > self._receiving
+        self._by_pair = self.keeps_routes_by_pair(self._receiving, has_outages=bool(outages), has_clients=has_clients)
         boundaries_ns = tuple(sorted({time for outage in outages for time in outage.boundaries_ns}))
         choices = ReconfigurationSchedule(reconfiguration_interval_ns, reconfiguration_offset_ns, boundaries_ns)
         flown_ns = round(topology.constellation.epoch.flown_s * SECOND_NS)
@@ -117,7 +119,7 @@ class OrbitDelays(DelayMap):
         self._create_caches()
 
     @classmethod
-    def keeps_routes_by_pair(cls, hosts: int, *, has_outages: bool) -> bool:
+    def keeps_routes_by_pair(cls, hosts: int, *, has_outages: bool, has_clients: bool) -> bool:
         """Return `OrbitInterval.by_pair`. The lower bound of voters reads all pairs, which is slow one by one."""
         return hosts >= lazy_matrix.LARGE_FROM
 
@@ -381,7 +383,7 @@ class OrbitDelays(DelayMap):
             senders=self.senders,
             receivers=self.receivers[: self._receiving],
             routes_all_pairs=type(self)._make_routes is OrbitRoutes,
-            by_pair=self.keeps_routes_by_pair(self._receiving, has_outages=bool(self.outages)),
+            by_pair=self._by_pair,
             searched=partial(self._searches.of, begin_ns),
             direct=None if direct is None else direct[used],
         )
@@ -424,6 +426,8 @@ class LazyOrbitDelays(OrbitDelays):
     _make_routes = partial(SourceRoutes, exact=True)
 
     @classmethod
-    def keeps_routes_by_pair(cls, hosts: int, *, has_outages: bool) -> bool:
-        """Miners have no lower bound, so it pays from fewer of them."""
-        return hosts >= min(lazy_matrix.LARGE_FROM, BY_PAIR_WITH_OUTAGES_FROM if has_outages else BY_PAIR_FROM)
+    def keeps_routes_by_pair(cls, hosts: int, *, has_outages: bool, has_clients: bool) -> bool:
+        """Miners have no lower bound, so it pays from fewer. But rows serve the many messages of clients faster."""
+        if has_outages and hosts >= BY_PAIR_WITH_OUTAGES_FROM:
+            return True
+        return hosts >= lazy_matrix.LARGE_FROM or (hosts >= BY_PAIR_FROM and not has_clients)

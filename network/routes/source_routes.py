@@ -310,7 +310,8 @@ class SourceSnapshot(Snapshot):
         return bound_ns if bound_ns < math.inf else super().longest_bound_ns(source)
 
     def _may_spare_search(self, source: int) -> bool:
-        return self.routes.by_pair and not self.routes.is_searched(source)
+        is_known = source in self._medians_and_longest_ns  # the fastest test, for each message to random peers
+        return not is_known and self.routes.by_pair and not self.routes.is_searched(source)
 
     @cached_property
     def _bounds(self) -> DelayBounds:

@@ -78,7 +78,10 @@ def _in_orbit_bytes(scenario: Scenario, replicas: int, use: RouteUse) -> int:
     later = _count_later(use.periods)
     is_mined, gossips = may_be_lottery(scenario.consensus.protocol), scenario.network.dissemination == Gossip.name
     has_outages = any(FAULTS[fault.kind].harms == "places" for fault in scenario.active_faults)
-    if not (is_mined and LazyOrbitDelays.keeps_routes_by_pair(replicas, has_outages=has_outages)):
+    are_many = LazyOrbitDelays.keeps_routes_by_pair(
+        replicas, has_outages=has_outages, has_clients=bool(scenario.client)
+    )
+    if not (is_mined and are_many):
         all_send = gossips or not is_mined
         of_bound = use.bounds_all_pairs * (_BOUND_PAIR_BYTES + later * _LATER_BOUND_PAIR_BYTES)
         return replicas**2 * (PAIR_IN_ORBIT_BYTES + all_send * later * _LATER_PAIR_BYTES + of_bound)

@@ -98,11 +98,13 @@ def test_the_fastest_route_of_a_sender_need_not_be_its_fastest_link(monkeypatch)
     assert 0 < sum(map(lazy.routes.is_searched, range(24))) < 24
 
 
-def test_voters_keep_their_rows_where_miners_do_not(monkeypatch):
+def test_voters_and_clients_keep_their_rows_where_miners_do_not(monkeypatch):
     monkeypatch.setattr("quorbit.network.routes.orbit_delays.BY_PAIR_FROM", 24)
     world = build_world(make_scenario(MINERS), warn=False)
     maps = (each(world.hosts, world.network.orbits.topology) for each in (LazyOrbitDelays, OrbitDelaysBySender))
     assert [each.at(0).routes.by_pair for each in maps] == [True, False]
+    with_client = LazyOrbitDelays([*world.hosts, world.hosts[0]], world.network.orbits.topology, receivers=24)
+    assert not with_client.at(0).routes.by_pair
 
 
 @pytest.mark.parametrize(("faults", "expected"), [([], OrbitDelays), ([OUTAGE], LazyOrbitDelays)])
