@@ -42,7 +42,7 @@ class DelayBounds:
         """Return a delay that no route from `sender` exceeds; inf if none is known."""
         if self._most_longest_ns.item(sender) == np.inf:
             self._add_landmark(sender)
-        return self._most_longest_ns.item(sender)
+        return float(self._most_longest_ns[sender])
 
     def _add_landmark(self, landmark: int) -> None:
         relays = self._chosen.graph.entered[landmark]

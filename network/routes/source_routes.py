@@ -126,7 +126,7 @@ class SourceRoutes:
         return self.senders.item(source) in self._table.trees
 
     def fastest_neighbour(self, source: int) -> int | None:
-        """Return a receiver whose route from `source` is one link, than which `source` has no faster; or None."""
+        """Return a receiver whose whole route is one of the fastest links of `source`; None if there is none."""
         interval = self.find()
         edges = interval.graph.outgoing.at(self.senders.item(source)).tolist()
         rates = [interval.ns_per_byte.item(edge) for edge in edges]
@@ -346,8 +346,10 @@ class SourceSnapshot(Snapshot):
         known = self.routes.fastest_ns_per_byte
         if source not in known:
             target = self.routes.fastest_neighbour(source) if self._may_spare_search(source) else None
-            is_known = target is not None and target < self.delay_ns.shape[1]
-            known[source] = self.ns_per_byte.item(source, target) if is_known else super().fastest_ns_per_byte(source)
+            if target is not None and target < self.delay_ns.shape[1]:
+                known[source] = self.ns_per_byte.item(source, target)
+            else:
+                known[source] = super().fastest_ns_per_byte(source)
         return known[source]
 
     def among(self, count: int) -> Snapshot:

@@ -61,6 +61,7 @@ CASES = {
     "neighbours on slow lasers": LASERS | {"network.isl_rate_gbps": 0.02},
     "neighbours on lasers at the limit of light messages": LASERS | {"network.isl_rate_gbps": 1.5},
     "neighbours with uplinks": LASERS | {"committee.0.uplink_mbps": 20, "network.isl_rate_gbps": 0.7},
+    "neighbours with narrow uplinks": LASERS | {"committee.0.uplink_mbps": 3, "network.isl_rate_gbps": 0.2},
     "neighbours with uplinks over tcp": LASERS | TCP | {"committee.0.uplink_mbps": 3},
     "neighbours under latency": LASERS | {"network.model": "latency", "network.isl_rate_gbps": 0.02},
     "neighbours under links": LASERS | {"network.model": "links", "network.isl_rate_gbps": 0.05},
@@ -105,7 +106,7 @@ def peers_file(tmp_path, monkeypatch):
 
 @pytest.mark.validate
 @pytest.mark.ci_cases(
-    "full", "tcp", "neighbours that crash", "neighbours on slow lasers", "outage", "stations over tcp"
+    "full", "tcp", "neighbours that crash", "neighbours with narrow uplinks", "outage", "stations over tcp"
 )
 @pytest.mark.parametrize("name", CASES)
 def test_the_table_gives_the_result_of_the_trees_without_all_pairs(name, peers_file, monkeypatch):

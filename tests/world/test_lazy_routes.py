@@ -53,16 +53,13 @@ def test_a_senders_tree_breaks_ties_as_the_targets_trees_do(seed):
         assert ways.routes_from(source).tolist() == last_edges
 
 
-def random_graph(seed, nodes, density):
-    rng = np.random.default_rng(seed)
-    tail, head = np.nonzero((rng.random((nodes, nodes)) < density) & ~np.eye(nodes, dtype=bool))
-    return Graph(nodes, tail, head), rng.integers(0, 9, len(tail)), rng
-
-
 @pytest.mark.parametrize("seed", range(3))
 def test_a_link_is_taken_without_a_search_only_if_it_is_the_route(seed):
-    graph, delay_ns, _ = random_graph(seed, 20, 0.2)
-    trees, spared, detours = find_routes(graph, delay_ns, np.arange(20), np.arange(20)), 0, 0
+    nodes = np.arange(24)
+    tails = np.repeat(nodes, 3)
+    graph = Graph(24, tails, (tails + np.tile([-1, 1, 2], 24)) % 24)  # a ring of triangles
+    delay_ns = np.random.default_rng(seed).integers(0, 9, len(tails))
+    trees, spared, detours = find_routes(graph, delay_ns, nodes, nodes), 0, 0
     for tail, head in zip(graph.tail.tolist(), graph.head.tolist(), strict=True):
         ways, route = ShortestPaths(graph, delay_ns), trees.edges(tail, head)
         assert ways.by_source.walk(tail, head)[::-1] == ways.by_target.walk(head, tail) == route
@@ -74,7 +71,9 @@ def test_a_link_is_taken_without_a_search_only_if_it_is_the_route(seed):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_the_bounds_of_landmarks_hold_after_any_movement_and_without_routes(seed):
-    graph, chosen_ns, rng = random_graph(seed, 30, 0.08)
+    rng = np.random.default_rng(seed)
+    tail, head = np.nonzero((rng.random((30, 30)) < 0.08) & ~np.eye(30, dtype=bool))
+    graph, chosen_ns = Graph(30, tail, head), rng.integers(0, 9, len(tail))
     now_ns = np.where(rng.random(len(chosen_ns)) < 0.1, rng.integers(0, 200, len(chosen_ns)), chosen_ns)
     receivers = rng.integers(0, 30, 40)
     rows_ns = find_routes(graph, chosen_ns, np.arange(30), receivers).delays_ns(now_ns, -1)
