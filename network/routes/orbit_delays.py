@@ -16,10 +16,11 @@ Rules of this file:
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import cached_property, partial
-from typing import ClassVar
+from typing import ClassVar, Final
 
 import numpy as np
 
+from quorbit.network import lazy_matrix
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Outage, Snapshot, count_changed_routes
@@ -36,6 +37,11 @@ from quorbit.network.routes.source_routes import SourceRoutes, SourceSnapshot
 from quorbit.network.space.constants import DAY_S
 from quorbit.network.space.isl import crosses_planes, pairs_in
 from quorbit.network.space.links import LinkRates, Links, Topology
+
+BY_PAIR_FROM: Final = 1_000
+"""Number of miners from which the routes of all pairs take several times the memory of the rest of a run."""
+BY_PAIR_WITH_OUTAGES_FROM: Final = 500
+"""The same under outages, where they take too long: a connection that is cut off needs a route in many periods."""
 
 
 class OrbitDelays(DelayMap):
@@ -99,6 +105,8 @@ class OrbitDelays(DelayMap):
         self._receiving = len(self.endpoints) if receivers is None else receivers
         self._update_interval_ns = update_interval_ns
         self.outages = tuple(outages)
+        has_clients = len(self.endpoints) > self._receiving
+        self._by_pair = self.keeps_routes_by_pair(self._receiving, has_outages=bool(outages), has_clients=has_clients)
         boundaries_ns = tuple(sorted({time for outage in outages for time in outage.boundaries_ns}))
         choices = ReconfigurationSchedule(reconfiguration_interval_ns, reconfiguration_offset_ns, boundaries_ns)
         flown_ns = round(topology.constellation.epoch.flown_s * SECOND_NS)
@@ -109,6 +117,11 @@ class OrbitDelays(DelayMap):
         linkable = topology.with_unlimited_antennas() if self._scheduled else topology
         self.handover = Handover(linkable, choices, outages, isl_acquisition_ns, gsl_acquisition_ns)
         self._create_caches()
+
+    @classmethod
+    def keeps_routes_by_pair(cls, hosts: int, *, has_outages: bool, has_clients: bool) -> bool:
+        """Return `OrbitInterval.by_pair`. The lower bound of voters reads all pairs, which is slow one by one."""
+        return hosts >= lazy_matrix.LARGE_FROM
 
     def _create_caches(self) -> None:
         self._now = (0, 0, 0)
@@ -370,6 +383,7 @@ class OrbitDelays(DelayMap):
             senders=self.senders,
             receivers=self.receivers[: self._receiving],
             routes_all_pairs=type(self)._make_routes is OrbitRoutes,
+            by_pair=self._by_pair,
             searched=partial(self._searches.of, begin_ns),
             direct=None if direct is None else direct[used],
         )
@@ -410,3 +424,10 @@ class LazyOrbitDelays(OrbitDelays):
     """Like `OrbitDelaysBySender`, but with exactly the routes of `OrbitDelays`: equally short ones are chosen alike."""
 
     _make_routes = partial(SourceRoutes, exact=True)
+
+    @classmethod
+    def keeps_routes_by_pair(cls, hosts: int, *, has_outages: bool, has_clients: bool) -> bool:
+        """Miners have no lower bound, so it pays from fewer. But rows serve the many messages of clients faster."""
+        if has_outages and hosts >= BY_PAIR_WITH_OUTAGES_FROM:
+            return True
+        return hosts >= lazy_matrix.LARGE_FROM or (hosts >= BY_PAIR_FROM and not has_clients)
