@@ -109,7 +109,7 @@ def among_many(monkeypatch, faults, reruns, **tables):
 
 
 def test_among_many_faults_the_one_rerun_is_that_without_them_all(monkeypatch):
-    result = among_many(monkeypatch, [*[HARMLESS] * 5, SLOW], reruns=3.5)
+    result = among_many(monkeypatch, [*[HARMLESS] * 5, SLOW], reruns=2.5)
     assert [each.without for each in result.fault_costs] == [[0, 1, 2, 3, 4, 5]]
     without_ms = simulate(scenario_with(duration_s=2)).running.finality_ms.p50
     assert f"Without all 6 faults, median finality would be {without_ms:.0f} ms instead of" in result.answer
@@ -136,6 +136,16 @@ def test_many_faults_are_still_removed_alone_if_the_budget_covers_most(monkeypat
     assert ([cost.faults for cost in some.all_costs], some.harmless) == ([(0,), (0, 1, 2, 3, 4, 5)], ())
     whole = findings_of(among_many(monkeypatch, faults, reruns=20))
     assert ([cost.faults for cost in whole.all_costs], whole.harmless) == ([(0,)], (1, 2, 3, 4, 5))
+
+
+BRIEF_CRASHES = [{"kind": "crash", "target": "replica/3", "window_s": [n / 10, n / 10 + 0.05]} for n in range(1, 5)]
+NO_QUORUM = {"kind": "crash", "target": ["replica/0", "replica/1"], "window_s": [0.6, 20]}
+
+
+@pytest.mark.validate
+def test_a_costly_rerun_without_all_faults_does_not_prevent_cheap_single_removals(monkeypatch):
+    result = among_many(monkeypatch, [*BRIEF_CRASHES, NO_QUORUM], reruns=3.4, protocol="pbft", duration_s=20)
+    assert "blames" in stances(result, 4)
 
 
 def test_a_change_without_all_faults_must_exceed_those_of_other_random_losses():

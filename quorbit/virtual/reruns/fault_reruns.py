@@ -55,9 +55,10 @@ def measure_fault_costs(result: Result, *, forced: bool) -> list[FaultCost] | No
         return None
     reruns = _FaultReruns(result, inf if forced else BUDGET)
     figures_without: FiguresWithout = reruns.figures_without
-    # That rerun also shows what the others would cost, which the run's result does only roughly.
-    if len(acting) >= MANY_FAULTS and figures_without(acting) and not reruns.can_afford(len(acting) / 2):
-        figures_without = {acting: reruns.made[acting, 0]}.get
+    if len(acting) >= MANY_FAULTS and (together := figures_without(acting)):
+        reruns.expect_at_most_the_run()
+        if not reruns.can_afford(len(acting) / 2):
+            figures_without = {acting: together}.get
     findings = judge_faults(result, figures_without)
     if any(cost.changes and may_be_random(result, cost) for cost in findings.all_costs):
         for draw in range(1, DRAWS + 1):
@@ -73,13 +74,18 @@ class _FaultReruns:
         self._gossiping = result.committee_size * (scenario.network.dissemination == Gossip.name)
         """The hosts that need their routes for a single block. Other senders' routes cost less than their messages."""
         self._delivery = _DELIVERY if command_of(scenario.consensus.protocol) is None else _PROGRAM_DELIVERY
-        self._expected = self._cost(engine.deliveries, engine.signatures_verified, engine.virtual_s)
+        self._run_cost = self._cost(engine.deliveries, engine.signatures_verified, engine.virtual_s)
+        self._expected = self._run_cost
         self._world: World | None = None
         self.made: dict[tuple[Faults, int], Mapping[str, float]] = {}
         """The figures of each rerun that was not given up, by its faults and its draw; empty if it failed."""
 
     def can_afford(self, reruns: float) -> bool:
         return reruns * self._expected <= self._left
+
+    def expect_at_most_the_run(self) -> None:
+        """Prepare for single removals. Most resemble the run, which is cheap if its faults stop or slow the chain."""
+        self._expected = min(self._expected, self._run_cost)
 
     def figures_without(self, faults: Faults, draw: int = 0) -> Mapping[str, float] | None:
         if (faults, draw) not in self.made and self.can_afford(1):
