@@ -81,7 +81,10 @@ def describe_costs(result: Result) -> Iterator[Line]:
 
 
 def _describe_together(result: Result, findings: FaultFindings) -> Iterator[Line]:
-    """Describe the rerun without all faults. The line has no claim, because it neither blames nor clears any one."""
+    """Describe the rerun without all faults, unless single removals show the same.
+
+    The line has no claim, because it neither blames nor clears any one.
+    """
     if (together := findings.together) is None:
         return
     faults = f"all {_count_faults(result, together.faults)}"
@@ -89,10 +92,10 @@ def _describe_together(result: Result, findings: FaultFindings) -> Iterator[Line
         faults += " that acted"
     if findings.is_together_unclear:
         yield Line(f"Removing {faults} changes no more than other random losses would.")
-    elif together.changes:
-        yield Line(f"Without {faults}, {_describe_changes(_choose_changes(together.changes))}.")
-    else:
+    elif not together.changes:
         yield Line(f"Without {faults}, {_describe_no_change(result)}.")
+    elif not all(map(findings.explains, changes := _choose_changes(together.changes))):
+        yield Line(f"Without {faults}, {_describe_changes(changes)}.")
 
 
 def _choose_costs(costs: Sequence[Cost]) -> list[Cost]:

@@ -92,13 +92,17 @@ class FaultFindings(NamedTuple):
     unclear: Faults = ()
     """Faults whose effects may all come from other random losses."""
     together: Cost | None = None
-    """What the removal of all faults changes, which may be nothing. Only if some were not removed alone."""
+    """What the removal of all faults changes, which may be nothing. Only if other reruns are missing."""
     is_together_unclear: bool = False
     """True if that removal had changes, and all of them may come from other random losses."""
 
     @property
     def all_costs(self) -> Sequence[Cost]:
         return self.costs if self.together is None else [*self.costs, self.together]
+
+    def explains(self, change: Change) -> bool:
+        """Return True if single removals undo most of a harm."""
+        return change.harm > 0 and _is_explained(change, [cost for cost in self.costs if not cost.faults[1:]])
 
     def innocent_of(self, keys: Collection[str]) -> set[int]:
         """Return the faults that did not cause the main harm in these figures; none while any is unmeasured."""
@@ -176,7 +180,7 @@ def judge_faults(result: Result, figures_without: FiguresWithout) -> FaultFindin
     joint, together = None, None
     if len(reruns) == len(acting):
         joint = _find_joint_cost(result, figures, costs, figures_without)
-    elif len(acting) >= MANY_FAULTS and (rerun := figures_without(acting)):
+    if joint is None and len(acting) >= MANY_FAULTS and (rerun := figures_without(acting)):
         together = Cost(acting, _compare(figures, rerun))
     if joint is not None and joint.changes:
         costs.append(joint)

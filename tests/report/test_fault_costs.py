@@ -145,7 +145,16 @@ NO_QUORUM = {"kind": "crash", "target": ["replica/0", "replica/1"], "window_s": 
 @pytest.mark.validate
 def test_a_costly_rerun_without_all_faults_does_not_prevent_cheap_single_removals(monkeypatch):
     result = among_many(monkeypatch, [*BRIEF_CRASHES, NO_QUORUM], reruns=3.4, protocol="pbft", duration_s=20)
-    assert "blames" in stances(result, 4)
+    assert "Without the crash of replicas 0-1, the chain would go on." in result.answer
+    assert result.answer.count("the chain would go on") == 1
+
+
+@pytest.mark.validate
+def test_the_rerun_without_all_faults_is_told_if_the_budget_ends_after_the_single_removals(monkeypatch):
+    faults = [*BRIEF_CRASHES[:3], NO_QUORUM, NO_QUORUM | {"target": ["replica/2", "replica/3"]}]
+    result = among_many(monkeypatch, faults, reruns=3.4, protocol="pbft", duration_s=20)
+    assert all([number] in [each.without for each in result.fault_costs] for number in range(5))
+    assert "Without all 5 crashes, the chain would go on." in result.answer
 
 
 def test_a_change_without_all_faults_must_exceed_those_of_other_random_losses():
