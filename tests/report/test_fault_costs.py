@@ -145,7 +145,7 @@ NO_QUORUM = {"kind": "crash", "target": ["replica/0", "replica/1"], "window_s": 
 @pytest.mark.validate
 def test_a_costly_rerun_without_all_faults_does_not_prevent_cheap_single_removals(monkeypatch):
     result = among_many(monkeypatch, [*BRIEF_CRASHES, NO_QUORUM], reruns=3.4, protocol="pbft", duration_s=20)
-    assert "Without the crash of replicas 0-1, the chain would go on." in result.answer
+    assert [4] in [each.without for each in result.fault_costs]
     assert result.answer.count("the chain would go on") == 1
 
 
