@@ -6,9 +6,9 @@ index.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
-from itertools import combinations
+from itertools import combinations, islice
 from typing import Final
 
 import numpy as np
@@ -17,6 +17,8 @@ from quorbit.network.arrays import NOWHERE, BoolArray, IntArray
 
 MOST_EXACT: Final = 200
 """Largest number of domains for which the minimum cut is searched. Above it, only bounds are computed."""
+MOST_TRIED: Final = 200
+"""Number of cuts of one size that are tried, if spare links keep replacing those that fail."""
 MOST_CONNECTED: Final = 1000
 """Largest number of relay nodes for which node connectivity is computed. A few thousand would take minutes."""
 SOLVER_NODE_LIMIT: Final = 50
@@ -147,11 +149,15 @@ def fewest_with_votes(held: IntArray, wanted: int) -> tuple[int, ...] | None:
     return None if enough > len(held) else tuple(sorted(order[:enough].tolist()))
 
 
-def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | None:
+def smallest_cut(
+    graph: VotingGraph, domain_of: IntArray, count: int, holds: Callable[[Collection[int]], bool] = lambda _: True
+) -> Cut | None:
     """Find the fewest failure domains whose joint failure leaves no connected quorum in `graph`.
 
     A domain is a group of nodes that fail together. `domain_of` assigns each node to one of `count` domains, or to
     `NOWHERE` if the node never fails. Returns None if a quorum survives the failure of all domains.
+
+    `holds` says whether a cut of `graph` remains one after spare links have replaced those that failed.
     """
     # Each candidate cut is verified by removing its nodes from the graph.
     graph, domain_of = graph.merged(domain_of)
@@ -159,10 +165,13 @@ def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | N
     there = graph.relevant_nodes()
     graph, domain_of = graph.among(there), domain_of[there]
 
-    def halts(domains: Collection[int]) -> bool:
+    def splits(domains: Collection[int]) -> bool:
         return not graph.has_quorum(np.isin(domain_of, list(domains)))
 
-    if halts(()):
+    def halts(domains: Collection[int]) -> bool:
+        return splits(domains) and holds(domains)
+
+    if splits(()):
         return Cut((), 0)
     if not halts(range(count)):
         return None
@@ -173,14 +182,20 @@ def smallest_cut(graph: VotingGraph, domain_of: IntArray, count: int) -> Cut | N
     at_least = min(len(best), _connectivity_bound(graph, domain_of))
     if count > MOST_EXACT:
         return Cut(best, at_least)
+    replaced = None
     while at_least < min(3, len(best)):
-        found = next(filter(halts, combinations(range(count), at_least)), None)
-        if found is not None:
-            return Cut(found, at_least)
+        candidates = filter(splits, combinations(range(count), at_least))
+        for found in islice(candidates, MOST_TRIED):
+            if holds(found):
+                return Cut(found, at_least)
+            replaced = found
+        if any(candidates):  # one of those that were not tried may hold
+            break
         at_least += 1
     if at_least < len(best):
-        better, needed = _solve_cut_milp(graph, domain_of, count)
-        if better is not None and not halts(better):  # a station is linked to both sides
+        # The solver knows no spare links, and may take minutes to find a cut again that they have replaced.
+        better, needed = _solve_cut_milp(graph, domain_of, count) if replaced is None else (replaced, 0)
+        if better is not None and not halts(better):  # a station or a spare link joins both sides
             failing = set(best) | set(better)
             for domain in sorted(failing, key=set(better).__contains__):
                 if halts(failing - {domain}):

@@ -7,7 +7,7 @@ add a kind of domain, write a function that returns `Domains`, and add the funct
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from itertools import chain, islice
 from typing import Final
 
@@ -38,8 +38,6 @@ SLAB_KM: Final = 50.0
 (SAT-LOA-20260108-00016) are up to this thick."""
 MAX_CHANGES_CHECKED: Final = 200
 """Maximum number of network changes at which a cut is checked for still stopping the chain."""
-MAX_SEARCHES: Final = 50
-"""Maximum number of further searches for a cut, if other links keep replacing those that fail."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -202,6 +200,10 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
     two_way = voting_graph(world.network, votes, committee.quorum, at_s, two_way=True) if world.contact_nodes else graph
     speaking = np.where(graph.relevant_nodes(), graph.votes, 0)
     columns = None if world.network.orbits is None else columns_left(world, coding, at_s)
+
+    def has_quorum(down: BoolArray) -> bool:
+        return voting_graph(_without(world, down, at_s), votes, committee.quorum, at_s).has_quorum(down)
+
     rows: list[dict[str, object]] = []
     for name in each(list(kinds), "looking for cuts"):
         domains, count = kinds[name], len(kinds[name].targets)
@@ -210,12 +212,8 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
         domain_of = domains.of_nodes(world.network.mesh())
         to_spare = int(speaking.sum()) - committee.quorum
         third = None if mined else fewest_with_votes(_sum_by_domain(domain_of, count, speaking), to_spare + 1)
-        cut = None if mined else _smallest_cut(graph, two_way, domain_of, count)
+        cut = None if mined else _smallest_cut(graph, two_way, domain_of, count, has_quorum)
         until_s = None if cut is None else _halted_until_s(world, committee, np.isin(domain_of, cut.domains), at_s)
-        if cut is not None and until_s == at_s:
-            lasting = _cut_despite_spare_links(world, committee, graph, domain_of, cut, at_s)
-            cut = lasting or (None if third is None else Cut(third, cut.at_least))
-            until_s = None if cut is None else _halted_until_s(world, committee, np.isin(domain_of, cut.domains), at_s)
         rows.append(
             {
                 "domains": name,
@@ -231,53 +229,19 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
     return rows
 
 
-def _smallest_cut(graph: VotingGraph, two_way: VotingGraph, domain_of: IntArray, count: int) -> Cut | None:
+def _smallest_cut(
+    graph: VotingGraph, two_way: VotingGraph, domain_of: IntArray, count: int, has_quorum: Callable[[BoolArray], bool]
+) -> Cut | None:
     """Find the fewest failure domains (groups of nodes that fail together) whose loss leaves no connected quorum.
 
-    `graph` has all links, and `two_way` has only those that work in both directions. Node i is in the domain
-    `domain_of[i]`, and there are `count` domains.
+    `graph` has all links in use, and `two_way` has only those that work in both directions. Node i is in the domain
+    `domain_of[i]`, and there are `count` domains. `has_quorum` judges a mask of failed nodes with spare links too.
     """
     # The search ignores directions. A cut of all links is certain, and none is smaller than that of the two-way links.
-    cut = smallest_cut(graph, domain_of, count)
+    cut = smallest_cut(graph, domain_of, count, lambda domains: not has_quorum(np.isin(domain_of, list(domains))))
     if cut is None or len(two_way.links) == len(graph.links):
         return cut
     return Cut(cut.domains, min(cut.at_least, (smallest_cut(two_way, domain_of, count) or cut).at_least))
-
-
-def _cut_despite_spare_links(
-    world: World, committee: Committee, graph: VotingGraph, domain_of: IntArray, first: Cut, at_s: float
-) -> Cut | None:
-    """Search on after the `first` cut of `graph` has stopped nothing, because other links replaced those that failed.
-
-    Each round adds the replacements to the graph, and cuts it again. Returns None if no cut holds.
-    """
-    count = int(domain_of.max()) + 1
-
-    def holds(domains: Sequence[int]) -> bool:
-        return _halted_until_s(world, committee, np.isin(domain_of, domains), at_s) != at_s
-
-    at_least = first.at_least
-    if at_least == 1:
-        # The links that are in use decide which single domains could be a cut at all.
-        for domain in range(count):
-            if not graph.has_quorum(domain_of == domain) and holds([domain]):
-                return Cut((domain,), 1)
-        at_least = 2
-    failing = first.domains
-    for _ in range(MAX_SEARCHES):
-        without = _without(world, np.isin(domain_of, failing), at_s)
-        spare = voting_graph(without, _votes(world, committee, at_s), committee.quorum, at_s)
-        links = np.unique(np.concatenate((graph.links, spare.links)), axis=0)
-        if len(links) == len(graph.links):
-            return None
-        graph = replace(graph, links=links)
-        cut = smallest_cut(graph, domain_of, count)
-        if cut is None:
-            return None
-        failing = cut.domains
-        if holds(failing):
-            return Cut(failing, at_least)
-    return None
 
 
 def _failures_tolerated(coding: Coding, domains: Domains, holders: IntArray) -> int:

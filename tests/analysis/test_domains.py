@@ -251,3 +251,12 @@ def test_the_search_goes_on_if_stations_turn_to_other_satellites():
         return simulate(make_scenario(tables | keys | ZERO_LOAD | {"duration_s": 1})).consensus.committed_blocks
 
     assert blocks(planes["cut"]) == 0 < blocks(planes["cut"][:1])
+
+
+def test_spare_links_raise_the_lower_bound_and_call_no_solver(monkeypatch):
+    """A search that solved again after each replacement took minutes for Kuiper."""
+    monkeypatch.setattr("quorbit.analysis.cuts._solve_cut_milp", None)
+    graph = ring([1] * 12, 7)
+    cut = smallest_cut(graph, np.arange(12), 12, holds=lambda domains: len(domains) > 3)
+    assert (cut.at_least, len(cut.domains)) == (3, 4)
+    assert not graph.has_quorum(np.isin(np.arange(12), cut.domains))
