@@ -50,9 +50,9 @@ def free_bytes(root: Path = Path("/"), mapped_bytes: float = 0) -> float:
     return min((each for each in found if each > 0), default=ASSUMED_FREE_BYTES)
 
 
-def shared_free_bytes(root: Path = Path("/")) -> float:
-    """Return the memory available to several processes together. Each of them has its own `ulimit -v`."""
-    return min((each for each in _free_for_all_processes(root) if each > 0), default=ASSUMED_FREE_BYTES)
+def shared_free_bytes(root: Path = Path("/")) -> float | None:
+    """Return the memory available to several processes together, if it is known. Each has its own `ulimit -v`."""
+    return min((each for each in _free_for_all_processes(root) if each > 0), default=None)
 
 
 def mapped_and_resident_bytes() -> tuple[int, int]:

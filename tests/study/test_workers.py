@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from quorbit import load_scenario
-from quorbit.node.capacity import LIMITS_VARIABLE, shared_free_bytes
+from quorbit.node.capacity import ASSUMED_FREE_BYTES, LIMITS_VARIABLE, shared_free_bytes
 from quorbit.study.runs import worker_count, workers
 from quorbit.study.runs.job_claims import JobClaims
 from quorbit.study.runs.row import Job, read_row, run_jobs
@@ -92,6 +92,15 @@ def test_the_largest_runs_fit_side_by_side_and_within_a_repetition_with_a_margin
     assert count_workers(groups, 4) == expected
     monkeypatch.setenv(LIMITS_VARIABLE, "off")
     assert count_workers(groups, 3) == 3
+
+
+def test_an_assumed_free_memory_limits_only_the_default_number_of_workers(monkeypatch, tmp_path):
+    monkeypatch.delenv(LIMITS_VARIABLE, raising=False)
+    monkeypatch.setattr(worker_count, "shared_free_bytes", lambda: shared_free_bytes(tmp_path))
+    monkeypatch.setattr(worker_count, "pool_size", lambda wanted: wanted or 100_000)
+    groups = [[LARGE]] * (int(ASSUMED_FREE_BYTES // LARGE_BYTES) + 1)
+    assert count_workers(groups, len(groups)) == len(groups)
+    assert count_workers(groups, None) == len(groups) - 1
 
 
 def test_a_pool_has_only_the_workers_that_fit(in_threads, monkeypatch):

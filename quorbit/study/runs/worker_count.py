@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 from collections.abc import Sequence
 from heapq import nlargest
@@ -10,7 +11,7 @@ from typing import Final
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.launch.worker_process import pool_size
-from quorbit.node.capacity import LIMITS_VARIABLE, shared_free_bytes
+from quorbit.node.capacity import ASSUMED_FREE_BYTES, LIMITS_VARIABLE, shared_free_bytes
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.world.resource_estimate import needs_of
 
@@ -26,8 +27,10 @@ def count_workers(groups: Sequence[Sequence[Scenario]], wanted: int | None) -> i
     most = min(pool_size(wanted), sum(map(len, groups)))
     if most <= 1 or os.environ.get(LIMITS_VARIABLE) == "off":
         return most
+    # Only Linux reports its free memory. A mere assumption must not overrule the user.
+    free = shared_free_bytes() or (ASSUMED_FREE_BYTES if wanted is None else math.inf)
     needs = (_memory_bytes(scenario) for group in groups for scenario in group)
-    totals, free = list(accumulate(nlargest(most, needs))), shared_free_bytes()
+    totals = list(accumulate(nlargest(most, needs)))
     fitting = sum(total <= free for total in totals)
     surely_fitting = sum(_MARGIN * total <= free for total in totals)
     # A second worker for a group builds the same network again, which is not worth a risk to the runs.
