@@ -218,7 +218,7 @@ def _add_fork_rates(found: ScenarioBound, setup: Setup, interval_s: float | None
     if delayed or setup.config.faulty:
         text = (
             "these rates follow from propagation delay only, and leave out gossip and attackers;"
-            " a run counts them, and predicts them from its blocks' own delay"
+            " a run measures the rates, and also predicts them from its blocks' own delay"
         )
         found = replace(found, warnings=(*found.warnings, text))
     return replace(found, fork_rate=forks.predicted, stale_rate=stale.predicted)
