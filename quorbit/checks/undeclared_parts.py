@@ -54,10 +54,10 @@ class UndeclaredParts(Observer):
     def with_free_blocks(self, metrics: BlockMetrics, n: int) -> Set[str] | None:
         """Return the types that lack `payload_bytes`; None if the final transactions were sent among the `n` replicas.
 
-        A protocol that sends headers first has each block fetched. In others, only some are, after a fault.
+        A protocol that sends headers first has each block fetched by most replicas. In others, only faulty ones fetch.
         """
         final_bytes = sum(metrics.block_log.blocks[row].payload.size_bytes for row in metrics.chain.rows.tolist())
-        copies = min(1, (n - 1) / 2)  # the only peer of a proposer may not have the last blocks yet
+        copies = (n - 1) / 3
         were_sent = self._sends_transactions or self._fetched_bytes >= copies * final_bytes
         return None if were_sent else self._with_blocks
 

@@ -122,6 +122,12 @@ def test_the_fetches_after_a_crash_do_not_hide_the_omission():
     assert "payload_bytes in Bare" in found(result)[0]
 
 
+def test_nor_do_the_fetches_after_as_many_crashes_as_are_tolerated():
+    seven, crashes = [{"on": "laboratory", "count": 7}], [crash(5, 0.05, 0.4), crash(6, 0.05, 0.4)]
+    assert "payload_bytes in Bare" in found(run(protocol(Bare), committee=seven, fault=crashes))[0]
+    assert not found(run(protocol(Bare, headers_first=True), committee=seven, fault=crashes))
+
+
 def test_blocks_for_followers_do_not_hide_the_omission():
     result = run(protocol(Bare), follower=[{"on": "laboratory", "count": 2}])
     assert "payload_bytes in Bare" in found(result)[0]
