@@ -159,6 +159,12 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
 
     signature: bytes = b""
 
+    def __init_subclass__(cls, **options: Any) -> None:
+        """Keep a subclass of a relay from inheriting that mark, because it may add a statement of its sender."""
+        super().__init_subclass__(**options)
+        if getattr(cls, "_is_relay") is True and "_is_relay" not in vars(cls):  # noqa: B009
+            setattr(cls, "_is_relay", False)  # noqa: B010
+
     @property
     def kind(self) -> str:
         """The lower-case name of this message's type, such as "proposal". Traffic statistics are grouped by it."""

@@ -161,6 +161,8 @@ class FinalBlocks(Proven, frozen=True, array_like=True, tag=True, dict=True):
     more: bool = False
     """True if the sender has further proven blocks."""
 
+    _is_relay = True
+
     @property
     def kind(self) -> str:
         return "final_blocks"
@@ -194,6 +196,8 @@ class BlockRange(Proven, frozen=True, array_like=True, tag=True):
     """The digest of the chain before the first block."""
     blocks: tuple[Block, ...]
 
+    _is_relay = True
+
     @property
     def kind(self) -> str:
         return "final_blocks"
@@ -213,6 +217,8 @@ class StateSnapshot(FinalBlocks, frozen=True, array_like=True, tag=True, dict=Tr
     """The size of this part of the state on the modelled network."""
     state: bytes = b""
     """This part of the application's encoded state; empty without an application."""
+
+    _is_relay = True
 
     @property
     def kind(self) -> str:

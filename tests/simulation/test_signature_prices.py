@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from quorbit.consensus.epochs.messages import FinalityProof, InEpoch, Proven
+from quorbit.consensus.epochs.messages import BlockRange, FinalBlocks, FinalityProof, InEpoch, Proven, StateSnapshot
 from quorbit.consensus.groups import Within
 from quorbit.consensus.messages import GENESIS, QuorumCertificate, Timeout
 from quorbit.consensus.notarizing import Chain, Notarized
@@ -19,6 +19,7 @@ from tests.laboratory import constant, run_matrix
 
 SIGNERS, SIGNATURES = (0, 1, 2), tuple(bytes([at]) * 64 for at in range(3))
 PROOF = QuorumCertificate(1, SIGNERS, SIGNATURES, "commit", 1, GENESIS.id)
+FINAL = FinalityProof(0, 1, b"", SIGNERS, SIGNATURES)
 CUT = autobahn.LaneCut(1, GENESIS.id, ())
 CPU = Cpu(sign_ns=1, verify_ns=10)
 
@@ -32,7 +33,7 @@ RELAYS = [
     *(Notarized(Chain(PROOF)), Certificates((PROOF,)), Advance(PROOF), StableCheckpoint(PROOF), Standing(PROOF)),
     *(Echo(PROOF, GENESIS), autobahn.Commit(CUT, PROOF), autobahn.Cuts((autobahn.Proven(CUT, PROOF),))),
     signed(NEW_VIEW, b"l").passed_on(2),
-    Proven(FinalityProof(0, 1, b"", SIGNERS, SIGNATURES)),
+    *(Proven(FINAL), *(kind(FINAL, b"", ()) for kind in (FinalBlocks, BlockRange, StateSnapshot))),
     *(InEpoch(0, Advance(PROOF)), Within(b"group", Advance(PROOF), SIGNERS)),
 ]
 STATEMENTS = [Timeout(2, PROOF), autobahn.Confirm(CUT, PROOF), NEW_VIEW, InEpoch(0, Timeout(2, PROOF))]
@@ -46,6 +47,13 @@ def test_only_a_statement_of_the_sender_pays_for_its_signature(message):
     assert Processor(CPU).seal(envelope, 0) == own
     assert Processor(CPU).check(envelope, 0, 0) == UncachedProcessor(CPU).check(envelope, 0, 0) == 10 * (carried + own)
     assert Envelope(0, signed(message), signature_bytes=65).size_bytes - envelope.size_bytes == carried + own
+
+
+def test_a_subclass_of_a_relay_may_add_a_statement_and_so_pays():
+    class Claim(Notarized, frozen=True, array_like=True, tag=True):
+        claimed: int
+
+    assert Processor(CPU).seal(Envelope(0, signed(Claim(Chain(PROOF), 1))), 0) == 1
 
 
 def test_observers_still_see_all_signatures_of_a_relay():
