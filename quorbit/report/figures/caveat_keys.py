@@ -23,6 +23,7 @@ _SHORTER: Final = {
     "stranded_load": "the load waited at cut-off replicas",
     "derived_pace": "blocks wait for a default pace",
     "real_time_uplinks": "uplinks follow a simpler rule",
+    "undeclared_contents": "messages do not declare all that they carry",
     "failed": "some runs have no value",
     "undecided": "some runs are undecided",
     "unfilled": "the load did not fill the blocks",
