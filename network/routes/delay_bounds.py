@@ -26,8 +26,9 @@ class DelayBounds:
 
     def __init__(self, ways: ShortestPaths, link_delay_ns: IntArray, receivers: IntArray) -> None:
         self._chosen, self._now, self._receivers = ways, ShortestPaths(ways.graph, link_delay_ns), receivers
-        self._excess_ns = np.maximum(link_delay_ns - _GROWTH * ways.delay_ns, 0).sum()
-        """The most that the links which have grown by more than `_GROWTH` can add to one route."""
+        from_relays = ways.graph.entered[ways.graph.tail]
+        self._excess_ns = np.maximum(link_delay_ns - _GROWTH * ways.delay_ns, 0).sum(where=from_relays)
+        """The most that the links which have grown by more than `_GROWTH` can add to a route from a relay."""
         self._landmarks: set[int] = set()
         self._least_median_ns = np.zeros(ways.graph.nodes, np.int64)
         self._most_longest_ns = np.full(ways.graph.nodes, np.inf)

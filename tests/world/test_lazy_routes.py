@@ -86,6 +86,15 @@ def test_the_bounds_of_landmarks_hold_after_any_movement_and_without_routes(seed
     assert proved > 15
 
 
+def test_fibres_between_hosts_do_not_loosen_the_bound_of_a_satellite(monkeypatch):
+    """Their cost is 0. With a loose bound, each message would look for vanishing links until the end of the run."""
+    monkeypatch.setattr(lazy_matrix, "LARGE_FROM", 1)
+    on_fibre = {"on": "terrestrial", "count": 20, "cities": {"Madrid": 1, "Tokyo": 1}}
+    scenario = make_scenario(MINERS, set={"committee.2": on_fibre, "network.hybrid": True})
+    now = build_world(scenario, warn=False).network.delays.measured(20 * 10**9)
+    assert 1 < now.longest_bound_ns(0) / now.median_and_longest_ns(0)[1] < 3
+
+
 def test_the_fastest_route_of_a_sender_need_not_be_its_fastest_link(monkeypatch):
     """Most satellites have no host, and a station's fast link leads only to slower ones."""
     monkeypatch.setattr(lazy_matrix, "LARGE_FROM", 1)
