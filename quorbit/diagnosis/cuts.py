@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import numpy as np
 
 from quorbit.consensus.byzantine.withholding import Silent
-from quorbit.diagnosis.gossip_splits import has_fixed_peers, has_listed_peers, peers_remedy
+from quorbit.diagnosis.gossip_splits import has_fixed_peers, peers_remedy
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.delay_map import Outage
 from quorbit.network.model import DAY_NS
@@ -195,7 +195,8 @@ def _first_that_matters(
 
 def _is_whole(setup: Setup, at_ns: int) -> bool:
     """Return True if all hosts are certainly connected without faults. A matrix of 10,000 hosts would take too long."""
-    if setup.config.conditions.loss == 1 or has_listed_peers(setup):
+    # A gossip graph is connected, or its scenario would have been refused.
+    if setup.config.conditions.loss == 1:
         return False
     return not setup.messaging.counts_traffic or setup.world.all_delays.detour_ns(at_ns) is not None
 

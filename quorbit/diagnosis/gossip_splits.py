@@ -35,13 +35,9 @@ def has_fixed_peers(setup: Setup) -> bool:
     return isinstance(rules, GossipRules) and (not rules.replace_ns or rules.peers_file is not None)
 
 
-def has_listed_peers(setup: Setup) -> bool:
-    rules = setup.messaging.spreading
-    return isinstance(rules, GossipRules) and rules.peers_file is not None
-
-
 def peers_remedy(setup: Setup) -> str:
-    is_listed = has_listed_peers(setup)
+    rules = setup.messaging.spreading
+    is_listed = isinstance(rules, GossipRules) and rules.peers_file is not None
     return "add pairs to network.gossip.peers_file" if is_listed else "set network.gossip.replace_ms = 30000"
 
 

@@ -72,6 +72,14 @@ def test_a_crash_splits_miners_whose_peers_are_fixed(tmp_path):
     assert outcome.detail.startswith("a lack of gossip peers separates 1 of 3 replicas")
 
 
+def test_a_fork_at_the_end_needs_no_matrix_of_listed_peers_without_faults(tmp_path, monkeypatch):
+    (file := tmp_path / "peers.csv").write_text("0,1\n1,2\n2,3\n")
+    monkeypatch.delattr("quorbit.diagnosis.cuts.adjacency")
+    peers = {"network__dissemination": "gossip", "network__gossip__peers_file": str(file)}
+    result = mine(duration_s=0.1, consensus__parameters__block_interval_s=0.002, **peers)
+    assert result.outcome.kind != "split"
+
+
 @pytest.mark.validate
 def test_a_pool_that_is_cut_off_late_is_a_split_before_its_block_is_final():
     settings = {"committee.1.count": 4, "duration_blocks": 20}
