@@ -38,10 +38,10 @@ from quorbit.network.space.constants import DAY_S
 from quorbit.network.space.isl import crosses_planes, pairs_in
 from quorbit.network.space.links import LinkRates, Links, Topology
 
-BY_PAIR_FROM: Final = 1_000
-"""Number of miners from which the routes of all pairs take several times the memory of the rest of a run."""
+BY_PAIR_FROM: Final = 1_500
+"""Number of miners from which routes by pair are as fast as those of all pairs. They take a third of the memory."""
 BY_PAIR_WITH_OUTAGES_FROM: Final = 500
-"""The same under outages, where they take too long: a connection that is cut off needs a route in many periods."""
+"""The same under outages, where a connection that is cut off needs a route in many periods."""
 
 
 class OrbitDelays(DelayMap):
@@ -106,7 +106,7 @@ class OrbitDelays(DelayMap):
         self._update_interval_ns = update_interval_ns
         self.outages = tuple(outages)
         has_clients = len(self.endpoints) > self._receiving
-        self._by_pair = self.keeps_routes_by_pair(self._receiving, has_outages=bool(outages), has_clients=has_clients)
+        self._by_pair = self.keeps_routes_by_pair(self._receiving, has_outages=bool(outages), is_busy=has_clients)
         boundaries_ns = tuple(sorted({time for outage in outages for time in outage.boundaries_ns}))
         choices = ReconfigurationSchedule(reconfiguration_interval_ns, reconfiguration_offset_ns, boundaries_ns)
         flown_ns = round(topology.constellation.epoch.flown_s * SECOND_NS)
@@ -119,7 +119,7 @@ class OrbitDelays(DelayMap):
         self._create_caches()
 
     @classmethod
-    def keeps_routes_by_pair(cls, hosts: int, *, has_outages: bool, has_clients: bool) -> bool:
+    def keeps_routes_by_pair(cls, hosts: int, *, has_outages: bool, is_busy: bool) -> bool:
         """Return `OrbitInterval.by_pair`. The lower bound of voters reads all pairs, which is slow one by one."""
         return hosts >= lazy_matrix.LARGE_FROM
 
@@ -426,8 +426,8 @@ class LazyOrbitDelays(OrbitDelays):
     _make_routes = partial(SourceRoutes, exact=True)
 
     @classmethod
-    def keeps_routes_by_pair(cls, hosts: int, *, has_outages: bool, has_clients: bool) -> bool:
-        """Miners have no lower bound, so it pays from fewer. But rows serve the many messages of clients faster."""
+    def keeps_routes_by_pair(cls, hosts: int, *, has_outages: bool, is_busy: bool) -> bool:
+        """Miners have no lower bound, so it pays from fewer, unless clients or many peers make the network busy."""
         if has_outages and hosts >= BY_PAIR_WITH_OUTAGES_FROM:
             return True
-        return hosts >= lazy_matrix.LARGE_FROM or (hosts >= BY_PAIR_FROM and not has_clients)
+        return hosts >= lazy_matrix.LARGE_FROM or (hosts >= BY_PAIR_FROM and not is_busy)

@@ -8,17 +8,15 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from quorbit.network.routes.isl_cache import CACHED_STEPS
-from quorbit.network.routes.orbit_delays import LazyOrbitDelays
 from quorbit.network.spreading.dissemination import Unicast
 from quorbit.network.spreading.gossip import Gossip, GossipRules
-from quorbit.network.tables.table_files import TableError
 from quorbit.network.transport.shortcuts import gossip_arrays_from
 from quorbit.scenario import Scenario
 from quorbit.scenario.assumptions.alternatives import has_queues, has_shortcuts
 from quorbit.scenario.checks.protocol import may_be_lottery
 from quorbit.scenario.fault_kinds import FAULTS
-from quorbit.scenario.files.data_files import read_peers
 from quorbit.scenario.name_lookup import Places
+from quorbit.world.route_choice import count_peers, mines_by_pair
 
 PAIR_IN_ORBIT_BYTES: Final = 120
 """Memory for the delay and route of one pair of replicas."""
@@ -78,10 +76,7 @@ def _in_orbit_bytes(scenario: Scenario, replicas: int, use: RouteUse) -> int:
     later = _count_later(use.periods)
     is_mined, gossips = may_be_lottery(scenario.consensus.protocol), scenario.network.dissemination == Gossip.name
     has_outages = any(FAULTS[fault.kind].harms == "places" for fault in scenario.active_faults)
-    are_many = LazyOrbitDelays.keeps_routes_by_pair(
-        replicas, has_outages=has_outages, has_clients=bool(scenario.client)
-    )
-    if not (is_mined and are_many):
+    if not mines_by_pair(scenario, replicas, has_outages=has_outages):
         all_send = gossips or not is_mined
         of_bound = use.bounds_all_pairs * (_BOUND_PAIR_BYTES + later * _LATER_BOUND_PAIR_BYTES)
         return replicas**2 * (PAIR_IN_ORBIT_BYTES + all_send * later * _LATER_PAIR_BYTES + of_bound)
@@ -108,19 +103,9 @@ def _talking_bytes(scenario: Scenario, replicas: int) -> int:
     if network.dissemination != Gossip.name:
         return of_all
     gossip = network.rules(GossipRules)
-    copies = min(_count_peers(gossip, replicas), gossip.push + gossip.lazy)
+    copies = min(count_peers(gossip, replicas), gossip.push + gossip.lazy)
     if has_shortcuts(scenario) and copies >= gossip_arrays_from(replicas):
         return of_all
     peer_bytes = _GOSSIP_LINK_BYTES + (_ROUTE_OVER_LINKS_BYTES if scenario.shell and has_queues(scenario) else 0)
     pair_bytes = _GOSSIP_PAIR_BYTES if scenario.fault or not scenario.shell else 0
     return replicas * (_HOST_BYTES + copies * peer_bytes + replicas * pair_bytes)
-
-
-def _count_peers(gossip: GossipRules, replicas: int) -> int:
-    """Return the mean number of a host's peers."""
-    if gossip.peers_file is None:
-        return gossip.peers
-    try:
-        return round(2 * len(read_peers(gossip.peers_file)) / max(1, replicas))
-    except TableError:  # the file of a stored run may be gone
-        return 0

@@ -115,6 +115,13 @@ def test_voters_and_clients_keep_their_rows_where_miners_do_not(monkeypatch):
     assert not with_client.at(0).routes.by_pair
 
 
+@pytest.mark.parametrize(("peers", "expected"), [(16, LazyOrbitDelays), (18, OrbitDelays)])
+def test_miners_with_many_peers_keep_the_routes_of_all_pairs(peers, expected, monkeypatch):
+    monkeypatch.setattr("quorbit.network.routes.orbit_delays.BY_PAIR_FROM", 24)
+    scenario = make_scenario(MINERS, set={"network.dissemination": "gossip", "network.gossip.peers": peers})
+    assert type(build_world(scenario, warn=False).network.delays) is expected
+
+
 @pytest.mark.parametrize(("faults", "expected"), [([], OrbitDelays), ([OUTAGE], LazyOrbitDelays)])
 def test_an_outage_takes_the_table_from_fewer_miners(faults, expected, monkeypatch):
     monkeypatch.setattr("quorbit.network.routes.orbit_delays.BY_PAIR_WITH_OUTAGES_FROM", 24)
