@@ -80,12 +80,12 @@ def _in_orbit_bytes(scenario: Scenario, replicas: int, use: RouteUse) -> int:
         all_send = gossips or not is_mined
         of_bound = use.bounds_all_pairs * (_BOUND_PAIR_BYTES + later * _LATER_BOUND_PAIR_BYTES)
         return replicas**2 * (PAIR_IN_ORBIT_BYTES + all_send * later * _LATER_PAIR_BYTES + of_bound)
-    of_proposers = min(replicas, use.blocks) * replicas * PAIR_IN_ORBIT_BYTES
     if scenario.network.dissemination == Unicast.name:
+        of_proposers = min(replicas, use.blocks) * replicas * PAIR_IN_ORBIT_BYTES
         each_bytes = _HOST_BYTES + has_queues(scenario) * _RECEIVER_OVER_LINKS_BYTES
         return _SEARCH_BYTES + of_proposers + replicas * each_bytes
     if not gossips:
-        return _SEARCH_BYTES + of_proposers + _talking_bytes(scenario, replicas)
+        return _talking_bytes(scenario, replicas)
     # Peers from a file may be laser neighbours, which need no trees unless an outage does.
     needs_trees = has_outages or scenario.network.rules(GossipRules).peers_file is None
     satellites = sum(map(Places(scenario).satellites, scenario.shell))

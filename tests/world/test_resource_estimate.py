@@ -15,6 +15,7 @@ from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.world import resource_estimate
 from quorbit.world.build import build_world
 from quorbit.world.resource_estimate import LIMITS_VARIABLE, check_needs, check_processes, exceeded_limits, needs_of
+from quorbit.world.route_memory import PAIR_IN_ORBIT_BYTES
 
 LABORATORY = """\
 duration_s = 1
@@ -365,6 +366,13 @@ def direct(planes):
 def test_the_memory_of_direct_broadcasts_in_orbit_is_estimated_within_a_factor_of_two(settings, measured_gb):
     estimated_gb = sum(need.memory_bytes for need in needs_of(load_scenario(EVERY_SATELLITE, settings))) / 1e9
     assert measured_gb / 2 < estimated_gb < 1.3 * measured_gb
+
+
+@pytest.mark.validate
+def test_flooding_miners_are_charged_for_each_pair_at_most_once():
+    flood = ["network.model=links", "network.dissemination=flood", "duration_blocks=2000"]
+    routes = (need for need in needs_of(load_scenario(EVERY_SATELLITE, flood)) if need.what.startswith("the routes"))
+    assert 0 < next(routes).memory_bytes <= 1_584**2 * PAIR_IN_ORBIT_BYTES
 
 
 @pytest.mark.validate
