@@ -6,7 +6,8 @@ import pytest
 
 from quorbit import make_scenario, simulate
 from quorbit.study.runs.row import read_row, row_of
-from quorbit.study.saturation.knee import search_knee
+from quorbit.study.saturation.knee import Lengths, _try_load, search_knee
+from quorbit.study.saturation.loads import with_load
 
 CLIENTS = [{"at": f"lab/{number}", "transactions_per_s": 5} for number in range(7)]
 PBFT = {"consensus": {"protocol": "pbft"}, "client": CLIENTS, "workload": {"block_max_bytes": 10_000}}
@@ -31,7 +32,11 @@ def row_for(scenario):
 
 
 def find_knee(scenario):
-    search, row = search_knee(scenario), None
+    return finish(search_knee(scenario))
+
+
+def finish(search):
+    row = None
     while True:
         try:
             row = row_for(search.send(row))
@@ -65,6 +70,20 @@ def test_an_overload_is_not_unserved(mempool):
     row = row_for(scenario_of(tables, LAST | {"kind": "crash"}))
     assert row.overloaded
     assert row.unserved_share == 0
+
+
+@pytest.mark.validate
+def test_a_replica_that_only_a_heavy_load_leaves_behind_is_overloaded_despite_a_fault():
+    """The narrow uplink sends a seventh of the transactions to six others, and so is full at 233 of 250 B a second."""
+    narrow = {
+        "duration_s": 10,
+        "committee": [{"on": "laboratory", "count": 6}, {"on": "laboratory", "count": 1, "uplink_mbps": 0.4}],
+        "network": {"model": "fixed", "delay_ms": 100, "transport": {"kind": "tcp"}},
+        "workload": {"block_max_bytes": 20_000},
+    }
+    scenario = scenario_of(DAG | narrow, {"kind": "slow", "target": "replica/0", "delay_ms": 1})
+    assert row_for(with_load(scenario, 533, 10)).unserved_share == pytest.approx(1 / 7, rel=0.1)
+    assert not finish(_try_load(scenario, 533, Lengths(10, 10))).is_carried
 
 
 def test_a_row_of_format_8_has_no_unserved_load(tmp_path):

@@ -12,6 +12,8 @@ from collections.abc import Generator
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias, TypeVar
 
+import msgspec
+
 from quorbit.scenario import Fault, Scenario
 from quorbit.study.runs.row import Row
 from quorbit.study.saturation.bracket import ABOVE, WIDE_STEP, Bracket, Trial, throughput_of
@@ -168,13 +170,37 @@ def close_in(scenario: Scenario, lengths: Lengths, first_rate: float, growth: fl
 def _try_load(scenario: Scenario, rate: float, lengths: Lengths) -> Search[Trial]:
     """Run a load, and once more for longer if the result is doubtful."""
     duration_s = lengths.at(rate)
-    trial = Trial(rate, duration_s, (yield with_load(scenario, rate, duration_s)))
+    trial = yield from _run_trial(scenario, rate, duration_s)
     if not trial.is_doubtful:
         return trial
     if scenario.duration_blocks:
         scenario = scenario.model_copy(update={"duration_blocks": _LONGER * scenario.duration_blocks})
     duration_s = min(lengths.longest_s, _two_digits(_LONGER * duration_s))
-    return Trial(rate, duration_s, (yield with_load(scenario, rate, duration_s)), shorter=trial)
+    return (yield from _run_trial(scenario, rate, duration_s, shorter=trial))
+
+
+def _run_trial(scenario: Scenario, rate: float, duration_s: float, shorter: Trial | None = None) -> Search[Trial]:
+    """Run a load. If it is carried without some unserved transactions, check that a light load has those too."""
+    row = yield with_load(scenario, rate, duration_s)
+    trial = Trial(rate, duration_s, row, shorter)
+    if not (row.unserved_share and trial.is_carried):
+        return trial
+    light_rate = round_rate(min(rate / WIDE_STEP, LEAST_TRANSACTIONS / row.numbers["engine.virtual_s"]))
+    light = yield with_load(scenario, light_rate, duration_s)
+    return replace(trial, row=_without_load_effect(row, light))
+
+
+def _without_load_effect(row: Row, light: Row) -> Row:
+    """Return `row` with the unserved share of the `light` run, if its own is higher beyond chance.
+
+    The excess is an overload, as when a DAG leaves a replica with a narrow uplink behind.
+    """
+    count = light.numbers.get("workload.submitted", 0.0) / 2  # the others are in the warm-up, or too late
+    excess = row.unserved_share - light.unserved_share
+    if not count or excess <= 3 * math.sqrt((light.unserved_share + 1 / count) / count):
+        return row
+    stranded_share = max(0.0, row.stranded_share - excess)
+    return msgspec.structs.replace(row, unserved_share=light.unserved_share, stranded_share=stranded_share)
 
 
 def _fill_blocks_until_steady(scenario: Scenario) -> Search[tuple[Scenario, float]]:
