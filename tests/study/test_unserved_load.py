@@ -63,6 +63,14 @@ def test_the_knee_of_a_dag_with_a_silent_replica_is_what_the_full_blocks_of_the_
 
 
 @pytest.mark.validate
+def test_what_the_full_mempool_of_a_silent_replica_refuses_is_unserved():
+    tables = DAG | {"client": CLIENTS, "workload": DAG["workload"] | {"mempool_max_bytes": 5000}}
+    row = row_for(scenario_of(tables, LAST | {"kind": "byzantine", "behaviour": "silent"}))
+    assert row.numbers["workload.dropped.mempool_full"] > 50
+    assert row.unserved_share == row.stranded_share == pytest.approx(1 / 7, rel=0.2)
+
+
+@pytest.mark.validate
 @pytest.mark.parametrize("mempool", [{}, {"mempool_max_bytes": 5000}], ids=["waiting", "refused"])
 def test_an_overload_is_not_unserved(mempool):
     clients = [{"at": f"lab/{number}", "transactions_per_s": 60} for number in range(3)]

@@ -37,9 +37,15 @@ def find_unserved_load(result: Result, last_final_s: float) -> UnservedLoad:
         return UnservedLoad()
     # Drops have no times, so all overflows are taken to be in these windows.
     overflows = sum(count for reason, count in workload.dropped.items() if reason in _OVERFLOWS)
-    share = max(0, submitted - final - overflows) / submitted
+    share = max((submitted - final - overflows) / submitted, _share_of_unserved_clients(result))
     lost_share = (sum(workload.dropped.values()) - overflows) / workload.submitted
     return UnservedLoad(share, max(0.0, share - lost_share))
+
+
+def _share_of_unserved_clients(result: Result) -> float:
+    """Return the share of the load whose clients got nothing final. A silent replica's mempool fills at any load."""
+    clients = (result.running.by_client or {}).values()
+    return sum(each.submitted for each in clients if each.unserved) / max(1, sum(each.submitted for each in clients))
 
 
 def _may_miss_replicas(result: Result) -> bool:
