@@ -141,8 +141,16 @@ def _wait_for_routes(waiting: Sequence[_Replies], network: NetworkModel) -> None
         while later and later[0].first_lost_ns < change_ns:
             due.append(later.popleft())
         due = [replies for replies in due if max(change_ns, replies.first_lost_ns) < replies.confirmed_ns]
+        down = _in_outage(network, change_ns) if due else ()
         for replies in due:
-            replies.resend(change_ns, network)
+            if network.delays.endpoints[replies.client] not in down:
+                replies.resend(change_ns, network)
+
+
+def _in_outage(network: NetworkModel, at_ns: int) -> set[str]:
+    """Return the endpoints of a network in orbit that are down. Searching for routes to them would take long."""
+    outages = () if network.orbits is None else network.orbits.outages
+    return {name for outage in outages if outage.active(at_ns) for name in outage.endpoints}
 
 
 def in_blocks(finished: Iterable[Finished], mask: BoolArray | None) -> list[Finished]:

@@ -3,6 +3,7 @@
 import pytest
 
 from quorbit import make_scenario, simulate
+from quorbit.measure.confirmation import _Replies
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import row_of
 from quorbit.study.verdict.side_metrics import _pace_metrics
@@ -39,11 +40,11 @@ def test_a_study_stays_with_the_transaction_latency(result):
 
 
 @pytest.mark.parametrize(("outage_s", "confirmed"), [([0.2, 1.0], 1), ([0.2], 0)])
-def test_a_reply_waits_until_its_client_has_a_route_again(tmp_path, outage_s, confirmed):
+def test_a_reply_waits_until_its_client_has_a_route_again(tmp_path, monkeypatch, outage_s, confirmed):
     """The client's station fails after the one transaction has arrived, but before it is committed."""
     (tmp_path / "trace.csv").write_text("at_s\n0.01\n")
     tables = {
-        "duration_s": 1.5,
+        "duration_s": 16,  # the links change after 15 s
         "constellation": "iridium",
         "ground_stations": ["London"],
         "consensus": {"protocol": "pbft", "parameters": {"block_interval_ms": 300}},
@@ -52,7 +53,10 @@ def test_a_reply_waits_until_its_client_has_a_route_again(tmp_path, outage_s, co
         "client": [{"at": "gs/London", "trace": str(tmp_path / "trace.csv")}],
         "fault": [{"kind": "outage", "target": "gs/London", "window_s": outage_s}],
     }
+    tries_ns, resend = [], _Replies.resend
+    monkeypatch.setattr(_Replies, "resend", lambda *given: tries_ns.append(given[1]) or resend(*given))
     result = simulate(make_scenario(tables))
+    assert tries_ns == [10**9] * confirmed  # no routes are computed for a client that is down
     assert 200 < result.consensus.transaction_latency_ms.max < 900
     taken_ms = result.workload.confirmation_ms
     assert (0 if taken_ms is None else taken_ms.count) == confirmed
