@@ -38,6 +38,7 @@ from quorbit.report.number_format import (
     number,
     time_text,
 )
+from quorbit.report.told_stalls import list_blocking_gaps
 from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import count_blocks, unsent_blocks
 from quorbit.result.run_stalls import has_stall_in_lead_in, kept_up_until_last_stall
@@ -267,7 +268,7 @@ def add_faults(table: Table, result: Result) -> None:
     if any(fault.behaviour for fault in result.active_faults):
         table.add_row("Attackers", _attackers(result))
     if (found := result.consensus.downtime) is not None and found.at_once:
-        table.add_row("Replicas down", _downtime(found))
+        table.add_row("Replicas down", _downtime(found, result))
 
 
 def _attackers(result: Result) -> str:
@@ -280,9 +281,12 @@ def _attackers(result: Result) -> str:
     return f"{blocks}; {counted(sum(rejected.values()), 'message')} rejected in the run{reasons}"
 
 
-def _downtime(found: Downtime) -> str:
+def _downtime(found: Downtime, result: Result) -> str:
     at_once = f"at most {found.at_once:,} at once"
-    return f"{at_once}; no quorum for {format_seconds(found.without_quorum_s)}" if found.without_quorum_s else at_once
+    needed_no_quorum = found.quorum_gaps_s and not list_blocking_gaps(result)
+    if needed_no_quorum or not found.without_quorum_s:
+        return at_once
+    return f"{at_once}; no quorum for {format_seconds(found.without_quorum_s)}"
 
 
 def _recovery(found: FaultRecovery, hosts: str) -> Iterator[str]:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorbit import make_scenario, simulate
-from quorbit.report.run_tables import is_overloaded
+from quorbit.report.run_tables import _downtime, is_overloaded
 
 pytestmark = pytest.mark.validate
 COUNCIL = {"protocol": "elected:Elected", "delta_ms": 50, "parameters": {"seats": 4, "block_interval_ms": 100}}
@@ -35,12 +35,13 @@ def test_a_council_needs_no_quorum_of_all_replicas(later):
     assert result.consensus.downtime.without_quorum_s == pytest.approx(4)
     assert result.consensus.committed_blocks > 35
     assert result.outcome.kind == "healthy"
-    assert "quorum" not in " ".join([result.answer, *result.warnings])
+    assert "quorum" not in " ".join([result.answer, *result.warnings, _downtime(result.consensus.downtime, result)])
 
 
 def test_a_chain_that_needs_a_quorum_still_stops_without_it():
     result = run({"protocol": "pbft"}, 4, 1, crash([2, 3], 0.99))
     assert (result.outcome.kind, result.outcome.detail) == ("stopped", "2 of 4 votes are left, and it needs 3")
+    assert "no quorum for" in _downtime(result.consensus.downtime, result)
 
 
 def test_stored_messages_need_no_quorum_that_is_up_at_once():
