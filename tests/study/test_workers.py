@@ -16,7 +16,7 @@ from quorbit.world.resource_estimate import needs_of
 
 SMALL = load_scenario("smoke", ["duration_s=0.5"])
 LARGE = load_scenario("starlink_miners", ["committee.0.count=1000"])
-LARGE_BYTES = sum(need.memory_bytes for need in needs_of(LARGE))
+LARGE_BYTES = worker_count._WORKER_BYTES + sum(need.memory_bytes for need in needs_of(LARGE))
 PATIENCE_S = 60
 
 

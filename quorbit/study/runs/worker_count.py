@@ -17,6 +17,8 @@ from quorbit.world.resource_estimate import needs_of
 
 _MARGIN: Final = 2
 """Factor by which a run's memory may exceed its estimate, which errs on the low side."""
+_WORKER_BYTES: Final = 40_000_000
+"""Private memory of a worker without its run, which the estimate leaves out."""
 
 
 def count_workers(groups: Sequence[Sequence[Scenario]], wanted: int | None) -> int:
@@ -29,7 +31,7 @@ def count_workers(groups: Sequence[Sequence[Scenario]], wanted: int | None) -> i
         return most
     # Only Linux reports its free memory. A mere assumption must not overrule the user.
     free = shared_free_bytes() or (ASSUMED_FREE_BYTES if wanted is None else math.inf)
-    needs = (_memory_bytes(scenario) for group in groups for scenario in group)
+    needs = (_WORKER_BYTES + _memory_bytes(scenario) for group in groups for scenario in group)
     totals = list(accumulate(nlargest(most, needs)))
     fitting = sum(total <= free for total in totals)
     surely_fitting = sum(_MARGIN * total <= free for total in totals)
