@@ -8,7 +8,7 @@ import pytest
 
 from quorbit import make_scenario, simulate
 from quorbit.network import lazy_matrix
-from quorbit.network.routes import orbit_interval, route_cache
+from quorbit.network.routes import delay_bounds, orbit_interval, route_cache
 from quorbit.network.routes.search_meter import SEARCHES
 from quorbit.network.routes.source_routes import SourceRoutes
 from quorbit.report.globe.page import globe_page
@@ -33,7 +33,7 @@ LASERS = {"network.gossip": {"peers_file": "lasers.csv", "push": 0, "lazy": 4}}
 PLANE = {"target": "plane/s1/2", "window_s": [4, 12]}
 CRASHES = {"fault": [{"kind": "crash", **PLANE}, {"kind": "crash", "target": "all", "count": 9, "window_s": [8]}]}
 OUTAGE = {"fault": [{"kind": "outage", **PLANE}]}
-VANISHING = {"shell.0.polar_cutoff_deg": 52, "network.reconfiguration_interval_s": 1, "duration_s": 30}
+VANISHING = {"shell.0.polar_cutoff_deg": 52, "network.reconfiguration_interval_s": 1, "duration_s": 200}
 CASES = {
     "full": {},
     "tcp": TCP,
@@ -90,6 +90,13 @@ def force_table(monkeypatch):
     monkeypatch.delattr(SourceRoutes, "load")  # its argument has all pairs
 
 
+def run_and_count_trees(scenario):
+    """Building the world searches those of a sample of replicas, unless an earlier test has left them in the cache."""
+    world = build_world(scenario)
+    before = SEARCHES.trees
+    return simulate(scenario, sky=world), SEARCHES.trees - before
+
+
 def stored(result):
     tables = {name: getattr(result, name).to_pydict() for name in ("blocks", "links", "loads")}
     return result.to_dict() | {"engine": None} | tables
@@ -123,18 +130,28 @@ def test_the_table_gives_the_result_of_the_trees_without_all_pairs(name, peers_f
 def test_laser_neighbours_need_no_trees_but_those_of_a_few_senders(changes, peers_file, monkeypatch):
     force_table(monkeypatch)
     scenario = make_scenario(MINERS, set=LASERS | changes | {"seed": 2, "duration_s": 40})
-    before = SEARCHES.trees
-    assert simulate(scenario).propagation.t90_ms.p50 > 0
-    assert SEARCHES.trees - before < 80 / 2
+    result, trees = run_and_count_trees(scenario)
+    assert result.propagation.t90_ms.p50 > 0
+    assert trees < 80 / 2
+
+
+@pytest.mark.validate
+def test_a_loose_bound_on_the_longest_delay_changes_no_result(peers_file, monkeypatch):
+    """It looks so far ahead that it meets a blackhole which begins long after the message has arrived."""
+    scenario = make_scenario(MINERS, set=CASES["neighbours and a blackhole"])
+    by_trees = simulate(scenario)
+    force_table(monkeypatch)
+    monkeypatch.setattr(delay_bounds, "_GROWTH", 20.0)
+    assert stored(simulate(scenario)) == stored(by_trees)
 
 
 @pytest.mark.validate
 def test_a_direct_broadcast_in_bursts_needs_no_tree_of_its_receivers(monkeypatch):
     force_table(monkeypatch)
     slow = {"network.dissemination": "unicast", "network.isl_rate_gbps": 0.02, "network.update_interval_s": 0.1}
-    before = SEARCHES.trees
-    assert simulate(make_scenario(MINERS, set=slow | {"duration_s": 14})).propagation.t90_ms.p50 > 100
-    assert SEARCHES.trees - before < 80 / 2
+    result, trees = run_and_count_trees(make_scenario(MINERS, set=slow | {"duration_s": 14}))
+    assert result.propagation.t90_ms.p50 > 100
+    assert trees < 80 / 2
 
 
 @pytest.mark.validate
