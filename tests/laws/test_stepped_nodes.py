@@ -175,7 +175,7 @@ def test_a_crash_between_two_writes_of_one_handler(monkeypatch):
         "committee": [{"on": "laboratory", "count": 4}],
         "network": {"model": "fixed", "delay_ms": 10},
         "compute": {"sign_us": 30_000, "signatures": "modelled"},
-        "fault": [{"kind": "crash", "target": "replica/1", "window_s": [0.525, 0.8]}],
+        "fault": [{"kind": "crash", "target": "replica/1", "window_s": [0.425, 0.8]}],
     }
     carry_out, cut_short = Host._carry_out, []
 

@@ -7,6 +7,8 @@ import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.consensus.pacemaker import ViewTimer
+from quorbit.consensus.protocols.monadbft import Advance
+from quorbit.consensus.protocols.pbft import NewView, StableCheckpoint
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.protocol import PACE, BftParameters, ProtocolFacts
 from quorbit.world.run_settings import view_timer_of
@@ -23,6 +25,13 @@ RELEASED = [
 """The longest intervals that need no room, with the digests of 1.6.0."""
 
 
+@pytest.fixture
+def signed_relays(monkeypatch):
+    """Those digests are from when passing on a certificate cost a signature."""
+    for relay in (Advance, StableCheckpoint, NewView):
+        monkeypatch.setattr(relay, "_is_relay", False)
+
+
 def digest_in_orbit(protocol, interval_ms, faults):
     tables = {
         "duration_s": 30,
@@ -36,7 +45,7 @@ def digest_in_orbit(protocol, interval_ms, faults):
 
 @pytest.mark.validate
 @pytest.mark.parametrize(("protocol", "interval_ms", "digests"), RELEASED)
-def test_a_timer_with_enough_room_stays_as_released(protocol, interval_ms, digests):
+def test_a_timer_with_enough_room_stays_as_released(protocol, interval_ms, digests, signed_relays):
     faults = [], [crash(0, 0)], [crash(0, 10)]
     assert [digest_in_orbit(protocol, interval_ms, each) for each in faults] == digests
 
@@ -46,7 +55,7 @@ def test_a_timer_with_enough_room_stays_as_released(protocol, interval_ms, diges
     ("replicas", "window_s", "digest"),
     [([1, 2, 3], [0, 20], "d5f5572531"), ([1, 2, 3], [2, 5], "66875d104d"), ([0], [1, 3.9], "5f6f404cdd")],
 )
-def test_a_first_block_that_crashes_hold_up_times_out_as_released(replicas, window_s, digest):
+def test_a_first_block_that_crashes_hold_up_times_out_as_released(replicas, window_s, digest, signed_relays):
     fault = {"kind": "crash", "target": [f"replica/{each}" for each in replicas], "window_s": window_s}
     assert digest_in_orbit("pbft", 3000, [fault]) == digest
 
