@@ -33,7 +33,7 @@ def demo(
     change the study, copy it with `quorbit scenarios --copy orbit_or_fibre`.
     """
     from quorbit.report.globe.page import globe_page
-    from quorbit.study.demo import compare_on_nodes, plan_demo, shown_case
+    from quorbit.study.demo import REVERSAL, compare_on_nodes, plan_demo, shown_case
     from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
 
     plan, folder = plan_demo(), out or STUDIES / "demo"
@@ -53,7 +53,7 @@ def demo(
     from quorbit.study.output.study_page import study_page
 
     with ProgressLine("drawing the page"):
-        page = study_page(findings, folder, globe=globe_page(virtual), on_nodes=on_nodes)
+        page = study_page(findings, folder, globe=globe_page(virtual), on_nodes=on_nodes, reversal=REVERSAL)
     with report_write_errors(folder, "--out"):
         write_atomically(folder / "report.html", page)
     print_table(f"\n{NEXT}\n")

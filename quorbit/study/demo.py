@@ -12,6 +12,9 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 NODE_PROCESSES: Final = 2
+REVERSAL: Final = (
+    "On Starlink as flown, PBFT is slower in orbit than over worldwide fibre, as `quorbit sweep flown_or_fibre` shows."
+)
 
 
 def plan_demo() -> Plan:

@@ -27,6 +27,8 @@ def test_the_demo_says_what_its_runs_establish_and_its_reports_agree(tmp_path, c
         "With tuned TCP, is a blockchain faster on Starlink's first shell, as filed, than over fibre?"
     )
     assert "warning" not in said.err
+    page = (tmp_path / "report.html").read_text(encoding="utf-8")
+    assert "as flown, PBFT is slower in orbit" in page.partition("</header>")[0]
     study = json.loads(printed("report", folder, "--format", "json").out)
     assert all(each in " ".join(said.out.split()) for each in study["sentences"])
     words = {pair["reference"]: each["word"] for each in study["contrasts"] for pair in each["pairs"]}

@@ -22,10 +22,12 @@ _MOST_OPEN: Final = 8
 """The commands for the runs of more variants are folded away."""
 
 
-def study_page(findings: Findings, folder: Path | None = None, *, globe: str = "", on_nodes: str = "") -> str:
+def study_page(
+    findings: Findings, folder: Path | None = None, *, globe: str = "", on_nodes: str = "", reversal: str = ""
+) -> str:
     """Render the page. With the study's `folder`, it also shows single runs.
 
-    The demo adds the HTML of a `globe`, and a sentence on its run `on_nodes`.
+    The demo adds the HTML of a `globe`, a sentence on its run `on_nodes`, and one on the `reversal` of its answer.
     """
     runs: dict[str, list[Row]] = {}
     for row in [] if folder is None else read_rows(folder, findings):
@@ -37,6 +39,7 @@ def study_page(findings: Findings, folder: Path | None = None, *, globe: str = "
         study=findings,
         globe=globe,
         on_nodes=on_nodes,
+        reversal=reversal,
         style=Markup(report_style()),
         chart=Markup(chart_svg(findings, runs=dots) if drawable else ""),
         phone_chart=Markup(chart_svg(findings, PHONE_IN, dots) if drawable else ""),

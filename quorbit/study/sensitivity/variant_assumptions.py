@@ -27,9 +27,19 @@ def describe_assumptions(scenarios: Mapping[str, Scenario], design: Design) -> d
 def describe_chains(scenarios: Mapping[str, Scenario], design: Design) -> dict[str, list[str]]:
     """Return only the sentences on the protocol and the faults."""
     described = _sort_by_topic(scenarios, design, _describe_chain)
-    if any(factor.key == PROTOCOL and not factor.named for factor in design.factors):  # the variants bear these names
+    if any(_names_protocols(scenarios, design, factor) for factor in range(len(design.factors))):
         described["Protocol"] = [f"{join_words([*dict.fromkeys(map(_name_protocol, scenarios.values()))])}."]
     return described
+
+
+def _names_protocols(scenarios: Mapping[str, Scenario], design: Design, factor: int) -> bool:
+    """Return True if the factor with this index already tells which protocol each variant has."""
+    if not design.factors[factor].named:
+        return design.factors[factor].key == PROTOCOL
+    return all(
+        design.level(variant, factor).text.lower() in (_name_protocol(each).lower(), each.consensus.protocol)
+        for variant, each in scenarios.items()
+    )
 
 
 def _sort_by_topic(
