@@ -144,7 +144,7 @@ def test_each_run_carries_its_caveats():
     runs = [LabelledRun.of(*each, "finality") for each in zip("abcd", (plain, partial, invalid, large), strict=True)]
     figure = several_runs(runs, "finality", 3.5)
     assert legend_of(figure)[:3] == ["a", "b †", "c ‡"]
-    for note in ("† Partial", "‡ Invalid", "TCP is not modelled"):
+    for note in ("† Partial", "‡ Invalid", "TCP, which is left out, may change this"):
         assert note in notes_of(figure)
 
 

@@ -15,9 +15,9 @@ from quorbit.scenario.assumptions import list_assumptions
 from quorbit.study.analysis import analyse, reanalyse
 from quorbit.study.demo import plan_demo
 from quorbit.study.design import study_options
-from quorbit.study.design.factors import Design
+from quorbit.study.design.factors import VARIANT, Design, Factor
 from quorbit.study.design.variants import design_of, variants_of
-from quorbit.study.output.chart import chart
+from quorbit.study.output.chart import PHONE_IN, chart
 from quorbit.study.output.study_page import study_page
 from quorbit.study.output.tables import as_csv, as_latex, as_markdown
 from quorbit.study.plan import plan_study
@@ -115,6 +115,46 @@ def test_the_page_states_what_the_variants_assume():
 
 
 @pytest.mark.parametrize(
+    ("names", "sentences"),
+    [
+        (("PBFT", "raft"), ["PBFT and Raft."]),
+        (("Raft", "PBFT"), ["With Raft: PBFT.", "With PBFT: Raft."]),
+        (("Old", "New"), ['With "Old": PBFT.', 'With "New": Raft.']),
+    ],
+)
+def test_the_page_tells_a_variants_protocol_unless_that_is_its_name(names, sentences):
+    scenarios = [load_scenario("smoke", [f"consensus.protocol={protocol}"]) for protocol in ("pbft", "raft")]
+    described = describe_assumptions(dict(zip(names, scenarios, strict=True)), Design.of_names(names))
+    assert described["Protocol"] == sentences
+
+
+def named_study(heading):
+    """Two named variants, crossed with two committees."""
+    factors = [Factor.of_names(heading, ["low", "high"]), design_of(variants_of(["committee.0.count=4,7"])).axis]
+    design = Design(factors, {f"{name} {count}": [name, count] for name in (0, 1) for count in (0, 1)})
+    rows = [Row(key="", variant=name, repetition=0, ok=True, numbers={FINALITY: 1.0}) for name in design.variants]
+    return analyse(rows, FINALITY, (), design)
+
+
+def headings_in(study, key):
+    """The texts that are above the legend or the rows, if `key` is on the axis."""
+    figure = chart(msgspec.structs.replace(study, design=study.design.with_main(key)), PHONE_IN)
+    figure.draw_without_rendering()
+    texts = [text for text in (figure.legends[0].get_title(), *figure.axes[0].texts) if text.get_text()]
+    assert all(figure.bbox.contains(*corner) for text in texts for corner in text.get_window_extent().corners())
+    return [text.get_text() for text in texts]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("in_legend", [True, False])
+def test_a_figure_of_named_variants_shows_their_heading(in_legend):
+    long = "Regions in which the operator has placed at least one of the replicas of this chain"
+    shown = [headings_in(named_study(each), "count" if in_legend else each) for each in ("Regions", VARIANT, long)]
+    assert shown[:2] == [["Regions"], []]
+    assert shown[2][0].startswith("Regions in")
+
+
+@pytest.mark.parametrize(
     ("setting", "shell"),
     [
         ("shell.inclination_deg=sun_synchronous", "6 × 11 at 780 km, sun-synchronous."),
@@ -200,6 +240,6 @@ def test_a_figure_has_a_few_words_for_each_symbol_and_no_line_through_a_chain_th
     rows = [msgspec.structs.replace(row, numbers=row.numbers | more, caveats=[NO_TRANSPORT]) for row in rows]
     rows[4:6] = (msgspec.structs.replace(row, outcome="stopped", last_final_s=2) for row in rows[4:6])
     figure = chart(analyse(rows, *rest))
-    assert notes_in(figure) == "† The chain stopped after 2 s. ‡ TCP is not modelled."
+    assert notes_in(figure) == "† The chain stopped after 2 s. ‡ TCP, which is left out, may change this."
     curve, bound = (line.get_ydata() for line in figure.axes[0].get_lines() if len(line.get_ydata()) == 4)
     assert np.isnan(curve).tolist() == np.isnan(bound).tolist() == [False, False, True, False]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 _SHORTER: Final = {
-    "no_transport": "TCP is not modelled",
+    "no_transport": "TCP, which is left out, may change this",
     "overloaded_link": "queues at links are not modelled",
     "handover_gaps": "messages lost in handovers are not sent again",
     "slow_start": "TCP's slow start delays large messages",

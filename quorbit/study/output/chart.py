@@ -14,6 +14,7 @@ from quorbit.report.figures.canvas import (
     DIM,
     FULL_IN,
     LETTER_IN,
+    MAX_LABEL_SHARE,
     Drawing,
     shorten_labels,
     styled,
@@ -21,7 +22,7 @@ from quorbit.report.figures.canvas import (
     write_footnotes,
 )
 from quorbit.report.figures.themed_svg import themed_svg
-from quorbit.study.design.factors import AxisScale
+from quorbit.study.design.factors import VARIANT, AxisScale, Factor
 from quorbit.study.findings import Findings
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.output.notable_runs import RunsByVariant
@@ -73,7 +74,9 @@ def chart(
     findings = msgspec.structs.replace(findings, design=design)
     curves = findings.x is not None or design.axis.numeric
     shown = group_like_metrics(findings, curves=curves)
-    names, names_in = shorten_labels([design.axis.levels[level].text for level in findings.level_order], width_in)
+    heading = design.axis.label.text if not curves and _needs_heading(design.axis) else ""
+    levels = [design.axis.levels[level].text for level in findings.level_order]
+    (heading, *names), names_in = shorten_labels([heading, *levels], width_in)
     likes = max(map(len, shown))
     dots_in = DOTS_IN if likes == 1 else CURVES_IN  # for the legend
     columns = max(1, min(len(shown), int(width_in / CURVES_IN if curves else (width_in - names_in - 0.2) / dots_in)))
@@ -83,12 +86,12 @@ def chart(
         panel_in = min(max(0.62 * width_in / columns, 2.3), 3.4)
     else:
         panel_in = 0.65 + len(names) * max(0.26, 0.1 + (0.16 if runs else 0.075) * len(design.groups()) * likes)
-    panel_in += LINE_IN * likes if likes > 1 else 0.0
+    panel_in += LINE_IN * (likes if likes > 1 else bool(heading))
     entries = _legend_entries(findings, width_in, curves=curves)
     per_line = max(1, int((width_in - 0.1) / (0.55 + 0.9 * LETTER_IN * max(map(len, entries), default=0))))
-    # Only a bare quantity, such as "10 MB", needs its key named.
     others = [design.factors[index] for index in design.others]
-    title = ", ".join(each.label.text for each in others if each.numeric and each.label.unit not in ("", "%"))
+    title = ", ".join(each.label.text for each in others if _needs_heading(each))
+    (title,), _ = shorten_labels([title], 0.95 * width_in / MAX_LABEL_SHARE)
     legend_in = LINE_IN * (math.ceil(len(entries) / per_line) + bool(title)) + 0.05 if entries else 0.0
     notes, notes_in = wrap_footnotes(
         [*findings.figure_keys() * footnotes, *_explain_theory(findings) * curves], width_in
@@ -104,11 +107,20 @@ def chart(
         else:  # the values lie along x, so either scale applies to them
             scale = next((each for each in scales if each != "auto"), scales[0])
             panel.draw_categories(names if index % columns == 0 else [""] * len(names), scale)
+            if heading and index % columns == 0:
+                panel.name_categories(heading)
     if entries:
         _add_legend(figure, entries, title, per_line)
     if notes:
         write_footnotes(figure, notes)
     return figure
+
+
+def _needs_heading(factor: Factor) -> bool:
+    """Return True if a factor's values may not say what they are: names that a user chose, or "10 MB"."""
+    if factor.named:
+        return factor.label.text != VARIANT
+    return factor.numeric and factor.label.unit not in ("", "%")
 
 
 def _add_legend(figure: Figure, entries: dict[str, Line2D], title: str, per_line: int) -> None:

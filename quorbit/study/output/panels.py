@@ -162,6 +162,11 @@ class Panel:
         axes.set_xlabel(textwrap.fill(heading, 26) if len(self.findings.drawn) > 1 else heading, loc="center")
         self._name_metrics(line=False)
 
+    def name_categories(self, heading: str) -> None:
+        """Write `heading` above the names of the rows, as in a table."""
+        offset_pt = (-self.axes.yaxis.majorTicks[0].get_pad(), 1)
+        self.axes.annotate(heading, (0, 1), offset_pt, "axes fraction", "offset points", ha="right", va="bottom")
+
     def _display(self) -> tuple[str, DisplayUnit]:
         """Return the heading and the unit of the axis of values."""
         (name, first), *others = self.measures.items()
