@@ -34,6 +34,18 @@ def test_shadows_graph(plan: DelayMap) -> None:
     assert (len(cut), lost) == (9, {(0, 2), (1, 2), (2, 0), (2, 1)})
 
 
+@pytest.mark.parametrize("scale", [1, 1_000_000])
+def test_shadows_shortest_paths_avoid_a_host_without_a_route(scale: int) -> None:
+    outage = Outage(0, MS, frozenset({"lab/2"}))
+    plan = MatrixDelays(["lab/0", "lab/1", "lab/2"], DELAYS_MS * MS * scale, outages=[outage])
+    graph = nx.parse_gml(shadow(plan, 0, 0), label="id")
+    for *_, edge in graph.edges(data=True):
+        edge["us"] = int(edge["latency"].removesuffix(" us"))
+    assert nx.single_source_dijkstra(graph, 0, 1, weight="us") == (20_000 * scale, [0, 1])
+    assert nx.single_source_dijkstra(graph, 1, 0, weight="us") == (25_000 * scale, [1, 0])
+    assert "packet_loss" not in graph.edges[0, 1]
+
+
 def test_cometbfts_table(plan: DelayMap) -> None:
     corner, *rows = csv.reader(io.StringIO(cometbft(plan, 0, 0)))
     assert corner == ["from/to", "lab-0", "lab-1", "lab-2"]

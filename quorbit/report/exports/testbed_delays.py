@@ -11,6 +11,7 @@ import numpy as np
 from quorbit.escaping import gml_string, write_csv
 from quorbit.network.delay_map import DelayMap
 
+_HOUR_US: Final = 3_600_000_000
 _NETEM: Final = """\
 #!/bin/sh
 # Delays between {count} nodes for {until_s:g} s: {names}.
@@ -65,9 +66,11 @@ def _changes(delays: DelayMap, at_s: float, until_s: float) -> Iterator[str]:
 def shadow(delays: DelayMap, at_s: float, until_s: float) -> str:
     """Return a network graph for the Shadow simulator, with the fixed delays at `at_s`.
 
-    Shadow needs an edge between every two nodes, so a pair without a route gets an edge that loses all packets.
+    Shadow needs an edge between every two nodes, so a pair without a route gets an edge that loses all packets. That
+    edge is an hour longer than any other, because Shadow by default takes the shortest path, whatever it loses.
     """
     snapshot = delays.at(round(at_s * 1e9))
+    no_route_us = _HOUR_US + int(snapshot.delay_ns[snapshot.reachable].max(initial=0)) // 1000
     lines = ["graph [", "  directed 1"]
     for number, name in enumerate(delays.endpoints):
         up, down = (_slowest_mbit(snapshot.ns_per_byte[across]) for across in (number, np.s_[:, number]))
@@ -77,7 +80,7 @@ def shadow(delays: DelayMap, at_s: float, until_s: float) -> str:
         ]
     for (source, target), reachable in np.ndenumerate(snapshot.reachable):
         # Shadow rejects a delay of 0, even from a node to itself.
-        delay_us = max(1, round(int(snapshot.delay_ns[source, target]) / 1e3)) if reachable else 1
+        delay_us = max(1, round(int(snapshot.delay_ns[source, target]) / 1e3)) if reachable else no_route_us
         loss = "" if reachable else "\n    packet_loss 1.0"
         lines.append(f'  edge [\n    source {source}\n    target {target}\n    latency "{delay_us} us"{loss}\n  ]')
     return "\n".join([*lines, "]", ""])
