@@ -36,6 +36,7 @@ from quorbit.node.wire import Envelope
 from quorbit.time_units import format_duration
 
 _CACHE_LIMIT = 1 << 16
+_FOLLOW_THE_LEADER = "let only self.leader(view) propose, or name others in the method proposers"
 _INVALID_TRANSACTIONS = "carries transactions that were not submitted by then or are already in its chain"
 _FOREIGN_TRANSACTIONS = "carries transactions that another replica has to propose"
 _MAX_MESSAGES = 5
@@ -318,6 +319,7 @@ class Validity(Check):
         self._signed: dict[BlockId, bool] = {}
         """For each block that its proposer has sent, whether it ever did so with a good signature."""
         self._impersonated: set[BlockId] = set()
+        self._out_of_turn: set[BlockId] = set()
         self._unsent: dict[ReplicaId, set[BlockId]] = {}
         """For each replica, the blocks that it has proposed but not yet been seen to send with a signature."""
         self._known: dict[BlockId, Block] = {GENESIS.id: GENESIS}
@@ -336,6 +338,7 @@ class Validity(Check):
             self._impersonated.add(block.id)
             fault = f"names replica {block.proposer} as its proposer but came from replica {replica}"
         elif self._led and replica not in allowed:
+            self._out_of_turn.add(block.id)
             why = "does not lead" if len(allowed) == 1 else "may not propose in"
             fault = f"was proposed by replica {replica}, which {why} {self._name_of(block.view)}"
         elif parent is None or block.height != parent.height + 1:
@@ -381,6 +384,8 @@ class Validity(Check):
             fault = "was never sent with a good signature"
         if fault:
             sentence = f"replica {replica} committed height {block.height}, which {fault}"
+            if block.id in self._out_of_turn and not self.broken:  # once is enough
+                sentence += f"; {_FOLLOW_THE_LEADER}"
             self.violate(sentence, now_ns, [replica], [block.id])
 
     def verdict(self) -> Verdict:

@@ -282,6 +282,15 @@ def test_invalid_blocks_are_seen_when_they_are_committed(
     assert check.verdict().ok, "only commits count"
     (violation,) = commit(check, 3, made).verdict().violations
     assert what in violation
+    assert ("self.leader(view)" in violation) == ("does not lead" in what)
+
+
+def test_the_remedy_for_a_wrong_proposer_is_named_once(notary: Notary) -> None:
+    check, made = validity(notary), block(GENESIS, 1, proposer=ReplicaId(2))
+    propose(check, notary, made)
+    first, second = commit(commit(check, 0, made), 3, made).verdict().violations
+    assert first.endswith("view 1; let only self.leader(view) propose, or name others in the method proposers")
+    assert second.endswith("view 1")
 
 
 def test_recent_voters_may_lead_if_a_certificate_under_the_block_before_says_so(notary: Notary) -> None:
