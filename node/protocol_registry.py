@@ -5,11 +5,12 @@ from __future__ import annotations
 
 import operator
 import os
+import re
 import sys
 from collections.abc import Callable
 from functools import reduce
 from importlib.metadata import EntryPoint, distributions, entry_points
-from pathlib import Path
+from pathlib import Path, PurePath
 from sysconfig import get_paths
 from weakref import WeakSet
 
@@ -108,8 +109,26 @@ def import_class(subject: str, path: str, folder: Path | None) -> object:
             return getattr(import_protocol(module_name, folder), class_name)
     except PROTOCOL_EXCEPTIONS as error:  # a module from outside may raise anything while it is imported
         nowhere = isinstance(error, ModuleNotFoundError) and f"{module_name}.".startswith(f"{error.name}.")
+        is_relative = module_name.startswith(".")  # as in ./mine.py, for which Python raises a TypeError
+        if (nowhere or is_relative) and (advice := advise_on_file_name(path)):
+            raise LookupError(f"{subject} {advice}") from error
         hint = _describe_search(module_name, class_name, folder) if nowhere else ""
         raise LookupError(f"{subject} cannot be loaded: {_describe_error(error)}{hint}") from error
+
+
+def advise_on_file_name(name: str) -> str | None:
+    """Say what to write if `name` has a Python file in place of "package.module:Class". Otherwise return None."""
+    written = re.fullmatch(r"(.*[^/\\]\.py|.*[/\\][\w-]+(?=:))(?::(\w+))?", name)
+    if written is None:
+        return None
+    file, class_name = PurePath(written[1]), written[2] or "Class"
+    parts = (*file.parent.parts, *file.stem.split("."))
+    own_name = "" if written[2] else " with your class's name"
+    if all(part.isidentifier() for part in parts):
+        return f'names a file; write "{".".join(parts)}:{class_name}"{own_name}'
+    module = re.sub(r"\W", "_", file.stem)
+    place = f"keep {module}.py beside the scenario or in the working directory"
+    return f'names a file; write "{module}:{class_name}"{own_name}, and {place}'
 
 
 def check_one_version(subject: str, path: str, folder: Path | None) -> None:
@@ -178,6 +197,8 @@ def file_to_import(name: str, folder: Path | None) -> Path | None:
 
 def _load(name: str, path: str, folder: Path | None) -> type[Replica]:
     if ":" not in path:
+        if advice := advise_on_file_name(name):
+            raise LookupError(f"protocol {name!r} {advice}")
         menu = ", ".join(protocol_names())
         raise LookupError(f"there is no protocol {name!r}: use {menu}, or package.module:Class")
     found = import_class(f"protocol {name!r}", path, folder)

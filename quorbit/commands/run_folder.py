@@ -104,6 +104,8 @@ def read_run(folder: Path) -> "Result":
             raise typer.BadParameter(emulation, param_hint="RUN") from None
         why = f"cannot be read: {error.strerror}" if (place / "result.json").exists() else "holds no run"
         hint = "; quorbit run SCENARIO makes one" if folder == LATEST_RUN else _nearby_runs()
+        if (place / "scenario.toml").is_file() and not (place / "result.json").exists():
+            hint = f"; {command_line('quorbit', 'run', folder / 'scenario.toml')} makes one"
         raise typer.BadParameter(f"{folder}: {why}{hint}", param_hint="RUN") from error
 
 

@@ -1,5 +1,6 @@
 """Loading of a `Scenario` from a TOML file or from dictionaries. All mistakes are reported together."""
 
+import os
 import re
 import unicodedata
 from collections.abc import Mapping, Sequence
@@ -62,7 +63,7 @@ from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.scenario.overrides import Setting, join_settings, settings_of
 from quorbit.scenario.place_names import PlaceNames, city_key, without_number
 from quorbit.scenario.programs import expand_scenario_folder
-from quorbit.scenario.quantities import Horizon, did_you_mean, existing_file
+from quorbit.scenario.quantities import Horizon, did_you_mean, existing_file, in_short
 from quorbit.scenario.station_table import expand_station_table
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 from quorbit.scenario.unused.keys import SHORTHANDS, copied_keys
@@ -71,6 +72,7 @@ from quorbit.scenario.validation.misnamed_tables import correct_headers
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
 """Matches the first line of a two-line element set (TLE)."""
+_MOST_FILES_NAMED = 3
 _ENDPOINT_KEYS = {
     "committee": ("select",),
     "follower": ("select",),
@@ -499,13 +501,27 @@ def _missing_file_message(path: Path) -> str:
     return f"{path}: no such file{hint}"
 
 
+def advise_on_folder(folder: Path) -> str:
+    """Return a clause that says which file to name in place of `folder`."""
+    scenario, study = folder / "scenario.toml", folder / "study.toml"
+    if os.path.isfile(scenario):
+        or_study = f", or {command_line('quorbit', 'sweep', study)}" if os.path.isfile(study) else ""
+        return f"use {command_line(scenario)}{or_study}"
+    if os.path.isfile(folder / "study.json"):
+        return f"it holds a study's results: {command_line('quorbit', 'report', folder)}"
+    files = sorted(file for file in folder.glob("*.toml") if file.name != "pyproject.toml")
+    if not files:
+        return "it has no scenario, and quorbit scenarios lists the examples"
+    return f"use {'one of ' if files[1:] else ''}{in_short(files, _MOST_FILES_NAMED, command_line)}"
+
+
 def _read_text(path: Path) -> str:
     try:
         read = read_text(path, keep_blanks=True)  # do not alter quoted strings
     except FileNotFoundError:
         raise ScenarioError([_missing_file_message(path)]) from None
     except IsADirectoryError:
-        raise ScenarioError([f"{path}: must be a TOML file, this is a folder"]) from None
+        raise ScenarioError([f"{path}: must be a TOML file, this is a folder; {advise_on_folder(path)}"]) from None
     except OSError as error:
         raise ScenarioError([f"{path}: cannot be read: {error.strerror}"]) from None
     except ValueError as error:
@@ -520,6 +536,10 @@ def _syntax_error_message(path: Path, text: str, error: ValueError) -> str:
     if _ELEMENT_SET.search(text):
         how = f'[[shell]] with pattern = "elements" and file = "{path.name}"'
         return f"{path}: holds element sets, not a scenario; a scenario can name them: {how}"
+    if path.suffix == ".py":
+        scenario = path.with_name("scenario.toml")
+        how = f"use {command_line(scenario)}" if scenario.is_file() else "a scenario names it in consensus.protocol"
+        return f"{path}: is Python, not a scenario; {how}"
     why = re.sub(r" \(at .*\)$", "", str(error))
     found = re.search(r"at line (\d+), column (\d+)", str(error))
     line, column = found.groups() if found else (str(text.count("\n") + 1), "")

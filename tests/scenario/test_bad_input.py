@@ -133,7 +133,10 @@ def test_a_scenario_may_be_saved_as_windows_saves_it(tmp_path):
 def test_a_missing_file_and_a_folder(tmp_path):
     for path, why in (
         (tmp_path / "none.toml", "no such file"),
-        (tmp_path, "must be a TOML file, this is a folder"),
+        (
+            tmp_path,
+            "must be a TOML file, this is a folder; it has no scenario, and quorbit scenarios lists the examples",
+        ),
     ):
         with pytest.raises(ScenarioError) as raised:
             load_scenario(path)

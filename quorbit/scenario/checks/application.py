@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from quorbit.node.applications.abci import parse_address
 from quorbit.node.applications.interface import Application
 from quorbit.node.applications.registry import ABCI, APPLICATIONS, load_application
+from quorbit.node.protocol_registry import advise_on_file_name
 from quorbit.scenario.application import ApplicationTable, expand_abci_placeholders
 from quorbit.scenario.checks.protocol import check_parameters
 from quorbit.scenario.mistakes import Mistake
@@ -64,7 +65,8 @@ def _check_class(table: ApplicationTable, *, with_epochs: bool) -> Iterator[Mist
     name, path = table.name, ("application", "name")
     if name not in APPLICATIONS and not re.fullmatch(r"[\w.]+:\w+", name):
         names = ", ".join(f'"{known}"' for known in APPLICATIONS if known != ABCI)
-        yield Mistake(path, f'must be {names} or "package.module:Class"{did_you_mean(name, tuple(APPLICATIONS))}', name)
+        wanted = f'must be {names} or "package.module:Class"{did_you_mean(name, tuple(APPLICATIONS))}'
+        yield Mistake(path, advise_on_file_name(name) or wanted, name)
         return
     try:
         application = load_application(name, table.folder)

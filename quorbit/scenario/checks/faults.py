@@ -9,7 +9,7 @@ from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.key_declarations import keys_of
 from quorbit.network.space.conditions import CONDITIONS, Belt
 from quorbit.node.attack_registry import is_attack, load_attack
-from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.protocol_registry import advise_on_file_name, load_protocol
 from quorbit.scenario.checks.protocol import facts_of, is_lottery
 from quorbit.scenario.fault_kinds import FAULTS, Crash, Misbehaviour
 from quorbit.scenario.labels import usual_of
@@ -119,7 +119,7 @@ def _why_no_behaviour(places: Places, name: str) -> str | None:
     if name in BEHAVIOURS:
         return None
     if not is_attack(name):
-        return Choice().refusal(name, (*BEHAVIOURS, "package.module:Class"))
+        return advise_on_file_name(name) or Choice().refusal(name, (*BEHAVIOURS, "package.module:Class"))
     try:
         load_attack(name, places.draft.consensus.protocol_folder)
     except LookupError as error:

@@ -20,7 +20,14 @@ from quorbit.consensus.pace import Pace, pace_of
 from quorbit.consensus.replica import Checkpoints, Lockstep, Lottery, ProtocolFacts, Replica
 from quorbit.node.attack_registry import is_attack, load_attack
 from quorbit.node.external.command import CommandName
-from quorbit.node.protocol_registry import BUILT_IN, load_protocol, needs_import, protocol_names, protocol_of
+from quorbit.node.protocol_registry import (
+    BUILT_IN,
+    advise_on_file_name,
+    load_protocol,
+    needs_import,
+    protocol_names,
+    protocol_of,
+)
 from quorbit.node.protocol_source import module_file
 from quorbit.scenario.chains import advice_on_name
 from quorbit.scenario.merge.layers import tables_at, value_at
@@ -153,6 +160,8 @@ def _name_mistake(name: str, folder: Path | None) -> str | None:
     # Try built-in protocols first: reading all entry points takes longer than all other checks.
     if name in BUILT_IN or re.fullmatch(r"[\w.]+:\w+", name) or name in (menu := tuple(protocol_names(folder))):
         return None
+    if advice := advise_on_file_name(name):
+        return advice
     if advice := advice_on_name(name):
         return f"is not a protocol's name; {advice}"
     names = ", ".join(f'"{known}"' for known in menu)
