@@ -21,6 +21,7 @@ from typing import Annotated, Any, Final, NamedTuple
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from quorbit.commands.repeated_options import repetition_warnings
 from quorbit.commands.terminal import INTERRUPTED, MISTAKE, enable_ascii_fallback, warn
 from quorbit.ctrl_c import stopped
 from quorbit.node.run_isolation import isolating_runs
@@ -96,6 +97,14 @@ def _handle_ctrl_c() -> Iterator[None]:
 
 
 class _Command(TyperCommand):
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Parse the arguments, and warn of values that a later one drops."""
+        words = list(args)  # the parser empties its list
+        rest = super().parse_args(ctx, args)
+        if not ctx.resilient_parsing:  # as during tab completion
+            warn(repetition_warnings(self.params, words))
+        return rest
+
     def help_sections(self, ctx: Any) -> dict[str, list[tuple[str, str]]]:
         """Return each argument's and option's usage and help, by heading. `rich_help_panel` gives an own heading."""
         sections: dict[str, list[tuple[str, str]]] = {"Arguments": [], "Options": []}
@@ -320,12 +329,32 @@ _MULTI_VALUE_OPTIONS: dict[str, Callable[[str], bool]] = {
 }
 
 
+_KEYS_TAKEN_FOR_OPTIONS: Final = {
+    "--protocol": "consensus.protocol=NAME",
+    "--nodes": "committee.count=N",
+    "--duration": "duration_s=SECONDS",
+}
+"""Options that newcomers guess, each with the setting that does the job."""
+
+
 def _usage_mistake(error: typer.TyperException) -> int:
     context = getattr(error, "ctx", None)
     command = context.command_path if context is not None else "quorbit"
-    sentence = " ".join(error.format_message().split()).rstrip(".")
+    sentence = _advise_on_guess(error, context) or " ".join(error.format_message().split()).rstrip(".")
     print(f"{command}: {sentence} (see {command} --help)", file=sys.stderr)
     return MISTAKE
+
+
+def _advise_on_guess(error: typer.TyperException, context: Any) -> str | None:
+    """Return the error for an unknown option that stands for a scenario key, if the command can set that key."""
+    option = getattr(error, "option_name", None)
+    if option not in _KEYS_TAKEN_FOR_OPTIONS or context is None:
+        return None
+    has_set = any("--set" in parameter.opts for parameter in context.command.params)
+    is_unused = (context.command.name, option) == ("emulate", "--protocol")  # programs have their own
+    return (
+        f"No such option: {option}; use --set {_KEYS_TAKEN_FOR_OPTIONS[option]}" if has_set and not is_unused else None
+    )
 
 
 if __name__ == "__main__":

@@ -80,10 +80,15 @@ def _to_toml_types(value: Any) -> object:
     return value.item() if hasattr(value, "item") else value
 
 
+def key_parts(key: str) -> list[str]:
+    """Split a key such as `shell[0].planes` or `shell.0.planes` into its names and indices."""
+    return re.sub(r"\[(\w+)\]", r".\1", key).split(".")
+
+
 def apply_override(tables: dict[str, object], setting: Setting) -> KeyPath:
     """Write an override into the parsed scenario `tables`, and return its key. Raises ValueError for the user."""
     # An override can extend a list: if there is one shell, `shell.1.planes=4` adds a second.
-    names = re.sub(r"\[(\w+)\]", r".\1", setting.key).split(".")
+    names = key_parts(setting.key)
     if not all(names):
         raise ValueError("must be key=value, such as consensus.delta_ms=250")
     if len(names) > MAX_DEPTH:

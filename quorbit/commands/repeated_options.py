@@ -1,0 +1,80 @@
+"""The warnings for a command line on which a later value of an option drops an earlier one."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from quorbit.escaping import command_line
+
+DESTINATIONS: Final = frozenset({"--out", "--save-lines", "--delays", "--graph", "--passes"})
+"""The options that only say where output goes. Scripts override them, and no result depends on them."""
+
+
+def repetition_warnings(parameters: Sequence[Any], words: Sequence[str]) -> Iterator[str]:
+    """Yield one warning for each option, and each list of tables in `--set`, that loses an earlier value.
+
+    `parameters` are those of a Typer command, which has accepted the arguments `words`.
+    """
+    for option, values in _values_by_option(parameters, words).items():
+        if len(set(values)) == 1 or DESTINATIONS.intersection(option.opts):
+            continue
+        name = option.opts[-1]
+        if name == "--set":
+            yield from _replaced_lists(values)
+        elif not option.multiple:
+            takes_list = (option.metavar or "").endswith(",…")
+            yield from _replaced_items(name, values) if takes_list else [_only_the_last(name)]
+
+
+def _values_by_option(parameters: Sequence[Any], words: Sequence[str]) -> dict[Any, list[str]]:
+    """Return all values of each option that takes one. Typer itself keeps only the last."""
+    options = (each for each in parameters if each.param_type_name == "option" and not each.is_flag)
+    by_name = {name: option for option in options for name in option.opts}
+    values: dict[Any, list[str]] = {}
+    remaining = iter(words)
+    for word in remaining:
+        if word == "--":
+            break
+        name, equals, value = word.partition("=")
+        if name in by_name:
+            values.setdefault(by_name[name], []).append(value if equals else next(remaining, ""))
+    return values
+
+
+def _replaced_items(name: str, values: Sequence[str]) -> Iterator[str]:
+    """Yield the warning for an option that takes a list with commas, unless its last value has all items."""
+    from quorbit.study.metrics.metric import split_metrics
+
+    items = dict.fromkeys(item for value in values for item in split_metrics(value))
+    if items.keys() - split_metrics(values[-1]):
+        yield f"{_only_the_last(name)}; for all, use {command_line(name, ','.join(items))}"
+
+
+def _replaced_lists(assignments: Sequence[str]) -> Iterator[str]:
+    """Yield a warning for each list of tables whose last assignment lacks a table of an earlier one.
+
+    An empty list is meant to remove the tables, so it is not reported.
+    """
+    from quorbit.scenario.overrides import Setting, key_parts
+
+    tables_by_key: dict[str, list[list[object]]] = {}
+    for setting in map(Setting.read, assignments):
+        if (tables := _tables_in(str(setting.value))) is not None:
+            tables_by_key.setdefault(".".join(key_parts(setting.key)), []).append(tables)
+    for key, (*earlier, last) in tables_by_key.items():
+        if last and any(table not in last for tables in earlier for table in tables):
+            yield f"{_only_the_last(f'--set {key}')}; for all, use one list: --set '{key}=[{{…}}, {{…}}]'"
+
+
+def _tables_in(written: str) -> list[object] | None:
+    """Parse a list of tables. Return None for any other value, and for a mistake, which loading reports."""
+    from quorbit.scenario.overrides import parse_value
+
+    try:
+        value = parse_value(written)
+    except ValueError:
+        return None
+    return value if isinstance(value, list) and all(isinstance(each, dict) for each in value) else None
+
+
+def _only_the_last(name: str) -> str:
+    return f"{name} is given more than once, and only the last counts"
