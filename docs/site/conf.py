@@ -26,7 +26,7 @@ source_suffix = {".md": "markdown", ".txt": "markdown", ".ipynb": "markdown"}
 include_patterns = [
     "*.md",
     "docs/**.md",
-    "benchmarks/README.md",
+    "benchmarks/*.md",
     "examples/etcd_raft/README.md",
     "examples/groups/README.md",
     "examples/*.ipynb",

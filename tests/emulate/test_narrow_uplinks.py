@@ -9,7 +9,7 @@ from benchmarks import gossip
 from benchmarks.narrow_uplinks import etcd_load, litecoin_hops
 from benchmarks.narrow_uplinks.etcd_writer import send_times_s
 
-PAGE = Path(__file__).parents[2] / "docs/trust.md"
+PAGE = Path(__file__).parents[2] / "benchmarks/cases.md"
 
 
 def test_an_overloaded_server_shows_its_own_rate_and_a_growing_wait():
@@ -28,7 +28,7 @@ def numbers_in(line):
 @pytest.mark.ci_cases("litecoin")
 def test_the_manual_has_the_stored_measurements_and_todays_simulations(comparison):
     heading = "Gossip through uplinks" if comparison is gossip else "Real programs on narrow links"
-    section = PAGE.read_text(encoding="utf-8").partition(f"### {heading}")[2].partition("##")[0]
+    section = PAGE.read_text(encoding="utf-8").partition(f"## {heading}")[2].partition("##")[0]
     shown = [numbers_in(line) for line in section.splitlines() if line.startswith("|")]
     _, _, *lines = comparison.compare()
     assert lines

@@ -47,6 +47,7 @@ ours_within_percent = 1
 
 STARLINK = ("starlink_jul_2025", "starlink_nov_2026", "starlink_nov_2026_flown")
 VALIDATION_PAGE = Path(__file__).parents[2] / "docs/trust.md"
+CASES_PAGE = Path(__file__).parents[2] / "benchmarks/cases.md"
 
 
 def presets_section():
@@ -280,7 +281,7 @@ def test_the_page_has_starlinks_round_trips_as_this_release_computes_them(name, 
     monkeypatch.chdir(tmp_path)
     assert main(["reproduce", name, "--json"]) == 0
     errors = json.loads(capsys.readouterr().out)[0]["case_errors_percent"]
-    page = VALIDATION_PAGE.read_text("utf-8").replace("−", "-")
+    page = CASES_PAGE.read_text("utf-8").replace("−", "-")
     measured_at, error_at = {"starlink_jul_2025": (5, 6), "starlink_nov_2026": (2, 3)}.get(name, (2, 4))
     for case, error in zip(Experiment.named(name).published.cases, errors, strict=True):
         path = " to ".join(end.removeprefix("gs/").removesuffix(" exchange") for end in case.between)
