@@ -222,14 +222,15 @@ def _exit_code(campaign: "Campaign") -> int:
 
 def _load_fuzzable(protocol: str) -> "type[Replica]":
     """Load `protocol`. Raises `typer.BadParameter` if it is unknown or has a parameter without a default."""
-    from quorbit.node.protocol_registry import load_protocol
+    from quorbit.node.protocol_registry import load_protocol, protocol_names
     from quorbit.scenario.load import advise_on_folder
 
     try:
         replica = load_protocol(protocol)
         replica.Parameters()
     except LookupError as error:
-        why = f"{protocol} is a folder; {advise_on_folder(Path(protocol))}" if os.path.isdir(protocol) else str(error)
+        means_folder = os.path.isdir(protocol) and protocol not in protocol_names()
+        why = f"{protocol} is a folder; {advise_on_folder(Path(protocol))}" if means_folder else str(error)
         raise typer.BadParameter(why, param_hint="PROTOCOL") from None
     except TypeError as error:
         why = f"{protocol}: every parameter needs a default to be fuzzed with ({error})"

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from importlib.metadata import EntryPoint
 from pathlib import Path
 
 import pytest
@@ -37,6 +38,12 @@ def error_of(line, capsys):
 @pytest.mark.parametrize("command", ["run", "sweep", "compare smoke", "sky", "bound", "serve", "fuzz", "trace"])
 def test_a_folder_leads_to_its_scenario(command, capsys):
     assert str(Path("mine/scenario.toml")) in error_of(f"{command} mine", capsys)
+
+
+def test_a_folder_does_not_hide_why_the_installed_protocol_of_its_name_fails(monkeypatch, capsys):
+    entry = EntryPoint("mine", "mine.guessed:Renamed", "quorbit.protocols")
+    monkeypatch.setattr("quorbit.node.protocol_registry._entries", lambda: [entry])
+    assert "Renamed" in error_of("fuzz mine", capsys)
 
 
 @pytest.mark.parametrize(
