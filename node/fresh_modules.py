@@ -99,6 +99,11 @@ def sharing_warnings() -> list[str]:
     ][:1]
 
 
+def modules_set_aside() -> set[str]:
+    """Return the names of the modules that any open `with fresh_modules()` has unloaded."""
+    return {name for each in _BLOCKS for name in each.earlier}
+
+
 @contextmanager
 def fresh_modules() -> Iterator[Collection[str]]:
     """Set the user's loaded modules aside, so that the `with` block imports those that it needs a second time.
@@ -117,7 +122,7 @@ def fresh_modules() -> Iterator[Collection[str]]:
         _BLOCKS.append(block := _Block(_remove_modules(files), []))
         sys.meta_path.insert(0, finder)
         try:
-            yield {name for each in _BLOCKS for name in each.earlier}
+            yield modules_set_aside()
         finally:
             sys.meta_path.remove(finder)
             _BLOCKS.pop()

@@ -11,7 +11,14 @@ from functools import partial, wraps
 from io import StringIO
 from typing import Final, ParamSpec, TypeVar
 
-from quorbit.node.fresh_modules import SecondImportError, executes_again, fresh_modules, is_shared, keep_first_import
+from quorbit.node.fresh_modules import (
+    SecondImportError,
+    executes_again,
+    fresh_modules,
+    is_shared,
+    keep_first_import,
+    modules_set_aside,
+)
 from quorbit.node.log_handlers import logging_once, muting_handlers
 from quorbit.node.open_files import muting_open_logs
 from quorbit.node.protocol_source import import_protocol, pinned_copies, repeatable_files
@@ -130,7 +137,7 @@ def _handling_output(purpose: Purpose) -> Iterator[None]:
             files = WrittenFiles(modules)
         else:
             # What a module's first import does must stay, such as a cache that it rebuilds.
-            files = restored = RestoredFiles(modules & sys.modules.keys())
+            files = restored = RestoredFiles(modules & (sys.modules.keys() | modules_set_aside()))
             afterwards.enter_context(watching(None))
             afterwards.callback(restored.restore)
         afterwards.callback(files.finish)
