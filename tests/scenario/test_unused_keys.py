@@ -51,6 +51,13 @@ def test_unused_stations_and_columns_are_named(tmp_path):
     assert told(file, 'committee=[{on="terrestrial",weight=2}]')[0].startswith("committee[0].weight has no effect")
 
 
+def test_a_station_beside_a_replicas_own_site_is_not_said_to_lack_a_replica():
+    committee = 'committee=[{on="ground",cities={London=2,Tokyo=2}}]'
+    (warning,) = told("smoke", committee, 'ground_stations=["London","Tokyo"]')
+    assert warning.endswith('because committee.cities gives each replica a station of its own, such as "London 1"')
+    assert "no replica, client or route is there" in told("smoke", committee, 'ground_stations=["Paris"]')[0]
+
+
 def test_inherited_keys_get_no_warning():
     assert not told("cardano", "network.dissemination=unicast")
     assert not unused_keys(make_scenario({"chain": "cardano", "network": {"dissemination": "unicast"}}))

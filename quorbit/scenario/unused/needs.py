@@ -75,7 +75,9 @@ BOOKINGS_IN_SECONDS: Final = Needs(lambda _, used: used.bookings_in_seconds, "wi
 STATION_IN_USE: Final = Needs(
     lambda station, used: station.name in used.stations or used.picks_stations,
     lambda used: (
-        "on a run, because no replica, client or route is there; for a replica at each, give a [[committee]] table"
+        f'on a run, because committee.cities gives each replica a station of its own, such as "{used.site_at_station}"'
+        if used.site_at_station
+        else "on a run, because no replica, client or route is there; for a replica at each, give a [[committee]] table"
         f' on = "{"ground" if used.satellites else "terrestrial"}" and select = "all"'
         + (", or make them gateways with network.hybrid = true" if used.has_shells else "")
     ),

@@ -19,7 +19,7 @@ from quorbit.scenario.host_values import links_by_endpoint, station_endpoints
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
-from quorbit.scenario.place_names import PlaceNames
+from quorbit.scenario.place_names import PlaceNames, city_key, without_number
 from quorbit.scenario.shared_parameters import shared_parameters
 
 
@@ -100,6 +100,14 @@ class UsedParts:
         cities = {each.city_name for each in scenario.ground_station if each.name in found and not each.is_gateway}
         centres += [city for city in cities if not find_city(city)]  # such a station places `committee.cities`
         return found | {names.find(centre.removeprefix("gs/")) for centre in centres if centre}
+
+    @cached_property
+    def site_at_station(self) -> str | None:
+        """The name of a host's site in the city of an unused station, such as "Tokyo 1" beside "Tokyo"."""
+        stations = self.scenario.ground_station
+        unused = {city_key(each.name) for each in stations if each.name not in self.stations}
+        sites = (each.name for each in stations if each.name in self.replica_stations)
+        return next((name for name in sites if city_key(without_number(name)) in unused), None)
 
     @cached_property
     def picks_stations(self) -> bool:
