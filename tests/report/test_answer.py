@@ -8,6 +8,7 @@ from io import StringIO
 from itertools import pairwise
 from pathlib import Path
 
+import numpy as np
 import pytest
 from msgspec.structs import replace
 from rich.console import Console
@@ -16,7 +17,7 @@ from quorbit import load_scenario, make_scenario, simulate
 from quorbit.checks.invariants import Violation
 from quorbit.diagnosis.limit_search import LimitSearch
 from quorbit.report.answer import answer, other_violations
-from quorbit.report.number_format import counted_in
+from quorbit.report.number_format import counted_in, time_text
 from quorbit.report.page.run_page import report_page
 from quorbit.report.page.time_parts import split_finality
 from quorbit.report.run_tables import fork_rows
@@ -457,6 +458,13 @@ def test_all_is_processors_where_no_message_takes_time() -> None:
     )
     assert twice.consensus.finality_ms.p50 == pytest.approx(2 * once.consensus.finality_ms.p50)
     assert once.consensus.finality_ms.p50 > 0 == split_finality(once)["light"]
+
+
+def test_the_bar_has_the_lower_bound_of_the_answer() -> None:
+    delays = [[0, 10, 20, 45], [10, 0, 15, 70], [20, 15, 0, 30], [45, 70, 30, 0]]
+    slow = {"kind": "slow", "target": "replica/1", "delay_ms": 40, "window_s": [0.15]}
+    result = run_matrix("hotstuff", np.array(delays) * 1_000_000, 1.5, fault=[slow])
+    assert f"its lower bound of {time_text(shown_parts(result)['propagation delay'])}" in result.answer
 
 
 def test_timeouts_are_told_apart() -> None:

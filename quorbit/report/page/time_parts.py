@@ -14,8 +14,9 @@ import pyarrow.compute as pc
 from quorbit.bounds.ignored_faults import bound_ignores
 from quorbit.diagnosis.cross_check import FINALITY
 from quorbit.measure.result_structs import flat_numbers
-from quorbit.measure.statistics import MS, around_median
+from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray
+from quorbit.result.median_bound import median_bound_ms
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 def split_finality(result: Result) -> dict[str, float]:
     """Split a run's median finality into parts in ms.
 
-    - light: the lower bound.
+    - light: the lower bound that the answer gives, or else that of the undisturbed blocks.
     - limit: what the named limit adds to the undisturbed blocks.
     - timeouts: how far view changes, faults and the fetching of missing ancestors raise the median above these.
     - others: time whose cause no rerun has shown.
@@ -36,9 +37,9 @@ def split_finality(result: Result) -> dict[str, float]:
     finality_ns, bound_ns = _blocks_with_valid_bounds(result)
     if not len(finality_ns):
         return {}
-    near, median_ms = around_median(finality_ns, len(finality_ns)), result.consensus.finality_ms.p50
-    calm_ms = min(median_ms, float(np.quantile(finality_ns, 0.5, method="inverted_cdf")) / MS)
-    light_ms = calm_ms * min(1.0, float(bound_ns[near].sum() / (finality_ns[near].sum() or 1)))
+    median_ms = result.consensus.finality_ms.p50
+    light_ms = min(median_ms, median_bound_ms(result) or float(np.median(bound_ns)) / MS)
+    calm_ms = float(np.clip(np.quantile(finality_ns, 0.5, method="inverted_cdf") / MS, light_ms, median_ms))
     lifted_ms, search = calm_ms, result.limit
     if search is not None and search.metric == FINALITY and search.estimate_ms is not None:
         lifted_ms = float(np.clip(search.estimate_ms, light_ms, calm_ms))
