@@ -7,8 +7,8 @@ it puts each fault back in turn, to find those that matter.
 Among many faults, there may be only the rerun without them all. It says nothing of any single one: two may cancel each
 other, and one may do all the harm.
 
-Under random loss, any removal also changes which messages are lost. So a change must then exceed those between reruns
-that keep all faults, and only draw their losses anew.
+Any removal also changes which message gets which random loss, delay or peer. So a change must exceed those between the
+draws: reruns that keep all faults, and only draw the network's random numbers anew.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.diagnosis.cross_check import NOTABLE_RATIO
-from quorbit.result.compared_figures import SMALL_RATIO, Figure, list_figures
+from quorbit.result.compared_figures import SAFE, SMALL_RATIO, Figure, list_figures
 from quorbit.scenario.fault_kinds import FAULTS
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ EXPLAINED: Final = 0.5
 MANY_FAULTS: Final = 5
 """Number of faults from which the rerun without them all comes first, and stands alone if need be."""
 DRAWS: Final = 4
-"""Number of reruns with other random losses."""
+"""Number of reruns with other random numbers in the network."""
 MOST_MARGIN: Final = 2.0
 """A value must lie outside of the draws' range by the ratio of its ends, or by this factor if that is less."""
 NEGLIGIBLE: Final = 0.1
@@ -90,11 +90,11 @@ class FaultFindings(NamedTuple):
     harmless: Faults
     unmeasured: Faults
     unclear: Faults = ()
-    """Faults whose effects may all come from other random losses."""
+    """Faults whose effects may all come from random variation."""
     together: Cost | None = None
     """What the removal of all faults changes, which may be nothing. Only if other reruns are missing."""
     is_together_unclear: bool = False
-    """True if that removal had changes, and all of them may come from other random losses."""
+    """True if that removal had changes, and all of them may come from random variation."""
 
     @property
     def all_costs(self) -> Sequence[Cost]:
@@ -135,14 +135,16 @@ def findings_of(result: Result) -> FaultFindings:
     if not stored:
         return FaultFindings([], (), list_acting_faults(result))
     draws = [each.figures for each in result.fault_costs or () if each.figures and not each.without]
-    findings = judge_faults(result, stored.get)
-    return _without_random_changes(result, findings, draws) if len(draws) == DRAWS else findings
+    return _without_random_changes(result, judge_faults(result, stored.get), draws)
 
 
 def may_be_random(result: Result, cost: Cost) -> bool:
-    """Return True if the rerun behind `cost` still lost messages at random."""
-    others = (result.scenario.fault[number] for number in list_acting_faults(result) if number not in cost.faults)
-    return result.scenario.network.loss > 0 or any(FAULTS[each.kind].loses and "rate" in each.values for each in others)
+    """Return False for a successful attack, or the sole source of losses: a draw without their harm is only lucky."""
+    if cost.worsens({SAFE}) and any(result.faults[number].behaviour for number in cost.faults):
+        return False
+    faults = {number: result.scenario.fault[number] for number in list_acting_faults(result)}
+    lossy = {number for number, each in faults.items() if FAULTS[each.kind].loses and "rate" in each.values}
+    return result.scenario.network.loss > 0 or not lossy or not lossy.issubset(cost.faults)
 
 
 def _without_random_changes(

@@ -60,8 +60,10 @@ def measure_fault_costs(result: Result, *, forced: bool) -> list[FaultCost] | No
         if not reruns.can_afford(len(acting) / 2):
             figures_without = {acting: together}.get
     findings = judge_faults(result, figures_without)
-    if any(cost.changes and may_be_random(result, cost) for cost in findings.all_costs):
-        for draw in range(1, DRAWS + 1):
+    own = {each.key: each.value for each in list_figures(result)}
+    needs_draws = any(cost.changes and may_be_random(result, cost) for cost in findings.all_costs)
+    if needs_draws and reruns.figures_without((), 1) != own:  # if it repeats the run, the network is not random
+        for draw in range(2, DRAWS + 1):
             reruns.figures_without((), draw)
     return [FaultCost(without=list(faults), figures=figures) for (faults, _), figures in reruns.made.items()] or None
 
