@@ -1,5 +1,4 @@
-"""Compares the measured finality of each block with its lower bound: the time that propagation delays alone
-would need."""
+"""Compares the measured finality of each block with its lower bound: the time that route delays alone would need."""
 
 from __future__ import annotations
 
@@ -93,8 +92,8 @@ class BoundComparison(ReportPart, frozen=True, kw_only=True):
     stale_rate: Annotated[Prediction | None, Source("renewal argument")] = None
     """Predicted stale rate; only where the fork rate is predicted."""
     ignored_faults: Annotated[Sequence[str] | None, NEITHER] = None
-    """Faults that lost or delayed messages but are not modelled by the bound, which is that of the intact network. They
-    may explain the gap to the bound. Only if there are such faults."""
+    """Faults that lost or delayed messages but are not modelled by the bound. They may explain the gap to the bound.
+    Only if there are such faults."""
     median_ms: Annotated[float | None, Unit("ms")] = None
     """Lower bound on the median finality: the median of the blocks' bounds. With random delays, it is an estimate
     from samples. Only if there is a bound."""

@@ -1,4 +1,4 @@
-"""Lower bounds on finality for DAG protocols, from propagation delays alone.
+"""Lower bounds on finality for DAG protocols, from route delays alone.
 
 In a DAG protocol, every replica proposes one block per round. A replica makes its next block once it has the current
 round's blocks from a quorum and from the round's leaders. The creation times in one round therefore give lower bounds

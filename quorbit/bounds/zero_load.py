@@ -1,4 +1,4 @@
-"""Zero-load lower bounds: the minimum time in which a protocol can make a block final, given only propagation delays.
+"""Zero-load lower bounds: the minimum time in which a protocol can make a block final, given only route delays.
 
 Without faults or load, the timing of a leader-based protocol follows from order statistics of the delay matrix, so no
 simulation is needed. Let q be the quorum size. In an all-to-all phase, a replica finishes when the q-th vote reaches

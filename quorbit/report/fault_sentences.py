@@ -19,6 +19,8 @@ MOST_COSTS: Final = 5
 """Number of costs that get a line of their own."""
 MOST_NAMED: Final = 4
 """Number of faults that one line names."""
+LONGEST_TARGET: Final = 65
+"""Number of characters up to which a fault's name lists its victims."""
 _FLAGS: Final = {
     SAFE: ("safety would fail", "safety would hold"),
     GOES_ON: ("the chain would not go on", "the chain would go on"),
@@ -29,21 +31,25 @@ _FLAGS: Final = {
 
 
 def name_fault(result: Result, number: int) -> str:
-    """Return a noun phrase such as "the crash of replica 2". A fault's number tells equal ones apart."""
-    name = _name(result.faults[number])
-    return f"{name} (fault.{number})" if sum(_name(each) == name for each in result.active_faults) > 1 else name
+    """Return a noun phrase such as "the crash of replica 2", or "the crash (fault.0)" if its victims do not name it."""
+    kind, preposition, victims = name = _name(result.faults[number])
+    is_unique = sum(_name(each) == name for each in result.active_faults) < 2
+    return f"{kind} {preposition} {victims}" if victims and is_unique else f"{kind} (fault.{number})"
 
 
-def name_victims(fault: FaultReport) -> str:
-    return "all replicas" if list(fault.target) == ["all"] else name_targets(fault.target)
+def name_victims(fault: FaultReport) -> str | None:
+    """Return None if the target is long, or only the pool from which the orbit or random crashes pick victims."""
+    victims = "all replicas" if list(fault.target) == ["all"] else name_targets(fault.target)
+    is_pool = fault.struck_s is not None and fault.every_s is None
+    return None if is_pool or len(victims) > LONGEST_TARGET else victims
 
 
-def _name(fault: FaultReport) -> str:
+def _name(fault: FaultReport) -> tuple[str, str, str | None]:
     if fault.behaviour is not None:
-        return f'the attack "{fault.behaviour}" by {name_victims(fault)}'
+        return f'the attack "{fault.behaviour}"', "by", name_victims(fault)
     if _is_noun(fault.kind):
-        return f"the {fault.kind} of {name_victims(fault)}"
-    return f'the fault "{fault.kind}" on {name_victims(fault)}'
+        return f"the {fault.kind}", "of", name_victims(fault)
+    return f'the fault "{fault.kind}"', "on", name_victims(fault)
 
 
 def _is_noun(name: str) -> bool:
@@ -71,10 +77,10 @@ def describe_costs(result: Result) -> Iterator[Line]:
     yield from _describe_together(result, findings)
     costs = sorted(_choose_costs(findings.costs), key=_gravity, reverse=True)
     for cost in costs[:MOST_COSTS]:
-        changes = _choose_changes(cost.changes)
+        change = _choose_change(cost.changes)
         faults = _name_faults(result, cost.faults, "and") + (" together" if cost.faults[1:] else "")
-        claim = Claim(frozenset(cost.faults), "blames" if changes[0].harm > 0 else "names", changes[0].figure.key)
-        yield Line(f"Without {faults}, {_describe_changes(changes)}.", claim=claim)
+        claim = Claim(frozenset(cost.faults), "blames" if change.harm > 0 else "names", change.figure.key)
+        yield Line(f"Without {faults}, {_describe_change(change)}.", claim=claim)
     if others := sorted({number for cost in costs[MOST_COSTS:] for number in cost.faults}):
         faults = _name_faults(result, others, "and")
         yield Line(f"The JSON's fault_costs has the smaller effects of {faults}.", claim=Claim(frozenset(others)))
@@ -91,11 +97,11 @@ def _describe_together(result: Result, findings: FaultFindings) -> Iterator[Line
     if len(together.faults) < sum(not each.of_dish for each in result.scenario.active_faults):
         faults += " that acted"
     if findings.is_together_unclear:
-        yield Line(f"Removing {faults} changes no more than other random losses would.")
+        yield Line(f"Removing {faults} changes no more than random variation would.")
     elif not together.changes:
         yield Line(f"Without {faults}, {_describe_no_change(result)}.")
-    elif not all(map(findings.explains, changes := _choose_changes(together.changes))):
-        yield Line(f"Without {faults}, {_describe_changes(changes)}.")
+    elif not findings.explains(change := _choose_change(together.changes)):
+        yield Line(f"Without {faults}, {_describe_change(change)}.")
 
 
 def _choose_costs(costs: Sequence[Cost]) -> list[Cost]:
@@ -112,22 +118,10 @@ def _gravity(cost: Cost) -> tuple[bool, bool, bool, float]:
     return cost.is_harmful, cost.worsens(_FLAGS), not cost.faults[1:], max(each.size for each in cost.changes)
 
 
-def _choose_changes(changes: Sequence[Change]) -> list[Change]:
-    """Return the most important harm, followed by an improvement or by a larger harm. A small effect stands alone."""
+def _choose_change(changes: Sequence[Change]) -> Change:
+    """Return the most important change. A gain beside a harm is often false: a latency omits what is still waiting."""
     major = [each for each in changes if not each.figure.is_minor] or changes
-    first = max(major, key=lambda each: (each.is_large, each.harm > 0))
-    if first.figure.unit == "flag" or not first.is_large:
-        return [first]
-    large = [each for each in major if each.is_large]
-    if first.harm > 0 and (gains := [each for each in large if each.harm < 0]):
-        return [first, gains[0]]
-    largest = max(large, key=lambda each: each.size)
-    return [first] if largest is first else [first, largest]
-
-
-def _describe_changes(changes: Sequence[Change]) -> str:
-    conjunction = ", and " if (changes[-1].harm > 0) == (changes[0].harm > 0) else ", but "
-    return conjunction.join(map(_describe_change, changes))
+    return max(major, key=lambda each: (each.is_large, each.harm > 0))
 
 
 def _describe_change(change: Change) -> str:
@@ -154,7 +148,7 @@ def describe_other_faults(result: Result, named: Collection[Subject]) -> Iterato
         yield Line(f"Without {faults}, {_describe_no_change(result)}.", claim=Claim(frozenset(harmless), "clears"))
     if unclear := [number for number in findings.unclear if number not in named]:
         faults = _name_faults(result, unclear, "or")
-        text = f"Removing {faults} changes no more than other random losses would."
+        text = f"Removing {faults} changes no more than random variation would."
         yield Line(text, claim=Claim(frozenset(unclear)))
     if unmeasured := [number for number in findings.unmeasured if number not in named]:
         has_failed = any(not each.figures for each in result.fault_costs or ())

@@ -381,7 +381,7 @@ def _add_bound(table: Table, result: Result) -> None:
         ratio = f"; blocks average {bound.ratio:.4f} times their bounds{least}{scope}" if bound.finality_ms else ""
         table.add_row("Lower bound", f"mean {in_unit(bound.finality_ms, unit)}{error} {unit.name}{ratio}")
     if bound.ignored_faults:
-        table.add_row("", Text(f"the bound is that of the intact network, without: {'; '.join(bound.ignored_faults)}"))
+        table.add_row("", Text(f"the bound ignores: {'; '.join(bound.ignored_faults)}"))
     table.add_row("Bound check", bound.check)
     if (satellites_ms := result.propagation.satellites_ms) is not None:
         table.add_row("All satellites", f"could have the first block after {time_text(satellites_ms)}")

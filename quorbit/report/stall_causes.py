@@ -15,7 +15,7 @@ from quorbit.diagnosis.cuts import overlaps
 from quorbit.measure.stalls import Period, longest_of, total_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, IntArray
-from quorbit.report.fault_sentences import name_victims
+from quorbit.report.fault_sentences import name_fault, name_victims
 from quorbit.report.line import SHORT_TIMEOUT, Claim, Subject
 from quorbit.report.number_format import counted, format_percent, format_seconds, named_replicas
 from quorbit.report.told_stalls import list_blocking_gaps
@@ -183,11 +183,12 @@ def _distance_s(fault: FaultReport, at_s: float) -> float:
 
 
 def _describe_faults(result: Result, faults: Sequence[FaultReport]) -> Iterator[Clause]:
-    return (Clause(_describe_fault(each), _numbers_of(result, [each])) for each in faults)
+    return (Clause(_describe_fault(result, each), _numbers_of(result, [each])) for each in faults)
 
 
-def _describe_fault(fault: FaultReport) -> str:
-    targets = name_victims(fault)
+def _describe_fault(result: Result, fault: FaultReport) -> str:
+    if (targets := name_victims(fault)) is None:
+        return f"{name_fault(result, result.faults.index(fault))} struck"
     if FAULTS[fault.kind].isolates():
         return f"a partition cut off {targets}"
     if FAULTS[fault.kind].stops_nodes:

@@ -177,12 +177,12 @@ def _compare_with_bound(result: Result, finality_ms: Summary) -> str:
     # of those timers too, and is not the network's.
     if ratio < 0.995 or (result.timers is not None and ratio < 1.995):
         return ""
-    network = (" on the intact network" if bound.ignored_faults else "") + _name_bound_leaders(result)
+    leaders = _name_bound_leaders(result)
     if ratio < NOTABLY_LONGER:
-        return f", which is its lower bound{network}"
+        return f", which is its lower bound{leaders}"
     distance = f"{100 * (ratio - 1):.0f} % above" if ratio < 1.995 else f"{three_digits(ratio)} times"
     value = "" if time_text(bound_ms) == time_text(finality_ms.p50) else f" of {time_text(bound_ms)}"
-    return f", {distance} its lower bound{value}{network}"
+    return f", {distance} its lower bound{value}{leaders}"
 
 
 def _name_bound_leaders(result: Result) -> str:

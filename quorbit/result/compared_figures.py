@@ -113,11 +113,12 @@ def _propagation(result: Result) -> Iterator[Figure]:
 
 def _tails(result: Result) -> Iterator[Figure]:
     consensus, latency_ms = result.consensus, result.running.transaction_latency_ms
+    name = "the 99th percentile of transaction latency"
+    tail = list(_time("running.transaction_latency_ms", name, latency_ms, "p99", NOTABLE_RATIO))
+    yield from tail if result.scenario.client else ()
     if consensus.reversals is None and consensus.longest_pause_ms is not None:
         yield Figure(LONGEST_PAUSE, "the longest pause between commits", consensus.longest_pause_ms, "ms")
-    if consensus.reversals is None or result.scenario.client:
-        name = "the 99th percentile of transaction latency"
-        yield from _time("running.transaction_latency_ms", name, latency_ms, "p99", NOTABLE_RATIO)
+    yield from tail if consensus.reversals is None and not result.scenario.client else ()
 
 
 def _clients(result: Result) -> Iterator[Figure]:

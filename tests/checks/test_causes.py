@@ -414,27 +414,27 @@ def test_without_clients_the_answer_also_states_an_overload():
 # The bound under faults
 
 
-def test_the_bound_is_called_that_of_the_intact_network_where_it_ignores_a_fault(tmp_path):
+def test_only_the_details_list_the_faults_that_the_bound_ignores(tmp_path):
     result = run_matrix("pbft", constant(4, 10), 0.3, fault=[fault("partition", "replica/3", 0.1)])
     result.write(tmp_path / "run")
     stored = Result.read(tmp_path / "run")
     assert list(stored.bound.ignored_faults) == ["partition of replica/3"]
-    assert "on the intact network" in answer(stored).text
-    assert "the bound is that of the intact network, without: partition of replica/3" in printed(stored)
+    assert "intact" not in answer(stored).text
+    assert "the bound ignores: partition of replica/3" in printed(stored)
 
 
 def test_the_bound_follows_routes_around_an_outage():
     result, _ = run([], duration_s=0.3, fault=[fault("outage", "lab/3", 0)])
     assert result.bound.blocks
     assert result.bound.ignored_faults is None
-    assert "intact" not in printed(result)
+    assert "the bound ignores" not in printed(result)
 
 
 @pytest.mark.validate
 def test_the_page_shows_the_same_caveats(tmp_path):
     result, _ = run([client("lab/1", to="replica/2")], duration_s=0.5, fault=[fault("partition", "lab/1", 0.2)])
     page = report_page(result, tmp_path).replace("\xa0", " ")
-    for caveat in ("were dropped", "reached no replica: a partition cut it off", "without: partition of lab/1"):
+    for caveat in ("were dropped", "reached no replica: a partition cut it off", "ignores: partition of lab/1"):
         assert caveat in page
 
 
@@ -444,7 +444,7 @@ def test_bound_and_delta_are_those_of_the_intact_network_while_a_station_is_out(
     assert list(result.bound.ignored_faults) == ["outage of gs/troll"]
     told = "the bound and Δ = 2.77 h are those of the intact network"
     assert told in warnings(result)
-    assert "intact network" in answer(result).text
+    assert "the bound ignores: outage of gs/troll" in printed(result)
 
 
 # Contacts

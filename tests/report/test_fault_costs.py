@@ -14,10 +14,13 @@ from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.diagnosis.fault_cost import FaultCost
 from quorbit.node.trace_observers import Observer
 from quorbit.report.answer import answer
-from quorbit.result.compared_figures import LONGEST_PAUSE, list_figures
+from quorbit.report.fault_sentences import name_fault
+from quorbit.result.compared_figures import LONGEST_PAUSE, SAFE, list_figures
 from quorbit.result.fault_findings import DRAWS, findings_of
 from quorbit.virtual.reruns import fault_reruns
 from quorbit.virtual.reruns.cross_check import with_cross_check
+from quorbit.virtual.reruns.first_blocks import rerun_until
+from quorbit.world.build import build_world
 
 FIBRE = {"committee": [{"on": "terrestrial"}], "network": {}}
 SLOW = {"kind": "slow", "target": "replica/0", "delay_ms": 150}
@@ -62,8 +65,8 @@ def test_a_cost_is_the_figure_of_the_run_without_that_fault():
     own_ms, other_ms = (each.running.finality_ms.p50 for each in (run, without))
     assert own_ms > 1.5 * other_ms
     (line,) = lines_on(result, 0)
-    assert line.text.startswith(
-        f'Without the fault "slow" on replica 0, median finality would be {other_ms:.0f} ms instead of {own_ms:.0f} ms'
+    assert line.text == (
+        f'Without the fault "slow" on replica 0, median finality would be {other_ms:.0f} ms instead of {own_ms:.0f} ms.'
     )
     assert (stances(result, 0), stances(result, 1)) == (["blames"], ["clears"])
 
@@ -72,7 +75,7 @@ def test_the_reruns_add_only_numbers_to_a_result_and_these_are_stored(tmp_path):
     run, result = slow_and_harmless()
     assert (run.fault_costs, result.digest) == (None, run.digest)
     stored = json.loads(json.dumps(result.to_dict()))["fault_costs"]
-    assert [each["without"] for each in stored] == [[0], [1], [0, 1]]
+    assert [each["without"] for each in stored] == [[0], [1], [0, 1], []]
     assert {type(value) for each in stored for value in each["figures"].values()} <= {int, float}
     result.write(tmp_path / "run")
     assert Result.read(tmp_path / "run").answer == result.answer
@@ -110,7 +113,7 @@ def among_many(monkeypatch, faults, reruns, **tables):
 
 def test_among_many_faults_the_one_rerun_is_that_without_them_all(monkeypatch):
     result = among_many(monkeypatch, [*[HARMLESS] * 5, SLOW], reruns=2.5)
-    assert [each.without for each in result.fault_costs] == [[0, 1, 2, 3, 4, 5]]
+    assert [each.without for each in result.fault_costs] == [[0, 1, 2, 3, 4, 5], []]
     without_ms = simulate(scenario_with(duration_s=2)).running.finality_ms.p50
     assert f"Without all 6 faults, median finality would be {without_ms:.0f} ms instead of" in result.answer
     assert "The separate costs of 6 faults were not measured." in result.answer
@@ -164,6 +167,77 @@ def test_a_change_without_all_faults_must_exceed_those_of_other_random_losses():
     draws = [FaultCost(without=[], figures={pause.key: pause.value / 3})] * DRAWS
     assert "Without all 5 faults, the longest pause" in replace(run, fault_costs=[together]).answer
     assert "Removing all 5 faults changes no more than" in replace(run, fault_costs=[together, *draws]).answer
+
+
+def with_reruns(run, key, without, draws):
+    """Return a run as if its first fault's removal and some draws had given these values of one figure."""
+    costs = [FaultCost(without=[], figures={key: value}) for value in draws]
+    return replace(run, fault_costs=[FaultCost(without=[0], figures={key: without}), *costs])
+
+
+def test_a_single_draw_rejects_a_change_unless_the_fault_makes_all_losses():
+    for fault, unclear in ((HARMLESS, (0,)), ({"kind": "loss", "target": "all", "rate": 0.05}, ())):
+        run = simulate(scenario_with(fault, duration_s=1))
+        half_ms = run.consensus.longest_pause_ms / 2
+        assert findings_of(with_reruns(run, LONGEST_PAUSE, half_ms, [])).costs
+        assert findings_of(with_reruns(run, LONGEST_PAUSE, half_ms, [half_ms])).unclear == unclear
+
+
+def test_an_attack_that_broke_safety_is_blamed_although_it_fails_in_a_draw():
+    attack = {"kind": "byzantine", "behaviour": "equivocate", "target": "leader"}
+    run = simulate(scenario_with(attack, protocol="raft", duration_s=2))
+    assert ", safety would hold." in with_reruns(run, SAFE, 1, [1, 0, 0, 0]).answer
+
+
+@pytest.mark.validate
+def test_under_random_delays_a_harmless_fault_beside_a_stall_has_no_cost():
+    partition = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [1, 3]}
+    network = {"model": "normal", "delay_mean_ms": 60, "delay_std_ms": 15, "transport": {"kind": "tcp"}}
+    tables = {"protocol": "hotstuff", "network": network, "duration_s": 8}
+    results = [checked(partition, SLOW | {"delay_ms": 1}, seed=seed, **tables) for seed in range(1, 5)]
+    assert {cost.faults for each in results for cost in findings_of(each).costs} == {(0,)}
+    assert any(findings_of(each).unclear for each in results)
+
+
+FIXED = {"model": "fixed", "delay_ms": 50}
+ON_THE_GROUND = {
+    "shell": [{"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 55}],
+    "committee": [{"on": "ground"}],
+    "ground_stations": ["London", "Paris", "Madrid", "Rome"],
+}
+
+
+@pytest.mark.parametrize(
+    "tables",
+    [
+        {"network": FIXED | {"dissemination": "gossip", "gossip": {"push": 1}}},
+        {"network": FIXED | {"compact": {"enabled": True, "misses": 0.5}}, "workload": {"block_bytes": 5000}},
+        {"network": {"model": "links", "access_jitter_ms": 5}, **ON_THE_GROUND},
+    ],
+    ids=["gossip", "compact", "links"],
+)
+def test_a_draw_renews_the_random_numbers_outside_of_the_channels(tables):
+    world = build_world(scenario_with(duration_s=1, **tables))
+    logs = (rerun_until(world, lambda _: False, draw)[0].watch.block_log for draw in (0, 0, 1))
+    first, same, other = (log.held_ns.tolist() for log in logs)
+    assert first == same != other
+
+
+def test_a_fault_with_a_pooled_or_long_target_is_named_by_kind_and_number():
+    reboots = {"kind": "crash", "target": "all", "crashes_per_day": 40_000, "reboot_s": 0.1}
+    repeated = {"kind": "crash", "target": "replica/1", "window_s": [0.1, 0.2], "every_s": 0.5}
+    links = [f"link/lab/{a}~lab/{b}" for a in range(4) for b in range(a)]
+    run = simulate(scenario_with(reboots, repeated, SLOW | {"target": links}, duration_s=1))
+    names = [name_fault(run, number) for number in range(3)]
+    assert names == ["the crash (fault.0)", "the crash of replica 1", 'the fault "slow" (fault.2)']
+
+
+def test_a_stall_names_a_fault_with_a_long_target_in_the_same_way():
+    links = [f"link/lab/{a}~lab/{b}" for a in range(4) for b in range(a)]
+    run = simulate(
+        scenario_with({"kind": "loss", "target": links, "rate": 1, "window_s": [1, 2.5]}, protocol="pbft", duration_s=6)
+    )
+    assert 'the fault "loss" (fault.0) struck' in answer(run).headline
 
 
 def test_no_rerun_begins_if_the_routes_of_gossiping_satellites_exceed_the_budget():
@@ -260,7 +334,7 @@ def test_an_attack_on_the_leader_is_measured_although_a_trial_chose_its_target()
 
 
 @pytest.mark.validate
-def test_a_crash_that_helps_gets_both_figures_and_the_far_leaders_pace_is_no_stall():
+def test_a_crash_that_helps_is_told_by_its_harm_and_the_far_leaders_pace_is_no_stall():
     result = checked(
         {"kind": "crash", "target": "leader", "window_s": [2]},
         ground_stations=["Sydney", "Frankfurt", "London", "Paris", "Madrid"],
@@ -269,7 +343,8 @@ def test_a_crash_that_helps_gets_both_figures_and_the_far_leaders_pace_is_no_sta
         **FIBRE,
     )
     assert answer(result).headline.startswith("The chain stalled for 1.25 s, from 2.1 s on")
-    assert "but median finality would be 156 ms instead of 34 ms" in result.answer
+    assert (lines_on(result, 0)[-1].claim.stance, result.answer.count("would be")) == ("blames", 1)
+    assert round(result.fault_costs[0].figures["running.finality_ms.p50"]) == 156 > result.running.finality_ms.p50
 
 
 @pytest.mark.validate

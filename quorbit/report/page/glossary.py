@@ -33,8 +33,8 @@ TERMS: Final = (
     Term(
         "Lower bound",
         "(?:lower|zero-load) bound",
-        "The finality that the protocol would have if messages took only their propagation delay: no transmission "
-        "time, no queues, no processing.",
+        "The finality that the protocol would have if messages took only their routes' delays, including waits at "
+        "busy lasers: no transmission time, no queues of its own, no CPU time.",
     ),
     Term("Missed signature", "missed signatures?", "A final block whose certificate lacks a validator's vote."),
     Term("Percentile", "p(?:50|90|99)", "p50 is the median. 90 % of the values are at most p90, and 99 % at most p99."),

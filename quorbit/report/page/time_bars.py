@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 _PARTS: Final = {
-    "light": ("propagation delay", "The lower bound, which the lengths of the routes set."),
+    "light": ("propagation delay", "The lower bound, which the delays of the routes set."),
     "routes": ("routes and the rest", "What remains without the limit, such as the propagation delay."),
     "others": ("everything else", "Its causes were not measured."),
 }
