@@ -462,8 +462,8 @@ def test_all_is_processors_where_no_message_takes_time() -> None:
 
 def test_the_bar_has_the_lower_bound_of_the_answer() -> None:
     delays = [[0, 10, 20, 45], [10, 0, 15, 70], [20, 15, 0, 30], [45, 70, 30, 0]]
-    slow = {"kind": "slow", "target": "replica/1", "delay_ms": 40, "window_s": [0.15]}
-    result = run_matrix("hotstuff", np.array(delays) * 1_000_000, 1.5, fault=[slow])
+    slow = {"kind": "slow", "target": "replica/1", "delay_ms": 40, "window_s": [0.25]}
+    result = run_matrix("tendermint", np.array(delays) * 1_000_000, 1.5, fault=[slow])
     assert f"its lower bound of {time_text(shown_parts(result)['propagation delay'])}" in result.answer
 
 
