@@ -112,13 +112,18 @@ def _propagation(result: Result) -> Iterator[Figure]:
 
 
 def _tails(result: Result) -> Iterator[Figure]:
-    consensus, latency_ms = result.consensus, result.running.transaction_latency_ms
-    name = "the 99th percentile of transaction latency"
+    name, latency_ms = "the 99th percentile of transaction latency", result.running.transaction_latency_ms
     tail = list(_time("running.transaction_latency_ms", name, latency_ms, "p99", NOTABLE_RATIO))
-    yield from tail if result.scenario.client else ()
+    if result.scenario.client:
+        yield from (*tail, *_longest_pause(result))
+    elif result.consensus.reversals is None:
+        yield from (*_longest_pause(result), *tail)
+
+
+def _longest_pause(result: Result) -> Iterator[Figure]:
+    consensus = result.consensus
     if consensus.reversals is None and consensus.longest_pause_ms is not None:
         yield Figure(LONGEST_PAUSE, "the longest pause between commits", consensus.longest_pause_ms, "ms")
-    yield from tail if consensus.reversals is None and not result.scenario.client else ()
 
 
 def _clients(result: Result) -> Iterator[Figure]:
