@@ -55,8 +55,9 @@ def find_leaders(
     progress: Callable[[Progress], None] | None = None,
     patience_s: float = HANDLER_TIMEOUT_S,
     last_resort: Callable[[str], None] | None = None,
+    draw: int = 0,
 ) -> World:
-    """Return `world` with the leader of each fault on the leader. The other arguments are those of `simulate`.
+    """Return `world` with the leader of each fault on the leader. The rest is as in `simulate` and `assemble`.
 
     Faults that begin together hit the same replica. A later one hits the replica that leads after the earlier ones.
     Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.
@@ -75,7 +76,7 @@ def find_leaders(
                 if protocol is None:
                     load_scenario_protocol(world.scenario)
                     load_scenario_attacks(world.scenario)
-                machine = assemble(_without_external_application(world), protocol, [watch])
+                machine = assemble(_without_external_application(world), protocol, [watch], draw=draw)
                 run_events(machine, progress, watch.has_leader, patience_s, last_resort)
         return watch.leader
 

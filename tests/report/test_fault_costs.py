@@ -199,6 +199,23 @@ def test_under_random_delays_a_harmless_fault_beside_a_stall_has_no_cost():
     assert any(findings_of(each).unclear for each in results)
 
 
+BRIEF_CRASH = {"kind": "crash", "target": "leader", "window_s": [3, 3.3]}
+RANDOM_DELAYS = {
+    "network": {"model": "normal", "delay_mean_ms": 60, "delay_std_ms": 15},
+    "committee": [{"on": "laboratory", "count": 7}],
+    "workload": {"transactions_per_s": 30},
+    "duration_s": 6,
+    "seed": 3,
+}
+
+
+def test_a_fault_on_the_leader_hits_the_leader_of_each_draw():
+    world = build_world(scenario_with(BRIEF_CRASH, **RANDOM_DELAYS))
+    machines = (rerun_until(world, lambda _: True, draw)[0] for draw in (0, 1))
+    first, other = (each.setup.world.leaders[0].replica for each in machines)
+    assert first != other
+
+
 FIXED = {"model": "fixed", "delay_ms": 50}
 ON_THE_GROUND = {
     "shell": [{"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 55}],

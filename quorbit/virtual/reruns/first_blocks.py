@@ -65,7 +65,7 @@ def rerun_until(world: World, is_over: Callable[[Machine], bool], draw: int = 0)
     Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.
     """
     free_earlier_runs(len(world.hosts))
-    machine = assemble(find_leaders(world), draw=draw)
+    machine = assemble(find_leaders(world, draw=draw), draw=draw)
     return machine, run_events(machine, None, lambda: is_over(machine), HANDLER_TIMEOUT_S, None, EVENTS_PER_CHECK)
 
 
