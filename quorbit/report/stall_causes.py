@@ -188,7 +188,8 @@ def _describe_faults(result: Result, faults: Sequence[FaultReport]) -> Iterator[
 
 def _describe_fault(result: Result, fault: FaultReport) -> str:
     if (targets := name_victims(fault)) is None:
-        return f"{name_fault(result, result.faults.index(fault))} struck"
+        number = next(number for number, each in enumerate(result.faults) if each is fault)
+        return f"{name_fault(result, number)} struck"
     if FAULTS[fault.kind].isolates():
         return f"a partition cut off {targets}"
     if FAULTS[fault.kind].stops_nodes:

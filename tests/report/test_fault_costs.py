@@ -257,6 +257,13 @@ def test_a_stall_names_a_fault_with_a_long_target_in_the_same_way():
     assert 'the fault "loss" (fault.0) struck' in answer(run).headline
 
 
+def test_a_stall_tells_two_equal_faults_apart():
+    links = [f"link/lab/{a}~lab/{b}" for a in range(4) for b in range(a)]
+    slow = SLOW | {"target": links, "delay_ms": 700, "window_s": [1, 2]}
+    run = simulate(scenario_with(slow, slow, protocol="pbft", duration_s=6))
+    assert 'the fault "slow" (fault.0) struck, and the fault "slow" (fault.1) struck' in answer(run).headline
+
+
 def test_no_rerun_begins_if_the_routes_of_gossiping_satellites_exceed_the_budget():
     """Such a rerun of 3,236 miners was given up after 30 CPU seconds."""
     scenario = load_scenario("starlink_miners", ["constellation=kuiper", "network.dissemination=gossip"])
