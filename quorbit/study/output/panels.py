@@ -164,7 +164,7 @@ class Panel:
 
     def name_categories(self, heading: str) -> None:
         """Write `heading` above the names of the rows, as in a table."""
-        offset_pt = (-self.axes.yaxis.majorTicks[0].get_pad(), 1)
+        offset_pt = (-rcParams["ytick.major.pad"], 1)
         self.axes.annotate(heading, (0, 1), offset_pt, "axes fraction", "offset points", ha="right", va="bottom")
 
     def _display(self) -> tuple[str, DisplayUnit]:
