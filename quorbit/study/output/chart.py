@@ -90,7 +90,7 @@ def chart(
     entries = _legend_entries(findings, width_in, curves=curves)
     per_line = max(1, int((width_in - 0.1) / (0.55 + 0.9 * LETTER_IN * max(map(len, entries), default=0))))
     others = [design.factors[index] for index in design.others]
-    title = ", ".join(each.label.text for each in others if _needs_heading(each))
+    title = ", ".join(each.label.text for each in others) if any(map(_needs_heading, others)) else ""
     (title,), _ = shorten_labels([title], 0.95 * width_in / MAX_LABEL_SHARE)
     legend_in = LINE_IN * (math.ceil(len(entries) / per_line) + bool(title)) + 0.05 if entries else 0.0
     notes, notes_in = wrap_footnotes(
