@@ -104,7 +104,7 @@ def test_the_commands_come_from_the_readme():
     expected = installed.expected_output(ROOT)
     commands = [" ".join(command.split()[1:3]) for command in expected]
     assert commands[:4] == ["--version", "demo", "run small.toml", "report --open"]
-    assert {"sweep starlink_miners", "run bitcoin", "doctor"} <= {*commands}
+    assert {"sweep orbit_forks", "run bitcoin", "doctor"} <= {*commands}
     assert "compare bitcoin" not in commands
     assert "Median finality is" in expected["quorbit run small.toml"]
 

@@ -46,7 +46,7 @@ def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]
         more = [] if stations else [f"ground_stations={ALL_CITIES}"]
         replicas = min(places.replicas, stations or len(cities()))
         remedy = command_line("--set", *more, f'committee=[{{on="{GROUND}",count={replicas}}}]')
-        raise ValueError(f"--worlds needs a committee of stations, which it also moves into orbit; use {remedy}")
+        raise ValueError(f"--worlds needs a committee of stations, which it also moves into orbit; add {remedy}")
     for number, client in enumerate(scenario.client):
         if not _is_station(client.at):
             raise ValueError(
