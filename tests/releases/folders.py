@@ -21,6 +21,7 @@ COMMITS = {
     "1.6.0": "04b71485",
     "1.7.0": "6776e555",
     "1.8.0": "2b175ab3",
+    "1.9.0": "b18e1405",
 }
 """The commit of each version. The newest may be missing, because no commit can name itself: see `last_release`."""
 UNIX = 3

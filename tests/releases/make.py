@@ -21,8 +21,9 @@ from played_commands import check, check_program, parts_of
 from public_surface import listing, promises, surface
 
 STORED = {
-    "run_with_costs": "run scenarios/colluding_pbft.toml --cross-check",
+    "run_with_signatures": "run scenarios/large_signatures_hotstuff.toml",
     "study": "sweep study.toml --workers 1",
+    "emulation": "emulate smoke --set duration_s=2 network.model=full -- true",
 }
 """Commands whose folders are kept, by name: the kinds of stored data that the newest release added or changed."""
 

@@ -19,7 +19,7 @@ from tests.releases.forked_commands import command_server
 from tests.releases.outcomes import SEEDS, outcome, write_by_line
 from tests.releases.played_commands import check, check_program, parts_of
 
-OLDEST, NEWEST = "0.1.0", "1.9.0"
+OLDEST, NEWEST = "0.1.0", "1.10.0"
 PINS = RELEASES / "first_seeds.json"
 """Today's numbers with the first seed, for the scenarios in which they differ from the release's."""
 
@@ -141,7 +141,7 @@ def parts():
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases(f"{OLDEST}-what_fails", "0.2.0-a_run_and_*", f"{NEWEST}-the_costs_*", "1.7.0-a_group_*")
+@pytest.mark.ci_cases(f"{OLDEST}-what_fails", "0.2.0-a_run_and_*", f"{NEWEST}-the_size_*", "1.7.0-a_group_*")
 @pytest.mark.parametrize(("release", "steps"), [*parts()])
 def test_commands_do_what_they_did(release, steps, as_user, play):
     as_user(release)
@@ -256,7 +256,7 @@ def test_a_stored_run_is_repeated_with_the_protocol_that_it_keeps(protocol, as_u
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases(f"{OLDEST}-stored-run-*", f"{NEWEST}-stored-run_with_costs-*")
+@pytest.mark.ci_cases(f"{OLDEST}-stored-run-*", f"{NEWEST}-stored-run_with_signatures-*")
 @pytest.mark.parametrize("run", cases(find_stored("*/result.json")))
 def test_commands_take_a_stored_run(run, as_user, play):
     as_user(run.parents[2])
