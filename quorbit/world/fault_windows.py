@@ -114,6 +114,7 @@ def _episodes_in_flight(
         target = directory.resolve(fault.targets)
         # Look past the end of the run, so that an episode that is active then does not end with it.
         until_ns = seconds(scenario.flown_s + scenario.run_s) + SECOND_NS if end_ns is None else end_ns
+        until_ns = max(until_ns, begin_ns)  # a rerun leaves a fault out by moving it behind the end
         if fault.every_s is not None:
             found.append(tuple(Episode(window, target) for window in _repeated_windows(scenario, number, since_ns)))
             continue

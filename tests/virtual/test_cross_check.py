@@ -334,6 +334,22 @@ def test_a_fault_in_the_first_blocks_does_not_hide_the_effect():
     assert struck.ratio == pytest.approx(plain.ratio, rel=0.01)
 
 
+@pytest.mark.parametrize(
+    "trigger",
+    [
+        {"during": "shadow"},
+        {"during": "belt"},
+        {"during": "belt", "crashes_per_day": 10},
+        {"crashes_per_day": 10},
+    ],
+    ids=lambda trigger: "-".join(map(str, trigger.values())),
+)
+def test_a_brief_fault_with_a_trigger_is_left_out_of_the_rerun(trigger):
+    brief = {"kind": "crash", "target": "replica/3", "window_s": [5000, 5010]} | trigger
+    plain, struck = (checked(MINERS | {"fault": faults}).cross_check.full.block for faults in ([], [brief]))
+    assert struck.ratio == pytest.approx(plain.ratio, rel=0.01)
+
+
 def test_a_costly_check_is_not_begun_unless_it_is_forced_and_one_warning_says_so(command, monkeypatch):
     monkeypatch.setattr(cross_check_plan, "SUSPECT_EVENTS", 1000)
     with monkeypatch.context() as patch:
