@@ -154,16 +154,19 @@ MEASURED = cases(
 @MEASURED
 @pytest.mark.ci_cases("rare_forks-*")
 def test_the_interval_of_a_mean_holds_the_truth(world, metric, request):
-    if (world, metric) == ("satellite", FINALITY):
-        reason = "most studies miss the rare places with a lower finality; see docs/reference/statistics.md"
-        request.applymarker(pytest.mark.xfail(reason=reason))
     population, rng = population_of(world), rng_for("means", world, metric)
     truths = {name: population.truth(metric, name) for name in population.names}
-    held = []
+    intervals = []
     for _ in range(STUDIES):
         estimates = population.compare(population.draw(rng), metric).estimates
-        held += [each.low <= truths[name] <= each.high for name, each in estimates.items()]
-    assert share_of(held, f"means of {metric} in {world}") >= LEAST_COVERAGE
+        intervals += [(each.low, truths[name], each.high) for name, each in estimates.items()]
+    coverage = share_of([low <= truth <= high for low, truth, high in intervals], f"means of {metric} in {world}")
+    if (world, metric) == ("satellite", FINALITY):
+        # A known miss, which docs/reference/statistics.md reports. It must not get worse than it was measured.
+        assert coverage >= sized(0.79, 0.83)
+        assert all(0.999 * low <= truth <= 1.001 * high for low, truth, high in intervals)
+        request.applymarker(pytest.mark.xfail(reason="most studies miss the rare places with a lower finality"))
+    assert coverage >= LEAST_COVERAGE
 
 
 @MEASURED
