@@ -6,11 +6,11 @@ from base64 import b64encode
 from html import escape
 from typing import TYPE_CHECKING
 
-from quorbit.report.answer import answer, other_violations
+from quorbit.report.answer.compose import answer, other_violations
+from quorbit.report.answer.line import OPTION_LABEL, Line
 from quorbit.report.committee_table import committee_table
 from quorbit.report.figures.canvas import Drawing
 from quorbit.report.figures.registry import FIGURES, figures_of, standalone_figure
-from quorbit.report.line import OPTION_LABEL, Line
 from quorbit.report.run_tables import cells, head
 from quorbit.report.summary import summary_table
 

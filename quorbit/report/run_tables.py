@@ -16,9 +16,10 @@ from quorbit.measure.network_load import uplink_if_busiest
 from quorbit.measure.statistics import NORMAL_95, Summary, median_width
 from quorbit.measure.throughput import format_growth
 from quorbit.node.transactions.client_intake import KINDS
-from quorbit.report.chain_sentences import real_chain_rows
+from quorbit.report.answer.chain_sentences import real_chain_rows
+from quorbit.report.answer.head_sentences import head_row
+from quorbit.report.answer.told_stalls import list_blocking_gaps
 from quorbit.report.client_rows import MOST_IN_DETAIL, client_rows
-from quorbit.report.head_sentences import head_row
 from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import (
     counted,
@@ -38,7 +39,6 @@ from quorbit.report.number_format import (
     number,
     time_text,
 )
-from quorbit.report.told_stalls import list_blocking_gaps
 from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import count_blocks, unsent_blocks
 from quorbit.result.run_stalls import has_stall_in_lead_in, kept_up_until_last_stall

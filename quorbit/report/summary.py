@@ -10,11 +10,13 @@ from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderR
 from rich.table import Table
 from rich.text import Text
 
-from quorbit.report.answer import Answer, answer, answers_invalid, has_reversals, violation_text
+from quorbit.report.answer.compose import Answer, answer, answers_invalid, has_reversals, violation_text
+from quorbit.report.answer.cross_check_sentences import summarise_cross_check
+from quorbit.report.answer.line import OPTION_LABEL
+from quorbit.report.answer.stall_sentences import has_unusual_stall, is_long_pause
+from quorbit.report.answer.time_sentences import client_wait_parts, describe_depth, describe_length
 from quorbit.report.client_rows import MOST_IN_SUMMARY, client_rows
 from quorbit.report.committee_table import committee_table
-from quorbit.report.cross_check_sentences import summarise_cross_check
-from quorbit.report.line import OPTION_LABEL
 from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import counted, time_text
 from quorbit.report.run_tables import (
@@ -34,8 +36,6 @@ from quorbit.report.run_tables import (
     times_table,
 )
 from quorbit.report.stake_rows import stake_rows
-from quorbit.report.stall_sentences import has_unusual_stall, is_long_pause
-from quorbit.report.time_sentences import client_wait_parts, describe_depth, describe_length
 from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import SPLIT
 

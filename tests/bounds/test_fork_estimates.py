@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from quorbit import Result, make_scenario, simulate
 from quorbit.bounds.fork_estimates import MinedBlocks, estimate_forks
 from quorbit.measure.statistics import proportion
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.report.number_format import format_estimate
 from quorbit.report.run_tables import cells, facts_table
 from quorbit.report.summary import summary_table

@@ -9,7 +9,7 @@ import pytest
 from quorbit import make_scenario, simulate
 from quorbit.bounds.simulated_races import MiningRules
 from quorbit.bounds.stale_races import Samples, predict_losses
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.virtual.reruns import sample_blocks
 from tests.cases import sample
 from tests.laboratory import ZERO_LOAD

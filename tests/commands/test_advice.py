@@ -53,7 +53,7 @@ ELSEWHERE = {
     "diagnosis/timeout_advice.py",  # test_timeout_advice.py follows its advice
     "diagnosis/shared_endpoints.py",  # test_shared_endpoints.py follows its advice
     "diagnosis/caveats.py",  # test_pace_advice.py follows its advice
-    "report/limit_sentences.py",  # test_named_limits.py runs its option
+    "report/answer/limit_sentences.py",  # test_named_limits.py runs its option
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine
     *("study/worlds/orbit_study.py", "study/worlds/notes.py"),  # test_orbit_study.py follows their advice
     "scenario/checks/committee.py",  # test_merge.py follows its advice
@@ -61,7 +61,7 @@ ELSEWHERE = {
     "study/verdict/caveats.py",  # it repeats that advice
     "diagnosis/run_length.py",  # test_block_counts.py follows its advice
     "scenario/load.py",  # test_layers.py follows its advice
-    "report/chain_sentences.py",  # test_advice_and_blame.py follows its advice
+    "report/answer/chain_sentences.py",  # test_advice_and_blame.py follows its advice
     "commands/study.py",  # test_placements.py runs its command
     "commands/repeated_options.py",  # test_repeated_options.py gives both tables in one list
     "commands/forecasts.py",  # test_cost_forecast.py follows its advice

@@ -9,7 +9,7 @@ import pytest
 
 from quorbit import ScenarioError, load_scenario, simulate
 from quorbit.example_menu import Example, chain_names
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.world.build import build_world
 from tests.cases import validated
 from tests.laws.harness import BASES, SMALL_PRESETS, Case, as_options

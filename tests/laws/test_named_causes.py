@@ -10,8 +10,8 @@ import pytest
 from quorbit import ScenarioError, simulate
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.measure.stalls import total_ns
-from quorbit.report.answer import answer
-from quorbit.report.line import SHORT_TIMEOUT
+from quorbit.report.answer.compose import answer
+from quorbit.report.answer.line import SHORT_TIMEOUT
 from quorbit.result.compared_figures import GOES_ON, PASSES_CHECKS, SAFE, STALLED, STARTED
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from tests.cases import sample

@@ -13,7 +13,7 @@ import pytest
 
 from quorbit import make_scenario, run_study, simulate
 from quorbit.diagnosis.caveats import NETWORK_KINDS
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from tests.cases import SEED, sized
 

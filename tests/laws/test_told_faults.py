@@ -5,7 +5,7 @@ import pytest
 
 from quorbit import simulate
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.report.figures.block_times import block_times
 from quorbit.report.number_format import format_precise_time
 from quorbit.report.summary import count_checks

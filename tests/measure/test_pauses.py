@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
 from quorbit.starter.my_protocol import MyProtocol

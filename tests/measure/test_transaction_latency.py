@@ -7,7 +7,7 @@ import pytest
 from matplotlib.colors import to_hex
 
 from quorbit import Result, make_scenario, simulate
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.report.client_rows import client_rows
 from quorbit.report.figures.canvas import DIM, LOST
 from quorbit.report.run_tables import cells, facts_table

@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
+from quorbit.report.answer.time_sentences import describe_unfinished
 from quorbit.report.run_tables import is_overloaded
-from quorbit.report.time_sentences import describe_unfinished
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 

@@ -16,12 +16,12 @@ from rich.console import Console
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.checks.invariants import Violation
 from quorbit.diagnosis.limit_search import LimitSearch
-from quorbit.report.answer import answer, other_violations
+from quorbit.report.answer.compose import answer, other_violations
+from quorbit.report.answer.stall_sentences import has_stalled
 from quorbit.report.number_format import counted_in, time_text
 from quorbit.report.page.run_page import report_page
 from quorbit.report.page.time_parts import split_finality
 from quorbit.report.run_tables import fork_rows
-from quorbit.report.stall_sentences import has_stalled
 from quorbit.report.summary import render_summary
 from quorbit.result.model import LatenessPercentiles
 from quorbit.virtual.reruns.cross_check import with_cross_check

@@ -20,7 +20,7 @@ from scipy.interpolate import BarycentricInterpolator
 
 from quorbit import Result, make_scenario, simulate
 from quorbit.cli import main
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.report.exports import workbook
 from quorbit.report.exports.czml import czml_packets
 from quorbit.report.exports.formats import CSV_TABLES, EXPORTS, export_run

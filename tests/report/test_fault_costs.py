@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.diagnosis.fault_cost import FaultCost
 from quorbit.node.trace_observers import Observer
-from quorbit.report.answer import answer
-from quorbit.report.fault_sentences import name_fault
+from quorbit.report.answer.compose import answer
+from quorbit.report.answer.fault_sentences import name_fault
 from quorbit.result.compared_figures import LONGEST_PAUSE, SAFE, list_figures
 from quorbit.result.fault_findings import DRAWS, findings_of
 from quorbit.virtual.reruns import fault_reruns

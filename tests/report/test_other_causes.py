@@ -10,8 +10,8 @@ from rich.console import Console
 
 from quorbit import make_scenario, simulate
 from quorbit.diagnosis.limit_search import LimitSearch
-from quorbit.report.answer import answer
-from quorbit.report.line import SHORT_TIMEOUT
+from quorbit.report.answer.compose import answer
+from quorbit.report.answer.line import SHORT_TIMEOUT
 from quorbit.report.summary import render_summary
 from tests.laboratory import constant, run_matrix
 

@@ -14,7 +14,7 @@ from quorbit.diagnosis.stop_causes import lost_quorum_warning
 from quorbit.example_menu import chain_names
 from quorbit.measure.running_chain import measure_running_chain
 from quorbit.measure.statistics import proportion
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.report.figures.latency_curves import _percentiles_over_blocks
 from quorbit.report.figures.message_log import message_log
 from quorbit.report.number_format import rate_parts

@@ -11,10 +11,10 @@ from quorbit.commands.literal_console import LiteralConsole
 from quorbit.measure.head_results import HeadMetrics, MainChain
 from quorbit.measure.stale_shares import CommitteeShare
 from quorbit.measure.statistics import proportion
-from quorbit.report.answer import answer
-from quorbit.report.chain_sentences import describe_counted_losses, describe_estimated_losses
+from quorbit.report.answer.chain_sentences import describe_counted_losses, describe_estimated_losses
+from quorbit.report.answer.compose import answer
+from quorbit.report.answer.head_sentences import describe_heads
 from quorbit.report.committee_table import committee_table, describe_missed_signatures
-from quorbit.report.head_sentences import describe_heads
 from quorbit.report.notebook import notebook_html
 from quorbit.report.page.run_page import report_page
 from quorbit.report.run_tables import cells, head

@@ -5,9 +5,9 @@ from msgspec.structs import replace
 
 from quorbit import make_scenario, simulate
 from quorbit.network.delivery.faults import NETWORK_FAULTS, Duplicate, Slow
-from quorbit.report.answer import answer
-from quorbit.report.line import SHORT_TIMEOUT
-from quorbit.report.stall_sentences import describe_timeouts, has_many_timeouts
+from quorbit.report.answer.compose import answer
+from quorbit.report.answer.line import SHORT_TIMEOUT
+from quorbit.report.answer.stall_sentences import describe_timeouts, has_many_timeouts
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from quorbit.virtual.reruns.sample_checks import drops_samples

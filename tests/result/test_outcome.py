@@ -13,7 +13,7 @@ from rich.console import Console
 from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.measure.stale_shares import BlockCounts, find_losers
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.report.page.run_page import report_page
 from quorbit.report.page.time_bars import finality_bar
 from quorbit.report.summary import render_summary

@@ -13,7 +13,7 @@ from quorbit.measure.stalls import Period, StallEvidence, find_stalls
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.delay_map import DelayStep, MatrixDelays
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.result.model import Result
 from quorbit.result.run_stalls import stalls_of
 from quorbit.study.runs.row import row_of

@@ -3,7 +3,7 @@
 import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.study.analysis import analyse
 from quorbit.study.runs.row import row_of
 from tests.result.test_outcome import fault, run

@@ -9,7 +9,7 @@ import pytest
 
 from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.network.routes.crossings import count_crossings
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.world.build import build_world
 from tests.launch.instant_nodes import InstantNodes

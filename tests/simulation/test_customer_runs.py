@@ -6,12 +6,12 @@ from msgspec.structs import replace
 
 from quorbit.network.delay_map import Outage
 from quorbit.network.model import WaitForContacts
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
+from quorbit.report.answer.stall_sentences import has_stalled
+from quorbit.report.answer.time_sentences import client_wait_parts
 from quorbit.report.number_format import time_text
 from quorbit.report.run_tables import cells
-from quorbit.report.stall_sentences import has_stalled
 from quorbit.report.summary import summary_table
-from quorbit.report.time_sentences import client_wait_parts
 from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.study.metrics.metric import Metric

@@ -13,7 +13,7 @@ from quorbit.cli import main
 from quorbit.measure.cpu_load import compute_metrics
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.node.cpu import Work
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.report.exports.czml import czml_packets
 from quorbit.report.figures.latency_curves import finality_curves
 from quorbit.virtual.reruns.cross_check import with_cross_check

@@ -16,7 +16,7 @@ from quorbit.consensus.protocols.gasper_messages import (
     encode_votes,
 )
 from quorbit.protocol import GENESIS, Adopted, Attestation, Broadcast, Checkpoint, Committee, Send, with_body
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.scenario import ScenarioError
 from tests.cases import quickly
 

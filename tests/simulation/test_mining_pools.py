@@ -11,7 +11,7 @@ import pytest
 from quorbit import Result, make_scenario, simulate
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.launch.stepped.run import simulate_stepped
-from quorbit.report.unpublished_lead import describe_unpublished_lead
+from quorbit.report.answer.unpublished_lead import describe_unpublished_lead
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import adversaries_of
 from tests.laboratory import ZERO_LOAD

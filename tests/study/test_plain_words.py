@@ -8,7 +8,7 @@ import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.report.figures.latency_curves import propagation
 from quorbit.report.number_format import time_text
 from quorbit.scenario.assumptions import list_assumptions

@@ -7,7 +7,7 @@ import pytest
 
 from quorbit import make_scenario, simulate
 from quorbit.cli import main
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.report.number_format import time_text
 from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.study.analysis import reanalyse

@@ -20,7 +20,7 @@ from quorbit.diagnosis.caveats import QUEUED_COPIES
 from quorbit.diagnosis.cross_check import PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.diagnosis.limit_search import LimitSearch
 from quorbit.measure.result_structs import flat_numbers
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.report.page.run_page import report_page
 from quorbit.study.metrics.defaults import FINALITY
 from quorbit.study.plan import plan_study

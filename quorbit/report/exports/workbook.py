@@ -15,7 +15,7 @@ from xlsxwriter import Workbook
 
 from quorbit.measure.result_structs import ReportPart
 from quorbit.measure.statistics import Rate, Summary
-from quorbit.report.answer import answer
+from quorbit.report.answer.compose import answer
 from quorbit.result.model import TABLES, Result
 from quorbit.result.schema import definitions
 

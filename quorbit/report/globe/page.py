@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
-from quorbit.report.answer import violation_text
+from quorbit.report.answer.compose import violation_text
 from quorbit.report.globe.scene import Scene, scene_of
 from quorbit.report.number_format import counted
 from quorbit.time_units import UNITS, format_duration

@@ -13,25 +13,25 @@ from markupsafe import Markup, escape
 
 from quorbit.escaping import command_line
 from quorbit.node.protocol_registry import BUILT_IN
-from quorbit.report.answer import answer, has_reversals, other_violations, shows_overload
+from quorbit.report.answer.compose import answer, has_reversals, other_violations, shows_overload
+from quorbit.report.answer.cross_check_sentences import other_warnings, summarise_cross_check
+from quorbit.report.answer.line import OPTION_LABEL
+from quorbit.report.answer.stall_sentences import has_stalled, has_unusual_stall, is_long_pause
+from quorbit.report.answer.time_sentences import describe_lost_transactions
 from quorbit.report.committee_table import committee_table
-from quorbit.report.cross_check_sentences import other_warnings, summarise_cross_check
 from quorbit.report.figures.canvas import FULL_IN
 from quorbit.report.figures.message_picker import message_picker
 from quorbit.report.figures.registry import FIGURES, figure_svg, figures_of
 from quorbit.report.globe.page import globe_page
 from quorbit.report.globe.scene import why_no_globe
-from quorbit.report.line import OPTION_LABEL
 from quorbit.report.number_format import number, time_text
 from quorbit.report.page.glossary import Glossary
 from quorbit.report.page.time_bars import finality_bar, propagation_bar, wait_bar
 from quorbit.report.race_tables import RIVAL_COLUMNS, rival_rows
 from quorbit.report.races import Races
 from quorbit.report.run_tables import cells, facts_table, head, times_table
-from quorbit.report.stall_sentences import has_stalled, has_unusual_stall, is_long_pause
 from quorbit.report.stored_report_parts import failure_excerpt
 from quorbit.report.summary import count_checks, describe_setup, run_name, shown_propagation, untold_invalidity
-from quorbit.report.time_sentences import describe_lost_transactions
 from quorbit.result.outcome import SPLIT, UNEVEN
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions import list_assumptions

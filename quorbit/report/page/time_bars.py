@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from quorbit.report.limit_sentences import named_limits
+from quorbit.report.answer.limit_sentences import named_limits
+from quorbit.report.answer.time_sentences import client_wait_parts
 from quorbit.report.page.time_parts import is_always_under_faults, split_finality, split_propagation
-from quorbit.report.time_sentences import client_wait_parts
 from quorbit.scenario.assumptions.limits import FAULTS
 
 if TYPE_CHECKING:

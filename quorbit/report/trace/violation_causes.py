@@ -11,7 +11,7 @@ import numpy as np
 from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Reason, Rejected
 from quorbit.consensus.messages import Ancestors, Fetch, Message, Vote
 from quorbit.consensus.replica import Chained, Lockstep
-from quorbit.report.answer import violation_text
+from quorbit.report.answer.compose import violation_text
 from quorbit.report.number_format import format_targets
 from quorbit.report.replay import RunReplayer
 from quorbit.report.trace.event_lines import Line, format_events

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from quorbit.measure.stale_shares import ENOUGH_STALE, contradicts_estimate
-from quorbit.report.line import Line
+from quorbit.report.answer.line import Line
+from quorbit.report.answer.unpublished_lead import describe_unpublished_lead
 from quorbit.report.number_format import (
     counted,
     describe_interval,
@@ -17,7 +18,6 @@ from quorbit.report.number_format import (
     format_percent,
     rate_parts,
 )
-from quorbit.report.unpublished_lead import describe_unpublished_lead
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics

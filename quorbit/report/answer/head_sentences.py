@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from quorbit.report.chain_sentences import MOST_TABLES
+from quorbit.report.answer.chain_sentences import MOST_TABLES
 from quorbit.report.number_format import counted, format_percent, time_text
 
 if TYPE_CHECKING:

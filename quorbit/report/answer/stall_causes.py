@@ -15,10 +15,10 @@ from quorbit.diagnosis.cuts import overlaps
 from quorbit.measure.stalls import Period, longest_of, total_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, IntArray
-from quorbit.report.fault_sentences import name_fault, name_victims
-from quorbit.report.line import SHORT_TIMEOUT, Claim, Subject
+from quorbit.report.answer.fault_sentences import name_fault, name_victims
+from quorbit.report.answer.line import SHORT_TIMEOUT, Claim, Subject
+from quorbit.report.answer.told_stalls import list_blocking_gaps
 from quorbit.report.number_format import counted, format_percent, format_seconds, named_replicas
-from quorbit.report.told_stalls import list_blocking_gaps
 from quorbit.result.compared_figures import GOES_ON, LONGEST_PAUSE, STALLED, STARTED, TIMEOUTS
 from quorbit.result.fault_findings import findings_of
 from quorbit.result.run_stalls import (

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.consensus.byzantine import declaration_of
-from quorbit.report.line import Line
+from quorbit.report.answer.line import Line
 from quorbit.report.number_format import counted
 
 if TYPE_CHECKING:

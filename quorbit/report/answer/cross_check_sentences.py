@@ -11,8 +11,8 @@ from quorbit.diagnosis.caveats import as_notes
 from quorbit.diagnosis.cross_check import MOST_LOSSES, CrossCheck, Rerun, format_factor, is_notable
 from quorbit.diagnosis.forked_groups import FORKED_GROUP
 from quorbit.diagnosis.setup_warnings import PROGRAMS_DID_NOT_RUN
-from quorbit.report.limit_sentences import named_limits, summarise_search
-from quorbit.report.line import Line
+from quorbit.report.answer.limit_sentences import named_limits, summarise_search
+from quorbit.report.answer.line import Line
 from quorbit.report.number_format import counted, time_text
 from quorbit.scenario.assumptions.alternatives import has_queues
 from quorbit.scenario.assumptions.limits import SLOW_START

@@ -11,21 +11,18 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.diagnosis.forked_groups import FORKED_GROUP
 from quorbit.measure.stalls import Period, total_ns
-from quorbit.report.chain_sentences import (
+from quorbit.report.answer.chain_sentences import (
     describe_estimated_losses,
     describe_real_chain,
     describe_stale_blocks,
     leads_with_estimate,
 )
-from quorbit.report.committee_table import describe_missed_signatures
-from quorbit.report.cross_check_sentences import describe_cross_check
-from quorbit.report.fault_sentences import describe_costs, describe_other_faults
-from quorbit.report.head_sentences import describe_heads
-from quorbit.report.limit_sentences import describe_full_processor, describe_limit, named_limits
-from quorbit.report.line import OPTION_LABEL, Line
-from quorbit.report.number_format import counted, named_replicas, time_text
-from quorbit.report.run_tables import describe_throughput, is_overloaded
-from quorbit.report.stall_sentences import (
+from quorbit.report.answer.cross_check_sentences import describe_cross_check
+from quorbit.report.answer.fault_sentences import describe_costs, describe_other_faults
+from quorbit.report.answer.head_sentences import describe_heads
+from quorbit.report.answer.limit_sentences import describe_full_processor, describe_limit, named_limits
+from quorbit.report.answer.line import OPTION_LABEL, Line
+from quorbit.report.answer.stall_sentences import (
     describe_last_pause,
     describe_missing_start,
     describe_pauses,
@@ -36,7 +33,7 @@ from quorbit.report.stall_sentences import (
     has_timeouts,
     is_stalled_from_outside,
 )
-from quorbit.report.time_sentences import (
+from quorbit.report.answer.time_sentences import (
     NOTABLE_FAILED,
     describe_finality,
     describe_lost_transactions,
@@ -44,7 +41,10 @@ from quorbit.report.time_sentences import (
     describe_unfinished,
     describe_waits,
 )
-from quorbit.report.told_stalls import list_blocking_gaps
+from quorbit.report.answer.told_stalls import list_blocking_gaps
+from quorbit.report.committee_table import describe_missed_signatures
+from quorbit.report.number_format import counted, named_replicas, time_text
+from quorbit.report.run_tables import describe_throughput, is_overloaded
 from quorbit.result.compared_figures import GOES_ON, STARTED, THROUGHPUT
 from quorbit.result.fault_findings import findings_of
 from quorbit.result.outcome import SPLIT, UNDECIDED, UNEVEN, UNSAFE

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
-from quorbit.report.line import Claim, Line, Subject
+from quorbit.report.answer.line import Claim, Line, Subject
 from quorbit.report.number_format import counted, format_percent, format_rate, name_targets, time_text
 from quorbit.result.compared_figures import GOES_ON, PASSES_CHECKS, SAFE, STARTED
 from quorbit.result.fault_findings import Change, Cost, FaultFindings, can_rerun_faults, findings_of

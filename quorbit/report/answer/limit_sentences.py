@@ -9,8 +9,8 @@ from quorbit.diagnosis.cross_check import describe_prospect
 from quorbit.diagnosis.stop_causes import SATURATED
 from quorbit.escaping import command_line
 from quorbit.measure.result_structs import flat_numbers
-from quorbit.report.fault_sentences import name_fault
-from quorbit.report.line import Claim, Line
+from quorbit.report.answer.fault_sentences import name_fault
+from quorbit.report.answer.line import Claim, Line
 from quorbit.report.number_format import describe_pace, format_percent, time_text
 from quorbit.result.fault_findings import findings_of
 from quorbit.scenario.assumptions.limits import FAULTS, LIMITS, Limit

@@ -11,9 +11,8 @@ from quorbit.diagnosis.timeout_advice import FEW_PER_BLOCK, FEW_VIEW_CHANGES
 from quorbit.measure.stalls import LONG_STALL_MS, NOTABLE_FACTOR, Period, longest_of, total_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS
-from quorbit.report.line import Line
-from quorbit.report.number_format import counted, format_seconds, time_text
-from quorbit.report.stall_causes import (
+from quorbit.report.answer.line import Line
+from quorbit.report.answer.stall_causes import (
     TOO_SHORT_TIMEOUT,
     Clause,
     blame,
@@ -22,8 +21,9 @@ from quorbit.report.stall_causes import (
     list_causes,
     list_lasting_causes,
 )
-from quorbit.report.time_sentences import describe_length
-from quorbit.report.told_stalls import told_stalls
+from quorbit.report.answer.time_sentences import describe_length
+from quorbit.report.answer.told_stalls import told_stalls
+from quorbit.report.number_format import counted, format_seconds, time_text
 from quorbit.result.compared_figures import TIMEOUTS
 from quorbit.result.outcome import SPLIT
 from quorbit.result.run_stalls import has_stall_in_lead_in

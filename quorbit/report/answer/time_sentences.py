@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from quorbit.consensus.pace import USUAL_NAMES
-from quorbit.report.limit_sentences import named_limits
-from quorbit.report.line import Line
+from quorbit.report.answer.limit_sentences import named_limits
+from quorbit.report.answer.line import Line
 from quorbit.report.number_format import counted, describe_pace, format_percent, time_text
 from quorbit.result.median_bound import median_bound_ms
 from quorbit.result.stable_leader import lasting_leaders
