@@ -12,9 +12,9 @@ from quorbit.consensus.pace import pace_keys
 from quorbit.consensus.replica import Replica
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import DAY_NS
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.load import with_derived
 from quorbit.scenario.merge.origin import LATENESS
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.time_units import format_duration
 from quorbit.world.build import World, short_delta_warning
 from quorbit.world.contact_waits import (

@@ -11,7 +11,7 @@ from typing import Final
 
 from quorbit.scenario import Scenario
 from quorbit.scenario.features import scenario_keys
-from quorbit.scenario.toml_line_numbers import KeyPath
+from quorbit.scenario.key_path import KeyPath
 
 _OWN_CONSENSUS: Final = "programs have their own consensus, load and ways to send messages"
 _OWN_TRANSPORT: Final = "programs choose their own transport, and get this machine's other settings of TCP"

@@ -25,8 +25,8 @@ from quorbit.scenario import Scenario, ScenarioError, make_scenario
 from quorbit.scenario.checks.protocol import is_lottery, reverts
 from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.reference import JsonSchema, scenario_schema
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.world.build import World, build_world
 from quorbit.world.run_settings import scenario_pace
 

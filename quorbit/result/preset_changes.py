@@ -12,10 +12,10 @@ from quorbit.scenario import Scenario, load_scenario
 from quorbit.scenario.cities import find_city
 from quorbit.scenario.host_sites import apportion
 from quorbit.scenario.host_values import StationHost, station_hosts
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import tables_at
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.name_lookup import place_of
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.world.run_settings import Setup
 
 _NOT_THE_CHAIN: Final = ("title", "question", "expectation", "seed", "duration_s", "duration_blocks", "expect", "mqtt")

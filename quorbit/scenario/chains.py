@@ -10,9 +10,9 @@ from typing import Annotated, Any, Final
 from quorbit.consensus.key_roles import Refines
 from quorbit.example_menu import Example, chain_names
 from quorbit.scenario.base import Table
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Choice, Count, Sentences, Text
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.unused import needs
 
 _DESCRIPTION: Final = ("question", "expectation")

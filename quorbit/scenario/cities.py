@@ -9,10 +9,10 @@ from typing import Any, Final
 from quorbit.example_menu import FOLDER
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.terrestrial import great_circle_km
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.place_names import city_key, without_number
 from quorbit.scenario.quantities import did_you_mean
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 ALL_CITIES: Final = "cities"
 """The value of `ground_stations` that stands for the whole table."""

@@ -12,9 +12,9 @@ import msgspec
 
 from quorbit.node.external.command import Command, CommandName, matching_files, named_files
 from quorbit.node.protocol_registry import BUILT_IN
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import Scenario
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 _COMMAND: Final = ("consensus", "command")
 _PROTOCOL: Final = ("consensus", "protocol")

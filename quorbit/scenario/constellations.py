@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from typing import Any, Final, TypeAlias
 
 from quorbit.example_menu import FOLDER, Example
-from quorbit.scenario.toml_line_numbers import KeyPath
+from quorbit.scenario.key_path import KeyPath
 
 ShellTable: TypeAlias = dict[str, Any]
 ALL_SHELLS: Final = "orbit"

@@ -8,11 +8,11 @@ from pydantic import TypeAdapter, ValidationError
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.scenario.cities import find_city, suggest_city
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.place_names import city_key, place_key
 from quorbit.scenario.quantities import CityShares, Count
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 MOST_SITES: Final = 50_000
 """Limit on the sites of one table. The delays between that many would need about 300 GB."""

@@ -38,6 +38,7 @@ from quorbit.scenario.dishes import expand_dishes
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.conflicts import PROTOCOL, advise_on_relays, settle_conflicts
 from quorbit.scenario.merge.layers import Input, Layers, name_shells, tables_at, value_at
 from quorbit.scenario.merge.model_transport import imply_transport, lost_transport_warnings
@@ -65,7 +66,7 @@ from quorbit.scenario.place_names import PlaceNames, city_key, without_number
 from quorbit.scenario.programs import expand_scenario_folder
 from quorbit.scenario.quantities import Horizon, did_you_mean, existing_file, in_short
 from quorbit.scenario.station_table import expand_station_table
-from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
+from quorbit.scenario.toml_line_numbers import index_lines
 from quorbit.scenario.unused.keys import SHORTHANDS, copied_keys
 from quorbit.scenario.validation.key_validation import Reader
 from quorbit.scenario.validation.misnamed_tables import correct_headers

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from quorbit.scenario.base import UnreadableError
-from quorbit.scenario.toml_line_numbers import KeyPath, line_of
+from quorbit.scenario.key_path import KeyPath
+from quorbit.scenario.toml_line_numbers import line_of
 
 _OVERLONG_WORD: Final = re.compile(r"(\S{300})\S{100,}")
 ABSENT: Final = object()

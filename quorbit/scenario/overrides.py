@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from quorbit.network.tables.json_and_toml import MAX_DEPTH, NestingError, check_nesting, parse_toml
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import key_text
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 _DIGITS = 10
 """A number with this many digits or more is not treated as an array index."""

@@ -15,6 +15,7 @@ from quorbit.scenario.files.data_files import read_rtts
 from quorbit.scenario.files.station_files import RATES, StationUse, read_stations
 from quorbit.scenario.files.untidy_rows import MOST_NAMED, Flaw, StationRow, describe_flaws, describe_share
 from quorbit.scenario.host_values import station_hosts
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import table_at, tables_at, walk
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import Scenario
@@ -22,7 +23,6 @@ from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import LABORATORY_MODELS
 from quorbit.scenario.place_names import place_key, without_number
 from quorbit.scenario.quantities import existing_file, in_short
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 _STATION_USERS: Final = ("committee", "follower", "client", "program", "fault")
 """The arrays of tables that can name or count stations."""

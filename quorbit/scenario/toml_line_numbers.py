@@ -5,10 +5,8 @@
 
 import re
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
-KeyPath: TypeAlias = tuple[str | int, ...]
-"""The path of a value in a TOML document, such as `("shell", 0, "planes")`."""
+from quorbit.scenario.key_path import KeyPath
 
 _BLANK = re.compile(r"(?:[ \t\r\n]|#[^\n]*)*")
 _SPACE = re.compile(r"[ \t]*")

@@ -32,11 +32,11 @@ from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.epochs import EPOCHS
 from quorbit.scenario.checks.protocol import PARAMETERS, load_scenario_protocol
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake, ScenarioError
 from quorbit.scenario.name_lookup import Places, as_committee_table
 from quorbit.scenario.network_keys import Walker
 from quorbit.scenario.shared_parameters import shared_parameters
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.world.route_memory import PAIR_IN_ORBIT_BYTES, RouteUse, fibre_bytes, route_bytes
 
 LONGEST_DAYS: Final = 7

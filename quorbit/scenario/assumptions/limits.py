@@ -15,10 +15,10 @@ from pydantic import BaseModel
 from quorbit.consensus.key_roles import Refines, Varied
 from quorbit.consensus.pace import pace_keys
 from quorbit.consensus.replica import Replica
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.labels import declared_roles
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.name_lookup import committee_key
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.unused.keys import idle_keys
 
 Changes = dict[KeyPath, object]

@@ -32,13 +32,13 @@ from quorbit.scenario.checks.protocol import check_leaders, check_protocol, chec
 from quorbit.scenario.checks.timeline import check_timeline
 from quorbit.scenario.compute import VERIFICATION_KEYS
 from quorbit.scenario.files.data_files import read_peers, read_regions, read_rtts
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake, until_unreadable
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.name_lookup import PLACES, Places
 from quorbit.scenario.network_keys import Elements, Shell, Walker
 from quorbit.scenario.place_names import place_key
 from quorbit.scenario.quantities import unknown_name_message
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 
 def check_across_keys(draft: Scenario) -> Iterator[Mistake]:

@@ -7,10 +7,10 @@ from quorbit.network.tables.table_files import TableError
 from quorbit.node.transactions.batches import DIGEST_BYTES
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.files.data_files import Transactions, read_rtts, read_transactions
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import did_you_mean
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.workload import Client, Workload
 
 _CLIENT_ONLY_KEYS = ("mempool_max_bytes", "share")

@@ -13,6 +13,7 @@ from quorbit.scenario.cities import suggest_city
 from quorbit.scenario.constellations import ALL_SHELLS
 from quorbit.scenario.features import Feature
 from quorbit.scenario.files.data_files import DelayMatrix, read_rtts
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import Mistake, key_text, until_unreadable
 from quorbit.scenario.models import HOST_KEYS, CommitteeTable
 from quorbit.scenario.name_lookup import (
@@ -27,7 +28,6 @@ from quorbit.scenario.name_lookup import (
 )
 from quorbit.scenario.network_keys import LABORATORY_MODELS
 from quorbit.scenario.quantities import did_you_mean, unknown_name_message
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 _SELECTIONS = ("all", "spread", "stratified", "random", "first", "compact")
 

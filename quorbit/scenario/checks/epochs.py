@@ -6,9 +6,9 @@ from quorbit.consensus.replica import Dag
 from quorbit.scenario.checks.committee import check_centre, check_committee_table
 from quorbit.scenario.checks.protocol import facts_of
 from quorbit.scenario.epoch_keys import Epochs, Follower
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places, as_committee_table, shells_of
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 EPOCHS = ("consensus", "epochs")
 MAX_EPOCHS = 5_000

@@ -11,9 +11,9 @@ from quorbit.consensus.replica import Dag
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.checks.protocol import facts_of
 from quorbit.scenario.features import EXCLUSIONS, Feature, FeatureUse, Trait, features_of
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake, key_text
 from quorbit.scenario.name_lookup import Places
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 
 class Cause(NamedTuple):

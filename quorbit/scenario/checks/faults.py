@@ -12,12 +12,12 @@ from quorbit.node.attack_registry import is_attack, load_attack
 from quorbit.node.protocol_registry import advise_on_file_name, load_protocol
 from quorbit.scenario.checks.protocol import facts_of, is_lottery
 from quorbit.scenario.fault_kinds import FAULTS, Crash, Misbehaviour
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.labels import usual_of
 from quorbit.scenario.mistakes import Mistake, until_unreadable
 from quorbit.scenario.models import LEADER, Fault
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import Choice, did_you_mean
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 _BYZANTINE = Misbehaviour.name
 _SCHEDULE = ("leaders", "partitions", "votes_reach")

@@ -4,10 +4,10 @@ import re
 from collections.abc import Iterator
 
 from quorbit.scenario.formulas import Formula
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.programs import NODE_PLACEHOLDER, Program, is_file_name
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 
 def check_program(places: Places, program: Program, path: KeyPath) -> Iterator[Mistake]:

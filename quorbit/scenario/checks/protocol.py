@@ -30,12 +30,12 @@ from quorbit.node.protocol_registry import (
 )
 from quorbit.node.protocol_source import module_file
 from quorbit.scenario.chains import advice_on_name
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import tables_at, value_at
 from quorbit.scenario.mistakes import Mistake, ScenarioError
 from quorbit.scenario.models import CommitteeTable, Consensus, Scenario
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import MAX_TIME_S, did_you_mean, whole
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 _KINDS = {"int": "an integer", "float": "a number", "bool": "true or false", "str": "text", "object": "a table"}
 

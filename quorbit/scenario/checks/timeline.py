@@ -12,11 +12,11 @@ from typing import Final
 from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.checks.exclusions import allows
 from quorbit.scenario.features import IN_SECONDS, UNKNOWN_END, Feature
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import MAX_TIME_S
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 _NEW_CHAIN: Final = "a window starts a new chain, which cannot show what happened before it"
 

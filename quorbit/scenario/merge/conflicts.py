@@ -19,11 +19,11 @@ from quorbit.node.protocol_registry import BUILT_IN, protocol_names
 from quorbit.scenario.access_presets import STARLINK_ACCESS
 from quorbit.scenario.compute import GroupCompute
 from quorbit.scenario.host_sites import MOST_SITES, read_cities
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import FILE, Layers, find_preset, table_at, tables_at, value_at
 from quorbit.scenario.mistakes import Mistake, key_text
 from quorbit.scenario.name_lookup import GROUND, PLANE, TERRESTRIAL
 from quorbit.scenario.quantities import Count
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.workload import Workload
 
 PROTOCOL: Final = ("consensus", "protocol")

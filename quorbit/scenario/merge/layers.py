@@ -11,9 +11,10 @@ from typing import Any, Final, NamedTuple
 from quorbit.example_menu import Example, chain_names
 from quorbit.scenario.chains import expand_chain, keys_replaced_by_chain
 from quorbit.scenario.constellations import expand_constellation
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import Sources, key_text
 from quorbit.scenario.overrides import Setting, apply_override
-from quorbit.scenario.toml_line_numbers import KeyPath, line_of
+from quorbit.scenario.toml_line_numbers import line_of
 
 PRESET: Final = 0
 FILE: Final = 1

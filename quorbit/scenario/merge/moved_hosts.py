@@ -4,12 +4,12 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from quorbit.scenario.host_values import StationHost, station_hosts, values_of_hosts
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import Layers, table_at, tables_at, walk
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.models import HOST_KEYS, Scenario
 from quorbit.scenario.name_lookup import GROUND, PLANE, TERRESTRIAL
 from quorbit.scenario.overrides import Setting
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 _PLACEMENT: Final = ("on", "select", "cities", "offset", "near")
 

@@ -13,9 +13,9 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import Layers, find_preset, table_at, tables_at, value_at
 from quorbit.scenario.mistakes import key_text
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 TABLE: Final = "origin"
 DURATION: Final = ("duration_s",)

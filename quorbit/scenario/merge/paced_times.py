@@ -11,9 +11,9 @@ from quorbit.consensus.pace import Pace
 from quorbit.consensus.pacemaker import ample_timeout_ms
 from quorbit.consensus.replica import Replica
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, PARAMETERS, try_read_pace
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import Layers, table_at, tables_at, walk
 from quorbit.scenario.merge.origin import BLOCKS, DELTA, DURATION, SHARING, TIMEOUT
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.workload import Workload
 
 _SHARINGS_PER_WAIT: Final = 120

@@ -11,6 +11,7 @@ from quorbit.consensus.pace import USUAL_NAMES, Pace, pace_keys, units_per_s
 from quorbit.consensus.replica import Dag, Replica
 from quorbit.node.protocol_registry import BUILT_IN, built_in_base, load_protocol
 from quorbit.scenario.checks.protocol import PARAMETERS, try_read_pace
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.conflicts import COMMAND, PROTOCOL
 from quorbit.scenario.merge.layers import FILE, Layers, find_preset, table_at, tables_at, value_at
 from quorbit.scenario.merge.origin import SIZE_SCOPE, Origin
@@ -18,7 +19,6 @@ from quorbit.scenario.merge.paced_times import extend_timeout, fit_duration, fit
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Consensus
 from quorbit.scenario.shared_parameters import common_values
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.time_units import format_duration
 
 _PROGRAM: Final = "the program"

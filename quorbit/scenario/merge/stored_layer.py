@@ -17,6 +17,7 @@ from quorbit.scenario.chains import preset_name_of
 from quorbit.scenario.checks.protocol import try_read_pace
 from quorbit.scenario.compute import Compute, GroupCompute
 from quorbit.scenario.host_sites import expand_sites
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import find_preset, keys_of_preset, table_at, tables_at, value_at
 from quorbit.scenario.merge.model_transport import restore_transport
 from quorbit.scenario.merge.origin import (
@@ -35,7 +36,6 @@ from quorbit.scenario.merge.unsigned_times import restore_published
 from quorbit.scenario.models import Consensus, Mqtt
 from quorbit.scenario.network_keys import GroundStationTable, Network
 from quorbit.scenario.overrides import Setting
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.workload import Workload
 
 _ALWAYS_STORED: Final = frozenset(

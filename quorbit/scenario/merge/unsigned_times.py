@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import Any
 
 from quorbit.consensus.replica import ProtocolFacts
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import table_at, tables_at, value_at
 from quorbit.scenario.merge.origin import Origin
 from quorbit.scenario.mistakes import key_text
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 
 def _times_of_presets(tables: dict[str, Any]) -> list[KeyPath]:

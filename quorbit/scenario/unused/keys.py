@@ -10,12 +10,12 @@ from quorbit.consensus.key_roles import Needs, list_parameters, needs_among
 from quorbit.example_menu import example_titled
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario.base import Table
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import value_at, walk
 from quorbit.scenario.merge.run_length import find_longer_length
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.quantities import in_short
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.unused.used_parts import UsedParts
 
 _SHELL, _STATION = "shell", "ground_station"

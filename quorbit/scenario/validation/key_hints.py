@@ -7,10 +7,10 @@ from typing import Final, NamedTuple
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.base import Table
 from quorbit.scenario.checks.protocol import parameters_of
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.labels import unit_of_name, usual_of, without_unit
 from quorbit.scenario.models import CommitteeTable, Consensus, Fault, Scenario
 from quorbit.scenario.network_keys import pattern_of
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.validation.table_types import SHELL_KINDS, inner_tables, key_types, single_table, table_in_array
 from quorbit.scenario.validation.usual_keys import possible_keys, table_header
 from quorbit.scenario.workload import Client

@@ -13,12 +13,12 @@ from typing import Any, TypeVar
 from pydantic import TypeAdapter, ValidationError
 
 from quorbit.scenario.base import Table
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.labels import Usual, usual_of
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.network_keys import PATTERNS, WalkerDelta, pattern_of
 from quorbit.scenario.quantities import MISTAKE, Verbatim, did_you_mean, invalid_value_reason
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.validation.key_hints import (
     find_meant_key,
     hint_for_key,

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from quorbit.report.number_format import counted
 from quorbit.scenario import Scenario
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.origin import Origin
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import label_of
-from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.study.design.factors import Design, capitalise, join_words
 from quorbit.study.design.scenario_diff import differing_values
 from quorbit.study.design.variants import Variant, design_of

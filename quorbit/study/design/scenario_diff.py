@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from quorbit.report.number_format import counted
 from quorbit.scenario import Scenario
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.run_length import given_limit_s
 from quorbit.scenario.mistakes import key_text
-from quorbit.scenario.toml_line_numbers import KeyPath
 
 _LONGEST: Final = 40
 
