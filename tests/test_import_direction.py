@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
@@ -45,6 +45,8 @@ DOWNWARDS = (
     "time_units",
 )
 """What stands in `quorbit/`, the highest first: nobody imports what stands higher."""
+MIGRATED = {"studies": "study", "rows": "study", "emulations": "emulate", "results": "result"}
+"""A module of `quorbit/migrations/` stands as high as the package whose files it reads; the others as `scenario`."""
 STUDY_DOWNWARDS = (
     *("study_result", "demo", "plan", "analysis", "published"),
     *("output", "sensitivity", "saturation", "verdict", "worlds", "runs", "findings", "design"),
@@ -112,15 +114,21 @@ def trespasses(root: Path) -> list[str]:
     return found
 
 
+def package_of(parts: Sequence[str]) -> str:
+    """The entry of `DOWNWARDS` for a module, whose path below `quorbit/` is `parts`."""
+    package, module, *_ = (*(part.removesuffix(".py") for part in parts), "", "")
+    return MIGRATED.get(module, "scenario") if package == "migrations" else package
+
+
 def climbs(root: Path) -> list[str]:
     """Every import inside `quorbit/` that leads upwards, in words."""
     height = {name: len(DOWNWARDS) - place for place, name in enumerate(DOWNWARDS)}
     found = []
     for path, tree in sources(root, "quorbit"):
-        here = height.get(path.parts[1].removesuffix(".py"))
+        here = height.get(package_of(path.parts[1:]))
         for name in imported(tree):
             top, _, rest = name.partition(".")
-            there = height.get(rest.partition(".")[0], 0) if top == "quorbit" else 0
+            there = height.get(package_of(rest.split(".")), 0) if top == "quorbit" else 0
             sideways = there != here and {path.parts[1], rest.partition(".")[0]} <= {*SIDE_BY_SIDE}
             if here is not None and (there > here or sideways):
                 found.append(f"{path.as_posix()} imports {name}")
@@ -180,7 +188,7 @@ def test_every_folder_is_looked_at() -> None:
     for folder in MAY_KNOW:
         assert len(sources(ROOT, folder)) > 10, folder
     known = {*DOWNWARDS, "__init__", "__main__", "adversary", "application", "protocol", "starter"}
-    assert {path.parts[1].removesuffix(".py") for path, _ in sources(ROOT, "quorbit")} <= known
+    assert {package_of(path.parts[1:]) for path, _ in sources(ROOT, "quorbit")} <= known
 
 
 def test_a_tree_that_breaks_the_rules_is_caught(tmp_path: Path) -> None:
@@ -194,6 +202,8 @@ def test_a_tree_that_breaks_the_rules_is_caught(tmp_path: Path) -> None:
         "quorbit/measure/vain.py": "from quorbit.report.summary import render_summary\n",
         "quorbit/checks/nosy.py": "from quorbit.bounds.compare import compare\n",
         "quorbit/checks/vain.py": "from quorbit import virtual\n",
+        "quorbit/migrations/results.py": "from quorbit.result.outcome import Outcome\n",
+        "quorbit/migrations/scenarios.py": "from quorbit.migrations.results import RESULT\n",
     }
     for name, source in wrong.items():
         path = tmp_path / name
@@ -210,6 +220,7 @@ def test_a_tree_that_breaks_the_rules_is_caught(tmp_path: Path) -> None:
         "quorbit/checks/nosy.py imports quorbit.bounds.compare",
         "quorbit/checks/vain.py imports quorbit.virtual",
         "quorbit/measure/vain.py imports quorbit.report.summary",
+        "quorbit/migrations/scenarios.py imports quorbit.migrations.results",
     ]
 
 

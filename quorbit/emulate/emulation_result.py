@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import msgspec
 
-from quorbit.emulate.event_times import EventTimes, EventWay, log_events_table
+from quorbit.emulate.event_times import EventTimes, EventWay
 from quorbit.measure.result_structs import ReportPart, Unit, plain
+from quorbit.migrations.emulations import EMULATION
 from quorbit.result.model import FaultReport, LatenessPercentiles
 from quorbit.result.stored_run import RunFiles, TabledReport, decode_attributes
 from quorbit.scenario import Scenario
-from quorbit.stored_format import StoredFormat, unchanged
 
 if TYPE_CHECKING:
     from pyarrow import Table
@@ -25,23 +25,7 @@ EMULATION_FILE: Final = "emulation.json"
 RUNNING_FILE: Final = "running.json"
 """The file that lists the members of a running emulation. It also serves as the folder's lock."""
 _TABLES: Final = ("links", "loads", "log_events")
-_FORMAT: Final = StoredFormat(
-    "emulation",
-    9,
-    {
-        1: unchanged,
-        2: lambda found: {**found, "log_events": log_events_table(())},
-        3: unchanged,
-        4: unchanged,
-        5: unchanged,
-        6: unchanged,
-        7: unchanged,
-        8: unchanged,
-    },
-)
-"""The stored format and its migrations. Version 2 added a digest that detects another run's tables; 3 added
-log events, 4 to 6, 8 and 9 new keys of the scenario, and 7 the congestion control."""
-_FILES: Final = RunFiles(EMULATION_FILE, _FORMAT, _TABLES, "quorbit emulate")
+_FILES: Final = RunFiles(EMULATION_FILE, EMULATION, _TABLES, "quorbit emulate")
 
 
 class ProgramReport(ReportPart, frozen=True, kw_only=True):

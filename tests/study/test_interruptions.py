@@ -14,10 +14,11 @@ from quorbit import make_scenario, run_study, simulate
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.fuzz import pauses
 from quorbit.fuzz.trial import attempt
+from quorbit.migrations.rows import ROW
 from quorbit.node.signal_handlers import handling
 from quorbit.report.replay import RunReplayer
 from quorbit.study.published_statistics import Probe
-from quorbit.study.runs.row import ROW, Job, append_rows, read_row, row_of, run_jobs
+from quorbit.study.runs.row import Job, append_rows, read_row, row_of, run_jobs
 from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.study.runs.workers import on_all_cores
 from quorbit.virtual import event_loop

@@ -11,9 +11,9 @@ from pyarrow import parquet
 
 import quorbit
 from quorbit.cli import main
+from quorbit.migrations.studies import STUDY
 from quorbit.study.analysis import reanalyse
 from quorbit.study.findings import Findings
-from quorbit.study.output.stored_study import STUDY
 from quorbit.study.output.tables import as_markdown
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row, error_row

@@ -5,9 +5,10 @@ import json
 import msgspec
 import pytest
 
+from quorbit.migrations.studies import STUDY
 from quorbit.study.analysis import analyse
 from quorbit.study.design.variants import design_of, variants_of
-from quorbit.study.output.stored_study import STUDY, read_stored_study
+from quorbit.study.output.stored_study import read_stored_study
 from quorbit.study.output.tables import as_csv
 from quorbit.study.runs.row import Row
 

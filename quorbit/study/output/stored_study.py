@@ -6,7 +6,6 @@ The files are replaced together. The first two carry the same digest, which reve
 from __future__ import annotations
 
 import json
-import re
 import shutil
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -15,11 +14,10 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from quorbit.atomic_files import atomic_folder
+from quorbit.migrations.studies import STUDY
 from quorbit.result.parquet_files import read_parquet, read_parquet_metadata, write_parquet
-from quorbit.stored_format import NewerFormatError, StoredFormat, installed_version, unchanged
-from quorbit.study.design.factors import VARIANT
-from quorbit.study.design.variants import Variant, design_of
-from quorbit.study.findings import Caveat, Findings
+from quorbit.stored_format import NewerFormatError, installed_version
+from quorbit.study.findings import Findings
 from quorbit.study.metrics.defaults import PAUSE, RELEASED_PAUSE_NAME
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.output.tables import make_tables
@@ -27,7 +25,6 @@ from quorbit.study.runs.first_runs import FIRST_RUNS, write_first_runs
 from quorbit.study.runs.run_draws import write_draws
 from quorbit.study.runs.run_key import digest_of
 from quorbit.study.runs.run_table import rows_in_table
-from quorbit.study.verdict.answer import INTERVALS
 
 if TYPE_CHECKING:
     from pyarrow import Table
@@ -38,118 +35,6 @@ STUDY_FILE: Final = "study.json"
 """Name of the file with a study's findings."""
 TABLE_FILE: Final = "runs.parquet"
 PAGE_FILE: Final = "report.html"
-
-
-def _with_ends(found: dict[str, Any]) -> dict[str, Any]:
-    """Add the ends of each interval to an old `study.json`, which stored only the mean and the half-width."""
-    # The old format is that of 18 December 2026.
-    variants = []
-    for variant in found["variants"]:
-        mean, half = variant["mean"], variant["half"]
-        endless = mean is None or half is None
-        ends = {"from": None, "to": None} if endless else {"from": mean - half, "to": mean + half}
-        variants.append({**variant, **ends})
-    return {**found, "variants": variants}
-
-
-def _with_design(found: dict[str, Any]) -> dict[str, Any]:
-    """Upgrade a study stored by release 0.2.0, by adding the fields for its design and caveats."""
-    variants = found["variants"]
-    if found["varied"] and all(variant["at"] is not None for variant in variants):
-        levels = [[(found["varied"], f"{variant['at']:.12g}")] for variant in variants]
-        if len({variant["line"] for variant in variants}) > 1:
-            for level, variant in zip(levels, variants, strict=True):
-                level.append((VARIANT, variant["line"]))
-    elif all("row" in variant for variant in variants):
-        levels = [[(VARIANT, variant["row"]), ("Series", variant["column"])] for variant in variants]
-    else:
-        levels = [[(VARIANT, variant["name"])] for variant in variants]
-    design = design_of(
-        [
-            Variant(variant["name"], tuple(each[:1]) if each[0][0] != VARIANT else (), tuple(each))
-            for variant, each in zip(variants, levels, strict=True)
-        ]
-    )
-    columns = {name: _with_caveats(column) for name, column in found.get("columns", {}).items()}
-    return {**_with_caveats(found), "columns": columns, "design": msgspec.to_builtins(design)}
-
-
-def _with_caveats(found: dict[str, Any]) -> dict[str, Any]:
-    caveats = []
-    for variant in found["variants"]:
-        failures = (
-            variant.get("failures") and f"no value in {variant['failures']} of {found['repetitions']} repetitions"
-        )
-        for kind, clause in (("unranked", variant.get("unranked")), ("failed", failures)):
-            if clause:
-                caveats.append(msgspec.to_builtins(Caveat(kind, [variant["name"]], clause, f"{clause.capitalize()}.")))
-    # Release 0.1.0 kept only the verdict, in which a name may look like the end of a sentence.
-    sentences = found.get("sentences") or re.split(r"(?<=[.)]) (?=[A-Za-z])", found["verdict"])
-    return {**found, "sentences": sentences, "caveats": caveats}
-
-
-def _with_directions(found: dict[str, Any]) -> dict[str, Any]:
-    """Upgrade a study of release 0.3.0 or 1.0.0, which ordered the values of every formula from the lowest up."""
-
-    def directed(measure: dict[str, Any]) -> dict[str, Any]:
-        metric = Metric(measure["metric"])
-        scope = next((each for each in measure["sentences"] if each.startswith(INTERVALS)), "")
-        return {**measure, "better": "" if metric.is_own else metric.better, "scope": scope}
-
-    columns = {name: directed(column) for name, column in found.get("columns", {}).items()}
-    return {**directed(found), "columns": columns, "x": found.get("x") and directed(found["x"])}
-
-
-def _with_lasting_caveats(found: dict[str, Any]) -> dict[str, Any]:
-    """Upgrade a study of release 1.3.0, in which only a caveat's kind tells whether it holds for all metrics."""
-    lasting = (
-        *("programs", "model", "paces", "knee", "draining", "unbracketed"),
-        *("traded_rates", "move", "still", "ideal_ground_links", "estimated_fibre"),
-    )
-
-    def marked(measure: dict[str, Any]) -> dict[str, Any]:
-        caveats = [{**each, "per_metric": each["kind"] not in lasting} for each in measure.get("caveats", [])]
-        return {**measure, "caveats": caveats}
-
-    columns = {name: marked(column) for name, column in found.get("columns", {}).items()}
-    return {**marked(found), "columns": columns, "x": found.get("x") and marked(found["x"])}
-
-
-def _with_margins(found: dict[str, Any]) -> dict[str, Any]:
-    """Upgrade a study of release 1.5.0, which has the margin of a change's effect only within its summary."""
-
-    def split(effect: dict[str, Any]) -> dict[str, Any]:
-        _, bracket, rest = effect["summary"].partition(" (")
-        return {**effect, "margin": bracket.strip() + rest}
-
-    sensitivity = []
-    for each in found.get("sensitivity", []):
-        effects = [split(effect) for effect in each["effects"]]
-        sensitivity.append({**each, "as_written": split(each["as_written"]), "effects": effects})
-    return {**found, "sensitivity": sensitivity}
-
-
-STUDY: Final = StoredFormat(
-    "study",
-    12,
-    {
-        1: _with_ends,
-        2: lambda found: {**found, "quorbit": "0.1.0", "asked": "", "runs": ""},
-        3: _with_design,
-        4: _with_directions,
-        5: unchanged,
-        6: _with_lasting_caveats,
-        7: unchanged,
-        8: lambda found: {**_with_margins(found), "theory": True},
-        9: unchanged,
-        10: unchanged,
-        11: unchanged,
-    },
-    unnamed=lambda found: 1 if any("half" in variant for variant in found["variants"]) else 2,
-)
-"""The format of `study.json`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of 0.2.0, 4
-that of 0.3.0 and 1.0.0, 5 that of 1.1.0 and 1.2.0, 6 that of 1.3.0, 7 that of 1.4.0, 8 that of 1.5.0, 9
-that of 1.6.0, 10 that of 1.7.0 and 1.8.0, and 11 that of 1.9.0."""
 
 
 def read_stored_study(folder: Path) -> Findings | None:
@@ -185,7 +70,7 @@ def check_replaceable(folder: Path) -> None:
 def has_mismatched_runs(folder: Path, study: Findings) -> bool:
     """Return True if the folder's `runs.parquet` is corrupt or belongs to a different study than `study`.
 
-    Studies of release 0.1.0 have no digest to compare, and always give False.
+    A study without a digest to compare always gives False.
     """
     from pyarrow import ArrowException
 
@@ -285,7 +170,7 @@ def _read_identity(folder: Path) -> dict[str, Any] | None:
     if stored is None:
         return None
     written = json.loads((folder / STUDY_FILE).read_bytes())
-    asked = stored.asked or digest_of(written)  # release 0.1.0 stored no hashes
+    asked = stored.asked or digest_of(written)  # the oldest studies have no hashes
     return {"quorbit": written.get("quorbit"), "asked": asked, "runs": stored.runs}
 
 

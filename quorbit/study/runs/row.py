@@ -9,13 +9,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
 from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.diagnosis.cross_check import CrossCheck
 from quorbit.measure.result_structs import flat_numbers
+from quorbit.migrations.rows import ROW
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.applications.registry import load_application
 from quorbit.node.contract import ProtocolError
@@ -31,7 +32,7 @@ from quorbit.result.stable_leader import leader_hits
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
 from quorbit.scenario.fault_kinds import FAULTS
-from quorbit.stored_format import StoredFormat, installed_version, unchanged
+from quorbit.stored_format import installed_version
 from quorbit.study.metrics.functions import MetricFunction
 from quorbit.study.metrics.metric import SUCCESS, Metric, Numbers
 from quorbit.study.metrics.success import judge_success
@@ -46,8 +47,7 @@ from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
 from quorbit.world.build import World, build_world, world_for
 
 PROCESS_DIED: Final = "the process that ran it has ended, or was out of memory"
-"""The error text of a run whose process was killed. It must not change, because it identifies such runs in
-old files."""
+"""The error text of a run whose process was killed."""
 OUT_OF_MEMORY: Final = "it did not finish, because its memory reached the limit; use fewer --workers, or shorter runs"
 MOST_CLIENTS: Final = 100
 """Number of clients whose own metrics a row keeps. Each adds about ten columns to a study's table of runs."""
@@ -78,7 +78,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     overloaded: bool = False
     """True if the backlog of transactions grew significantly in the second half of a run that went on."""
     unserved_share: float = 0.0
-    """The share of the load that reached no replica which proposes it; 0 in rows before format 9."""
+    """The share of the load that reached no replica which proposes it."""
     stranded_share: float = 0.0
     """The share of the load that is unserved, and waits instead of being dropped."""
     mined: bool = False
@@ -88,9 +88,9 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     leader_hits: Mapping[str, bool | None] = {}
     """For each fault target of numbered replicas, whether it led before any fault; None without a stable leader."""
     layout: str = ""
-    """A hash of the shells' planes and links, which decide how close a cluster is; empty in rows before format 8."""
+    """A hash of the shells' planes and links, which decide how close a cluster is."""
     outcome: str = ""
-    """The kind of the result's outcome, such as "stopped"; empty without a result, and in rows of 1.0.0 or earlier."""
+    """The kind of the result's outcome, such as "stopped"; empty without a result."""
     outcome_detail: str = ""
     outcome_cut: str = ""
     """What kept the votes apart, if that stopped the chain."""
@@ -118,38 +118,6 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
         # An undecided run that has broken a rule has a success rate of 0.
         is_too_short = self.outcome == UNDECIDED and SUCCESS not in self.numbers
         return self.ok or (is_too_short and not metric.needs_finality)
-
-
-def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
-    """Add `outside` to a row of release 0.1.0: whether, by its error text, the machine caused the failure."""
-    error = found.get("error", "")
-    causes = (PROCESS_DIED, "MemoryError", "Unable to allocate ", " of memory, and ")
-    return {**found, "outside": not found["ok"] and any(cause in error for cause in causes)}
-
-
-def with_cut(found: dict[str, Any]) -> dict[str, Any]:
-    """Add `outcome_cut` to a row of release 1.5.0 or earlier, which has it only within the stored detail."""
-    cut, verb, _ = found.get("outcome_detail", "").partition(" leaves ")
-    return {"outcome_cut": cut if verb else "", **found}
-
-
-ROW: Final = StoredFormat(
-    "row",
-    9,
-    {
-        1: lambda found: {"warnings": [], **found},
-        2: _with_cause,
-        3: unchanged,
-        4: unchanged,
-        5: unchanged,
-        6: with_cut,
-        7: unchanged,
-        8: unchanged,
-    },
-    unnamed=lambda found: 2 if "warnings" in found else 1,
-)
-"""The format of a line in `runs.jsonl`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of
-0.2.0 to 1.2.0, 4 that of 1.3.0, 5 that of 1.4.0, 6 that of 1.5.0, 7 that of 1.6.0, and 8 that of 1.7.0 to 1.9.0."""
 
 
 class Job(msgspec.Struct, frozen=True):

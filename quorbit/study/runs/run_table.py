@@ -9,17 +9,18 @@ import msgspec
 import pyarrow as pa
 
 from quorbit.diagnosis.caveats import RunCaveat
+from quorbit.migrations.rows import with_cut
 from quorbit.scenario.overrides import parse_value
 from quorbit.study.design.factors import VARIANT, Design
 from quorbit.study.metrics.metric import is_metric
-from quorbit.study.runs.row import Job, Row, with_cut
+from quorbit.study.runs.row import Job, Row
 
 _FIELDS: Final = (
     *("key", "variant", "repetition", "ok", "error", "digest", "cpu_s"),
     *("warnings", "never_committed", "last_final_s", "overloaded", "mined", "partitioned"),
     *("outcome", "outcome_detail", "outcome_cut", "timers", "layout"),
 )
-"""The fields of `Row` that become columns of the table of runs. Releases before 0.3.0 wrote only the first seven."""
+"""The fields of `Row` that become columns of the table of runs. A stored table may lack all but the first seven."""
 _CAVEATS: Final = pa.list_(pa.struct(dict.fromkeys(RunCaveat.__struct_fields__, pa.string())))
 
 

@@ -19,7 +19,7 @@ from quorbit.measure.statistics import wilson
 from quorbit.result.columns import messages_table, transactions_table, values_table
 from quorbit.result.outcome import STOPPED, beside_main_chain, decide_outcome
 from quorbit.result.stored_run import LazyTable
-from quorbit.stored_format import Migration, unchanged
+from quorbit.stored_format import Migration, StoredFormat, unchanged
 
 if TYPE_CHECKING:
     from pyarrow import Table
@@ -230,7 +230,7 @@ def _with_estimates(found: dict[str, Any]) -> dict[str, Any]:
     return {**found, "consensus": consensus}
 
 
-MIGRATIONS: Final[Mapping[int, Migration]] = {
+_MIGRATIONS: Final[Mapping[int, Migration]] = {
     1: _from_first_format,
     2: _with_protocol,
     3: _with_checks_that_apply,
@@ -246,4 +246,5 @@ MIGRATIONS: Final[Mapping[int, Migration]] = {
     13: unchanged,
     14: unchanged,
 }
-"""Maps each earlier version of the result format to the function that upgrades it by one version."""
+RESULT: Final = StoredFormat("result", 15, _MIGRATIONS)
+"""The format of a run's folder."""

@@ -1,0 +1,25 @@
+"""Migrations that upgrade a stored emulation from earlier formats to the current format."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorbit.emulate.event_times import log_events_table
+from quorbit.stored_format import StoredFormat, unchanged
+
+EMULATION: Final = StoredFormat(
+    "emulation",
+    9,
+    {
+        1: unchanged,
+        2: lambda found: {**found, "log_events": log_events_table(())},
+        3: unchanged,
+        4: unchanged,
+        5: unchanged,
+        6: unchanged,
+        7: unchanged,
+        8: unchanged,
+    },
+)
+"""The format of an emulation's folder. Version 2 added a digest that detects another run's tables; 3 added
+log events, 4 to 6, 8 and 9 new keys of the scenario, and 7 the congestion control."""

@@ -1,0 +1,39 @@
+"""Migrations that upgrade the summaries of a study's runs from earlier formats to the current format."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorbit.stored_format import StoredFormat, unchanged
+
+
+def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
+    """Add `outside` to a row of release 0.1.0: whether, by its error text, the machine caused the failure."""
+    error = found.get("error", "")
+    causes = ("the process that ran it has ended", "MemoryError", "Unable to allocate ", " of memory, and ")
+    return {**found, "outside": not found["ok"] and any(cause in error for cause in causes)}
+
+
+def with_cut(found: dict[str, Any]) -> dict[str, Any]:
+    """Add `outcome_cut` to a row of release 1.5.0 or earlier, which has it only within the stored detail."""
+    cut, verb, _ = found.get("outcome_detail", "").partition(" leaves ")
+    return {"outcome_cut": cut if verb else "", **found}
+
+
+ROW: Final = StoredFormat(
+    "row",
+    9,
+    {
+        1: lambda found: {"warnings": [], **found},
+        2: _with_cause,
+        3: unchanged,
+        4: unchanged,
+        5: unchanged,
+        6: with_cut,
+        7: unchanged,
+        8: unchanged,
+    },
+    unnamed=lambda found: 2 if "warnings" in found else 1,
+)
+"""The format of a line in `runs.jsonl`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of
+0.2.0 to 1.2.0, 4 that of 1.3.0, 5 that of 1.4.0, 6 that of 1.5.0, 7 that of 1.6.0, and 8 that of 1.7.0 to 1.9.0."""
