@@ -21,7 +21,7 @@ from typing import Annotated, Any, Final, NamedTuple
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from quorbit.commands.repeated_options import repetition_warnings
+from quorbit.commands.repeated_options import check_repetitions
 from quorbit.commands.terminal import INTERRUPTED, MISTAKE, enable_ascii_fallback, warn
 from quorbit.ctrl_c import stopped
 from quorbit.node.run_isolation import isolating_runs
@@ -98,11 +98,11 @@ def _handle_ctrl_c() -> Iterator[None]:
 
 class _Command(TyperCommand):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Parse the arguments, and warn of values that a later one drops."""
+        """Parse the arguments, and refuse values that a later one would drop."""
         words = list(args)  # the parser empties its list
         rest = super().parse_args(ctx, args)
         if not ctx.resilient_parsing:  # as during tab completion
-            warn(repetition_warnings(self.params, words))
+            check_repetitions(self.params, words)
         return rest
 
     def help_sections(self, ctx: Any) -> dict[str, list[tuple[str, str]]]:

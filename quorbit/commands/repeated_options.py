@@ -1,7 +1,9 @@
-"""The warnings for a command line on which a later value of an option drops an earlier one."""
+"""Refuses a command line on which a later value of an option would drop an earlier one."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Any, Final
+
+import typer
 
 from quorbit.escaping import command_line
 
@@ -9,8 +11,8 @@ DESTINATIONS: Final = frozenset({"--out", "--save-lines", "--delays", "--graph",
 """The options that only say where output goes. Scripts override them, and no result depends on them."""
 
 
-def repetition_warnings(parameters: Sequence[Any], words: Sequence[str]) -> Iterator[str]:
-    """Yield one warning for each option, and each list of tables in `--set`, that loses an earlier value.
+def check_repetitions(parameters: Sequence[Any], words: Sequence[str]) -> None:
+    """Raise BadParameter if an option, or a list of tables in `--set`, would lose an earlier value.
 
     `parameters` are those of a Typer command, which has accepted the arguments `words`.
     """
@@ -19,10 +21,13 @@ def repetition_warnings(parameters: Sequence[Any], words: Sequence[str]) -> Iter
             continue
         name = option.opts[-1]
         if name == "--set":
-            yield from _replaced_lists(values)
-        elif not option.multiple:
-            takes_list = (option.metavar or "").endswith(",…")
-            yield from _replaced_items(name, values) if takes_list else [_only_the_last(name)]
+            _check_lists_of_tables(values)
+        elif option.multiple:
+            continue
+        elif (option.metavar or "").endswith(",…"):
+            _check_items(name, values)
+        else:
+            raise _repetition_error(name, "give only one value")
 
 
 def _values_by_option(parameters: Sequence[Any], words: Sequence[str]) -> dict[Any, list[str]]:
@@ -40,19 +45,19 @@ def _values_by_option(parameters: Sequence[Any], words: Sequence[str]) -> dict[A
     return values
 
 
-def _replaced_items(name: str, values: Sequence[str]) -> Iterator[str]:
-    """Yield the warning for an option that takes a list with commas, unless its last value has all items."""
+def _check_items(name: str, values: Sequence[str]) -> None:
+    """Refuse an option that takes a list with commas, unless its last value has all items."""
     from quorbit.study.metrics.metric import split_metrics
 
     items = dict.fromkeys(item for value in values for item in split_metrics(value))
     if items.keys() - split_metrics(values[-1]):
-        yield f"{_only_the_last(name)}; for all, use {command_line(name, ','.join(items))}"
+        raise _repetition_error(name, f"for all values, use {command_line(name, ','.join(items))}")
 
 
-def _replaced_lists(assignments: Sequence[str]) -> Iterator[str]:
-    """Yield a warning for each list of tables whose last assignment lacks a table of an earlier one.
+def _check_lists_of_tables(assignments: Sequence[str]) -> None:
+    """Refuse a list of tables whose last assignment lacks a table of an earlier one.
 
-    An empty list is meant to remove the tables, so it is not reported.
+    An empty list is meant to remove the tables, so it is accepted.
     """
     from quorbit.scenario.overrides import Setting, key_parts
 
@@ -62,7 +67,7 @@ def _replaced_lists(assignments: Sequence[str]) -> Iterator[str]:
             tables_by_key.setdefault(".".join(key_parts(setting.key)), []).append(tables)
     for key, (*earlier, last) in tables_by_key.items():
         if last and any(table not in last for tables in earlier for table in tables):
-            yield f"{_only_the_last(f'--set {key}')}; for all, use one list: --set '{key}=[{{…}}, {{…}}]'"
+            raise _repetition_error(f"--set {key}", f"for all tables, use one list: --set '{key}=[{{…}}, {{…}}]'")
 
 
 def _tables_in(written: str) -> list[object] | None:
@@ -76,5 +81,5 @@ def _tables_in(written: str) -> list[object] | None:
     return value if isinstance(value, list) and all(isinstance(each, dict) for each in value) else None
 
 
-def _only_the_last(name: str) -> str:
-    return f"{name} is given more than once, and only the last counts"
+def _repetition_error(name: str, remedy: str) -> typer.BadParameter:
+    return typer.BadParameter(f"is given more than once; {remedy}", param_hint=name)

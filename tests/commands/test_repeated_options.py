@@ -1,6 +1,5 @@
-"""A value that a later one drops is named in one warning. The last still counts."""
+"""A command line on which a later value would drop an earlier one is refused."""
 
-import json
 import shlex
 
 import pytest
@@ -10,29 +9,26 @@ from quorbit.commands.repeated_options import DESTINATIONS
 
 CRASH = '{kind="crash",target="replica/0"}'
 SLOW = '{kind="slow",target="replica/2",delay_ms=5}'
-DROPPED = "is given more than once, and only the last counts"
-FAULTS = f"--set fault {DROPPED}; for all, use one list: --set 'fault=[{{…}}, {{…}}]'"
-
-
-def warnings_of(line, capsys):
-    name, *words = spread_options(shlex.split(line))
-    command(name).make_context(name, words)
-    return [each.removeprefix("warning: ") for each in capsys.readouterr().err.splitlines()]
+REPEATED = "is given more than once"
+FAULTS = f"--set fault: {REPEATED}; for all tables, use one list: --set 'fault=[{{…}}, {{…}}]'"
 
 
 @pytest.mark.parametrize(
-    ("line", "warning"),
+    ("line", "error"),
     [
-        ("sweep smoke --metric a --metric=b,a --metric c", f"--metric {DROPPED}; for all, use --metric a,b,c"),
-        ("sweep smoke --over start --over places", f"--over {DROPPED}; for all, use --over start,places"),
-        ("run smoke --seed 1 --json --seed 2", f"--seed {DROPPED}"),
+        ("sweep smoke --metric a --metric=b,a --metric c", f"--metric: {REPEATED}; for all values, use --metric a,b,c"),
+        ("sweep smoke --over start --over places", f"--over: {REPEATED}; for all values, use --over start,places"),
+        ("run smoke --seed 1 --json --seed 2", f"--seed: {REPEATED}; give only one value"),
         (f"run smoke --set 'fault=[{CRASH}]' --set 'fault=[{SLOW}]'", FAULTS),
         (f"run smoke --set seed=2 'fault=[{CRASH}]' 'fault=[{SLOW}]' 'fault=[{SLOW}]'", FAULTS),
         (f"run smoke '--set=fault=[{CRASH}]' --seed 2 --set 'fault = [ {SLOW} ]'", FAULTS),
     ],
 )
-def test_a_dropped_value_gets_one_warning(line, warning, capsys):
-    assert warnings_of(line, capsys) == [warning]
+def test_a_dropped_value_is_refused(line, error, capsys):
+    assert main(shlex.split(line)) == 2
+    out, err = capsys.readouterr()
+    assert (out, len(err.splitlines())) == ("", 1)
+    assert error in err
 
 
 @pytest.mark.parametrize(
@@ -52,19 +48,11 @@ def test_a_dropped_value_gets_one_warning(line, warning, capsys):
     ],
 )
 def test_an_override_that_loses_nothing_or_is_meant_is_silent(line, capsys):
-    assert warnings_of(line, capsys) == []
+    name, *words = spread_options(shlex.split(line))
+    command(name).make_context(name, words)
+    assert capsys.readouterr().err == ""
 
 
 def test_each_option_with_a_path_is_known_as_an_input_or_a_destination():
     options = (each for name in FILES for each in command(name).params if each.param_type_name == "option")
     assert {each.opts[-1] for each in options if each.metavar in ("FILE", "DIR")} - DESTINATIONS == {"--password-file"}
-
-
-def test_the_last_value_counts_and_json_stays_whole(capsys):
-    def bound(*counts):
-        committees = [f'committee=[{{on="star",count={count}}}]' for count in counts]
-        assert main(["bound", "smoke", "--json", "--set", *committees]) == 0
-        out, err = capsys.readouterr()
-        return json.loads(out), err.count(DROPPED)
-
-    assert bound(7, 4) == (bound(4)[0], 1)
