@@ -20,6 +20,6 @@ changes = {"duration_s": 10, "network.model": "full", "committee.0.count": 7, "f
 for protocol in ("pbft", "simplex", "hotstuff"):
     pause = LongestPause()
     result = simulate(load_scenario("smoke", set=changes | {"consensus.protocol": protocol}), observers=[pause])
-    if result.partial:  # as after Ctrl-C
+    if result.partial:  # as when memory runs out
         raise SystemExit("a run was cut short")
     print(f"{protocol:8} {pause.pause_ns / 1e6:5.0f} ms")

@@ -18,7 +18,7 @@ def finality_ms(altitude_km, repetition):
         "shell.star.altitude_km": altitude_km,
     }
     result = simulate(load_scenario("smoke", set=changes))
-    if result.partial:  # as after Ctrl-C
+    if result.partial:  # as when memory runs out
         raise SystemExit("a run was cut short")
     return result.consensus.finality_ms.p50
 

@@ -34,7 +34,7 @@ def demo(
     """
     from quorbit.report.globe.page import globe_page
     from quorbit.study.demo import REVERSAL, compare_on_nodes, plan_demo, shown_case
-    from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
+    from quorbit.virtual.simulation import simulate
 
     plan, folder = plan_demo(), out or STUDIES / "demo"
     code = run_planned_study(
@@ -42,8 +42,7 @@ def demo(
     )
     if code != DONE or (findings := read_study_in(folder)) is None:
         return code
-    with raising_on_ctrl_c():
-        virtual, on_nodes = simulate(shown_case(plan)), ""
+    virtual, on_nodes = simulate(shown_case(plan)), ""
     if not no_nodes:
         with ProgressLine("repeating one run on real nodes"):
             why = why_no_nodes()

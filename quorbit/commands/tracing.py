@@ -119,13 +119,12 @@ def _result(run: Path, line: ProgressLine) -> "Result":
     """Read the stored run in a folder or, if `run` is a scenario, simulate it now."""
     from quorbit.example_menu import example_names
     from quorbit.scenario import load_scenario
-    from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
+    from quorbit.virtual.simulation import simulate
 
     is_scenario = run.suffix == ".toml" and not (run.parent / "result.json").exists()
     if not is_scenario and (run.exists() or str(run) not in example_names()):
         return read_run(run)
-    with raising_on_ctrl_c():
-        result = simulate(load_scenario(run), progress=line)
+    result = simulate(load_scenario(run), progress=line)
     if result.engine.out_of_memory:
         raise MemoryError
     return result

@@ -20,7 +20,7 @@ from quorbit.node.random_streams import python_random
 from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import patience_s
 from quorbit.scenario import make_scenario
-from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
+from quorbit.virtual.simulation import simulate
 
 LONGEST_PAUSE: Final = "longest pause"
 FACTOR, ALLOWANCE_DELTAS = 2, 24
@@ -73,7 +73,6 @@ def _silenced(fault: Tables) -> Tables:
     return {key: value for key, value in fault.items() if key != "victims"} | {"behaviour": "silent"}
 
 
-@raising_on_ctrl_c()
 def _play(tables: Tables, protocol: type[Replica]) -> tuple[float, dict[str, str]]:
     """Run a scenario. Return its longest pause in seconds, and a sentence for each check that it fails."""
     scenario, pause = make_scenario(tables), _LongestPause()

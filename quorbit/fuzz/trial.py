@@ -22,7 +22,7 @@ from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import milliseconds, seconds
-from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
+from quorbit.virtual.simulation import simulate
 
 IDLE = "something happened"
 """The name of the check that every fault had an effect. A random fault may have none, so a failure of this check counts
@@ -134,7 +134,6 @@ class Trial:
     """True if a handler of a step schedule did not return in time."""
 
 
-@raising_on_ctrl_c()
 def attempt(tables: Tables, protocol: type[Replica] | None = None) -> Trial:
     """Run the scenario in `tables`, and return the outcome: which checks failed and which kinds of event occurred.
 

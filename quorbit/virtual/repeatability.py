@@ -14,7 +14,7 @@ from quorbit.node.contract import ProtocolError
 from quorbit.node.external.command import CommandName
 from quorbit.node.external.process import ProgramError, ProgramProcess, handler_timeout_s, quote, recording
 from quorbit.scenario import ScenarioError
-from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
+from quorbit.virtual.simulation import simulate
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario
@@ -60,7 +60,6 @@ def find_nondeterminism(scenarios: Iterable[Scenario], max_lines: int = MAX_LINE
     return None
 
 
-@raising_on_ctrl_c()
 def _run_briefly(scenario: Scenario, recorded: list[bytes], limit: int) -> None:
     """Simulate a scenario until it ends, or until the list `recorded` has more than `limit` lines."""
     simulate(scenario, enough=lambda: len(recorded) > limit)

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import make_scenario, run_study, simulate
+from quorbit import Result, make_scenario, run_study, simulate
+from quorbit.cli import main
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.fuzz import pauses
 from quorbit.fuzz.trial import attempt
@@ -23,6 +24,7 @@ from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.study.runs.workers import on_all_cores
 from quorbit.virtual import event_loop
 from quorbit.virtual.repeatability import find_nondeterminism
+from tests.interrupted import interrupted_run
 from tests.test_without_unix import SITECUSTOMIZE
 
 TABLES = {
@@ -115,13 +117,52 @@ def test_a_metric_that_simulates_is_stopped_too(press):
     assert not Path("study/runs.jsonl").exists()
 
 
-def test_a_replay_is_stopped_but_a_single_run_is_still_partial(press):
+def test_a_replay_is_stopped(press):
     replay = RunReplayer(simulate(LAB))
-    runs = press()
+    press()
     with pytest.raises(KeyboardInterrupt):
         replay.replay_events(lambda event: True)
-    runs.clear()
-    assert simulate(LAB).partial
+
+
+@pytest.mark.parametrize("at_end", [False, True])
+def test_a_single_run_raises_with_its_result(press, at_end):
+    press(at_end=at_end)
+    result = interrupted_run(LAB)
+    assert (result.partial, len(result.blocks) > 0) == (not at_end, True)
+
+
+def stop(*arguments, **options):
+    raise KeyboardInterrupt
+
+
+def test_before_the_run_there_is_no_result(monkeypatch):
+    monkeypatch.setattr("quorbit.world.build.build_world", stop)
+    assert interrupted_run(LAB) is None
+
+
+def test_during_the_cross_check_the_run_is_whole(monkeypatch):
+    monkeypatch.setattr("quorbit.virtual.reruns.cross_check.with_cross_check", stop)
+    assert not interrupted_run(LAB, cross_check=True).partial
+
+
+def test_an_error_after_ctrl_c_stops_a_script_and_the_command_names_it(monkeypatch, tmp_path, capsys):
+    def press_and_fail(replica, recovered):
+        signal.raise_signal(signal.SIGINT)
+        raise ZeroDivisionError
+
+    monkeypatch.setattr(Pbft, "on_start", press_and_fail)
+    assert interrupted_run(LAB) is None
+    (tmp_path / "lab.toml").write_text(LAB.toml())
+    assert main(["run", str(tmp_path / "lab.toml"), "--out", str(tmp_path / "run")]) == 2
+    assert "ZeroDivisionError" in capsys.readouterr().err
+
+
+def test_the_command_stores_a_partial_run_even_in_the_background(press):
+    Path("lab.toml").write_text(LAB.toml())
+    press()
+    with handling(signal.SIGINT, signal.SIG_IGN):
+        assert main(["run", "lab.toml", "--out", "run"]) == 130
+    assert Result.read("run").partial
 
 
 def test_an_ignored_ctrl_c_cuts_no_run_short(press):
@@ -135,7 +176,7 @@ def test_an_ignored_ctrl_c_cuts_no_run_short(press):
 def test_a_partial_row_of_an_earlier_release_opens_and_is_run_again(press):
     (job,) = Sweep.of({"as written": LAB}).jobs(1)
     press()
-    cut, file = simulate(job.scenario), Path("study/runs.jsonl")
+    cut, file = interrupted_run(job.scenario), Path("study/runs.jsonl")
     file.parent.mkdir()
     append_rows(file, [row_of(cut, job.key, job.variant, 1)])
     file.write_text(file.read_text().replace(ROW.name, "quorbit/row/5"))

@@ -22,6 +22,7 @@ from quorbit.virtual.event_loop import Progress
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import RUNS, SEED, sized
+from tests.interrupted import interrupted_run
 
 REGIONS = Path(__file__).parents[2] / "scenarios" / "data" / "internet_2019.csv"
 NAMES = ("NORTH_AMERICA", "EUROPE", "JAPAN", "AUSTRALIA")
@@ -439,7 +440,7 @@ def test_a_run_that_is_stopped_has_what_happened_until_then(
         if progress.virtual_s > 300 and not progress.over:
             signal.raise_signal(signal.SIGINT)
 
-    stopped, whole = simulate(scenario, progress=stop), simulate(scenario)
+    stopped, whole = interrupted_run(scenario, progress=stop), simulate(scenario)
     assert runs.ended == 2
     reached_ns = round(stopped.to_dict()["engine"]["virtual_s"] * 1e9)
     assert stopped.partial

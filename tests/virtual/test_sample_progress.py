@@ -10,8 +10,8 @@ from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run import print_and_store
 from quorbit.launch.launcher import Options
 from quorbit.launch.stepped.run import simulate_stepped
-from quorbit.virtual.simulation import raising_on_ctrl_c
 from quorbit.world.build import build_world
+from tests.interrupted import interrupted_run
 
 POOLS = {
     "duration_blocks": 8,
@@ -63,16 +63,10 @@ def test_the_line_counts_sample_blocks(whole):
 @pytest.mark.parametrize(("engine", "stage"), [("events", "sent"), ("batched_mining", "evaluated")])
 def test_ctrl_c_ends_them_at_once(engine, stage, whole):
     ctrl_c = CtrlC(stage)
-    stopped = simulate(make_scenario(POOLS), progress=ctrl_c, enough=(lambda: False) if engine == "events" else None)
+    enough = (lambda: False) if engine == "events" else None
+    stopped = interrupted_run(make_scenario(POOLS), progress=ctrl_c, enough=enough)
     assert (stopped.engine.name, ctrl_c.presses) == (engine, 1)
     assert_only_the_estimates_are_missing(stopped, whole[0])
-
-
-def test_a_study_gets_no_result():
-    ctrl_c = CtrlC()
-    with pytest.raises(KeyboardInterrupt), raising_on_ctrl_c():
-        simulate(make_scenario(POOLS), progress=ctrl_c)
-    assert ctrl_c.presses == 1
 
 
 @pytest.mark.validate

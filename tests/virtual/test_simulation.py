@@ -35,6 +35,7 @@ from quorbit.virtual.event_loop import Progress, result_of, run_events
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import validated
+from tests.interrupted import interrupted_run
 from tests.laboratory import MS, constant, run_matrix
 
 LABORATORY: dict[str, Any] = {
@@ -70,7 +71,7 @@ def test_ctrl_c_keeps_what_was_measured_and_says_partial() -> None:
     def interrupt(progress: Progress) -> None:
         os.kill(os.getpid(), signal.SIGINT)
 
-    result = simulate(make_scenario({**LABORATORY, "duration_s": 4000}), progress=interrupt)
+    result = interrupted_run(make_scenario({**LABORATORY, "duration_s": 4000}), progress=interrupt)
     report = result.to_dict()
     assert result.partial
     assert 0 < report["engine"]["virtual_s"] < 4000
@@ -86,7 +87,7 @@ def test_a_partial_run_is_a_prefix_of_the_whole_one(monkeypatch: pytest.MonkeyPa
         os.kill(os.getpid(), signal.SIGINT)
 
     scenario = make_scenario({**LABORATORY, "duration_s": 15})
-    partial, whole = simulate(scenario, progress=interrupt), simulate(scenario)
+    partial, whole = interrupted_run(scenario, progress=interrupt), simulate(scenario)
     rows = len(partial.blocks)
     columns = ["block", "height", "proposed_ns"]
     assert 0 < rows < len(whole.blocks)

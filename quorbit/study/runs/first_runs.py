@@ -19,7 +19,7 @@ from quorbit.node.isolated_calls import Purpose, isolated
 from quorbit.report.replay import check_other_code_loaded, loaded_protocol
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.bundle_files import SCENARIO_FILE, Portable
-from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
+from quorbit.virtual.simulation import simulate
 from quorbit.world.resource_estimate import check_needs
 
 if TYPE_CHECKING:
@@ -92,7 +92,6 @@ def check_repeatable(scenario: Scenario) -> None:
     check_needs(scenario)
 
 
-@raising_on_ctrl_c()
 @isolated(Purpose.RUN)
 def repeat_run(scenario: Scenario, row: Row, progress: Callable[[Progress], None] | None = None) -> Result:
     """Repeat the run of `row`, once `check_repeatable` has passed. Raises KeyboardInterrupt if Ctrl-C stops it."""

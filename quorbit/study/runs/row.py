@@ -43,7 +43,7 @@ from quorbit.study.runs.run_key import digest_of, user_code
 from quorbit.study.runs.unserved_load import find_unserved_load
 from quorbit.virtual.reruns.cross_check import run_cross_check
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
-from quorbit.virtual.simulation import raising_on_ctrl_c, simulate
+from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
 
 PROCESS_DIED: Final = "the process that ran it has ended, or was out of memory"
@@ -166,7 +166,6 @@ def read_row(line: bytes, file: Path) -> Row | None:
         raise ValueError(f"{file}: contains lines that are not runs of a study") from None
 
 
-@raising_on_ctrl_c()
 def run_jobs(jobs: Iterable[Job], file: Path | None = None) -> list[Row]:
     """Run jobs in order and return a summary row for each. Consecutive jobs with the same network build it only once.
 
