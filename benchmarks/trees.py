@@ -75,10 +75,10 @@ def last_release() -> str:
     Raises CalledProcessError if the history does not reach it.
     """
     files = _git(ROOT, "ls-tree", "-r", "--name-only", "HEAD", "tests/releases")
-    versions = re.findall(r"^tests/releases/([\d.]+)/surface\.txt$", files, re.MULTILINE)
+    versions = re.findall(r"^tests/releases/([\d.]+)/stored\.zip$", files, re.MULTILINE)
     newest = max(versions, key=lambda version: [*map(int, version.split("."))], default="")
     # The oldest commit of a shallow clone has no parents, and so seems to add every file.
-    adding = ("--diff-filter=A", "--min-parents=1", "--", f"tests/releases/{newest}/surface.txt")
+    adding = ("--diff-filter=A", "--min-parents=1", "--", f"tests/releases/{newest}/stored.zip")
     return _git(ROOT, "rev-parse", "--verify", _git(ROOT, "log", "-1", "--format=%H", *adding))
 
 

@@ -99,9 +99,9 @@ def test_the_last_release_is_the_commit_that_added_its_folder(tmp_path, monkeypa
     git("init")
     author, commits = ("-c", "user.name=test", "-c", "user.email=test@example.org"), []
     for number, version in enumerate(["1.8.0", "1.9.0", "1.10.0", "1.10.0"]):
-        surface = tmp_path / f"tests/releases/{version}/surface.txt"
-        surface.parent.mkdir(parents=True, exist_ok=True)
-        surface.write_text(str(number))
+        archive = tmp_path / f"tests/releases/{version}/stored.zip"
+        archive.parent.mkdir(parents=True, exist_ok=True)
+        archive.write_text(str(number))
         git("add", ".")
         git(*author, "commit", "--no-gpg-sign", "-m", "A change")
         commits.append(git("rev-parse", "HEAD").decode().strip())

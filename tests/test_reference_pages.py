@@ -11,7 +11,7 @@ import pytest
 
 from docs.generators.api import applications_markdown, attacks_markdown, protocols_markdown, runs_markdown
 from docs.generators.options import options_markdown
-from tests.releases.folders import RELEASES, find
+from tests.releases.folders import INTERFACE
 from tests.releases.public_surface import promises
 
 REFERENCE = Path(__file__).parents[1] / "docs/reference"
@@ -49,7 +49,7 @@ def test_a_page_is_what_the_code_says(file, text):
 
 @pytest.fixture(scope="module")
 def promised():
-    files = [*find("surface.txt"), RELEASES / "next.txt"]
+    files = [INTERFACE / "surface.txt", INTERFACE / "next.txt"]
     return {promise for file in files for promise in promises(file.read_text(encoding="utf-8"))}
 
 

@@ -1,4 +1,4 @@
-"""The folders of releases hold programs and tests of users, which pytest must not find: the tests here run them."""
+"""The folders here hold programs and tests of users, which pytest must not find: the tests beside them run them."""
 
 import subprocess
 

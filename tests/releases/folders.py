@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import stat
+import tomllib
 from pathlib import Path, PurePosixPath
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
+import tomli_w
+
+from tests.releases.upgrade_steps import upgraded
+
 RELEASES = Path(__file__).parent
+INTERFACE = RELEASES / "interface"
 COMMITS = {
     "0.1.0": "c8e8b305",
     "0.2.0": "ae17e356",
@@ -72,10 +79,22 @@ def unpack_once(root, path):
     return root / inside
 
 
-def copy_release(folder, copy):
-    """Copy a release's folder as its user had it, with `stored/` unpacked."""
-    shutil.copytree(folder, copy, dirs_exist_ok=True, ignore=shutil.ignore_patterns("stored.zip"))
-    shutil.unpack_archive(folder / "stored.zip", Path(copy) / "stored")
+def copy_upgraded(folder, copy):
+    """Copy a release's folder without its archive, and take the upgrade steps in its scenarios and study files."""
+    shutil.copytree(folder, copy, ignore=shutil.ignore_patterns("stored.zip"))
+    for file in copy.rglob("*.toml"):
+        text = file.read_text(encoding="utf-8")
+        tables = upgraded(tomllib.loads(text))
+        if tables != tomllib.loads(text):
+            file.write_text(tomli_w.dumps(tables), encoding="utf-8")
+
+
+def copy_for_user(copy, text=""):
+    """Copy `interface/`, and into it each release that a path in `text` begins with, with `stored/` unpacked."""
+    shutil.copytree(INTERFACE, copy, dirs_exist_ok=True)
+    for version in {*re.findall(r"\b(\d+\.\d+\.\d+)/(?=[a-z])", text)}:
+        copy_upgraded(RELEASES / version, copy / version)
+        shutil.unpack_archive(RELEASES / version / "stored.zip", copy / version / "stored")
 
 
 def pack(folder, archive):

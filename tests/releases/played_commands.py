@@ -1,4 +1,4 @@
-"""Command lines of a release, played one after the other, each in a process of its own.
+"""Command lines of the documented interface, played one after the other, each in a process of its own.
 
 A file of them has parts, which `# …` begins, each played in a folder of its own. Below a command stand its exit code,
 words that it must print (`out`) or say beside that (`err`), and files that it must leave (`file`).

@@ -16,7 +16,6 @@ import re
 from collections import Counter
 from contextlib import redirect_stdout
 from importlib.metadata import distribution
-from importlib.util import find_spec
 from io import StringIO
 from itertools import chain, groupby
 from pathlib import Path
@@ -27,7 +26,8 @@ import msgspec
 import typer
 
 import quorbit
-from quorbit import application, cli, protocol
+from quorbit import adversary, application, cli, protocol
+from quorbit.consensus.byzantine import Adversary, wrap_in_adversaries
 from quorbit.consensus.messages import LanePayload
 from quorbit.consensus.storage import Storage
 from quorbit.consensus.tally import Ballot
@@ -319,24 +319,17 @@ def replicas():
         yield from ((f"a {base.__name__}", f"self.{name}") for name in sorted(vars(replica)) if name[0] != "_")
     yield from (("a ChainReplica's self.tree", line) for line in members(type(replica.tree)))
     raft = load_protocol("raft")
-    if hasattr(raft, "transfer_leadership"):  # earlier releases lack it
-        yield from (("a Raft", line) for line in signature(".transfer_leadership", raft.transfer_leadership, skip=1))
-        made = raft(dataclasses.replace(SEAT, parameters=raft.Parameters()))
-        yield from (("a Raft", f"self.{name}") for name in vars(made) if name == "leads")
+    yield from (("a Raft", line) for line in signature(".transfer_leadership", raft.transfer_leadership, skip=1))
+    made = raft(dataclasses.replace(SEAT, parameters=raft.Parameters()))
+    yield from (("a Raft", f"self.{name}") for name in vars(made) if name == "leads")
     miner = load_protocol("longest_chain")
-    if hasattr(miner, "choose_tip"):  # earlier releases lack it
-        yield from (("a LongestChain", line) for line in signature(".choose_tip", miner.choose_tip, skip=1))
-        made = miner(dataclasses.replace(SEAT, parameters=miner.Parameters()))
-        yield from (("a LongestChain", f"self.{name}") for name in vars(made) if name == "tip")
+    yield from (("a LongestChain", line) for line in signature(".choose_tip", miner.choose_tip, skip=1))
+    made = miner(dataclasses.replace(SEAT, parameters=miner.Parameters()))
+    yield from (("a LongestChain", f"self.{name}") for name in vars(made) if name == "tip")
 
 
 def attacks():
     """The names for authors of attacks. Of their base class, only some members are promised."""
-    if find_spec("quorbit.adversary") is None:  # earlier releases lack it
-        return
-    from quorbit import adversary
-    from quorbit.consensus.byzantine import Adversary, wrap_in_adversaries
-
     fault = Adversary(number=0, behaviour="silent", replicas=(0,), begin_ns=0, end_ns=None)
     attack = wrap_in_adversaries(lambda seat: None, protocol.Replica, [fault], Counter())(SEAT)
     for title, line in python("quorbit.adversary", adversary, made_by_users=()):

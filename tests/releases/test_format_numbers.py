@@ -17,7 +17,7 @@ from quorbit import load_scenario
 from quorbit.emulate.emulation_result import EmulationResult
 from tests.releases.folders import COMMITS, RELEASES, find
 
-VERSIONS = [file.parent.name for file in find("surface.txt")]
+VERSIONS = [file.parent.name for file in find("stored.zip")]
 EARLIER = VERSIONS[VERSIONS.index("1.1.0") : -1]
 ETHEREUM = "ethereum --set committee.producers.count=4 duration_s=250 consensus.parameters.slots_per_epoch=4"
 SWEEP = "--vary consensus.delta_ms=4000,5000 --repeat 1 --workers 1"

@@ -1,6 +1,7 @@
 """Honest scenarios get as far as they did with the last release. This notices a new guard that holds them back."""
 
 import json
+from copy import deepcopy
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ from benchmarks.trees import ROOT, WORKING
 from tests.cases import SEED, sized
 from tests.releases.folders import COMMITS
 from tests.releases.honest_scenarios import draw
+from tests.releases.upgrade_steps import upgraded
 
 INTENDED = {}
 """Changes that may set a run back: for a phrase in the changelog, a function that says which scenarios it affects."""
@@ -17,6 +19,8 @@ pytestmark = pytest.mark.validate
 
 
 def progress(tree, scenarios, folder):
+    if tree is WORKING:
+        scenarios = [upgraded(deepcopy(tables)) for tables in scenarios]
     (folder / "scenarios.json").write_text(json.dumps(scenarios), encoding="utf-8")
     printed, _ = tree.python(str(Path(__file__).with_name("progress_of.py")), "scenarios.json", folder=folder)
     return json.loads(printed.splitlines()[-1])

@@ -5,16 +5,17 @@ import shutil
 
 import pytest
 
-from tests.releases.folders import COMMITS, RELEASES, find, find_stored, pack
+from tests.releases import folders
+from tests.releases.folders import COMMITS, RELEASES, copy_for_user, find, find_stored, pack
 
 
 def test_each_release_before_the_newest_has_its_commit():
-    versions = [file.parent.name for file in find("surface.txt")]
+    versions = [file.parent.name for file in find("stored.zip")]
     assert [*COMMITS] in (versions, versions[:-1])
 
 
 def test_each_release_has_its_stored_data_in_an_archive():
-    assert [file.parent for file in find("stored.zip")] == [file.parent for file in find("surface.txt")]
+    assert [file.parent for file in find("stored.zip")] == [file.parent for file in find("outcomes.json")]
     assert not [*RELEASES.glob("*/stored")]
 
 
@@ -22,6 +23,13 @@ def test_a_search_that_finds_nothing_fails(unpacked):
     for search, missing in ((find, "stored/*"), (find_stored, "*/missing.json"), (unpacked, "1.5.0/stored/missing")):
         with pytest.raises(LookupError):
             search(missing)
+
+
+def test_upgrade_steps_reach_scenarios_and_study_files_but_no_stored_data(tmp_path, monkeypatch):
+    monkeypatch.setattr(folders, "upgraded", lambda tables: {"upgraded": True})
+    copy_for_user(tmp_path, "quorbit sweep 1.10.0/study.toml")
+    files = [file for file in tmp_path.rglob("*.toml") if file.read_text(encoding="utf-8") == "upgraded = true\n"]
+    assert {file.stem for file in files} == {"study", "large_signatures_hotstuff", "pool_longest_chain"}
 
 
 def test_an_archive_depends_only_on_names_and_content(tmp_path):

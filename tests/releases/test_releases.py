@@ -1,4 +1,4 @@
-"""What somebody wrote against a release, and stored with it, works today. `README.md` says what the folders hold."""
+"""The documented interface works, and so does all that releases stored. `README.md` says what the folders hold."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ from scipy.stats import mannwhitneyu
 
 from quorbit import Result, load_scenario, load_study, simulate
 from tests.cases import SHARE
-from tests.releases.built_in_studies import identifiers
-from tests.releases.folders import RELEASES, copy_release, find, find_stored
+from tests.releases.folders import INTERFACE, RELEASES, copy_for_user, copy_upgraded, find, find_stored
 from tests.releases.forked_commands import command_server
 from tests.releases.outcomes import SEEDS, outcome, write_by_line
 from tests.releases.played_commands import check, check_program, parts_of
@@ -36,13 +35,27 @@ def cases(paths, quick=""):
 
 @pytest.fixture
 def as_user(tmp_path, monkeypatch):
-    """Go into a copy of a release's folder."""
+    """Go into a copy of `interface/`, with the releases whose files `text` names."""
 
-    def enter(release):
-        copy_release(release, tmp_path)
+    def enter(text=""):
+        copy_for_user(tmp_path, text)
         monkeypatch.chdir(tmp_path)
 
     return enter
+
+
+@pytest.fixture(scope="module")
+def upgraded(tmp_path_factory):
+    """Return the copy of a release's scenario in which the upgrade steps are taken."""
+    root = tmp_path_factory.mktemp("upgraded")
+
+    def copy_of(scenario):
+        release = scenario.parents[1]
+        if not (root / release.name).exists():
+            copy_upgraded(release, root / release.name)
+        return root / scenario.relative_to(RELEASES)
+
+    return copy_of
 
 
 @pytest.fixture(scope="module")
@@ -74,9 +87,9 @@ def write_pin(name, moved):
 
 
 @pytest.mark.parametrize("scenario", cases(find("scenarios/*.toml"), quick="1.5.0-scenarios-blocks_pbft"))
-def test_a_scenario_comes_to_what_it_came_to(scenario):
+def test_a_scenario_comes_to_what_it_came_to(scenario, upgraded):
     """One run: what was drawn may lie as far beyond the earlier values as these are apart, and 2 % or 2 further."""
-    now = first_run(scenario)
+    now = first_run(upgraded(scenario))
     for key, found in before(scenario).items():
         if now[key] is None or found is None:
             assert now[key] is found or None in found, f"{key}: {now[key]} after {found}"
@@ -90,17 +103,17 @@ def test_a_scenario_comes_to_what_it_came_to(scenario):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("scenario", cases(find("scenarios/*.toml")))
-def test_what_is_drawn_keeps_its_distribution(scenario):
+def test_what_is_drawn_keeps_its_distribution(scenario, upgraded):
     """A rank test of as many runs as the release made; one number in 100,000 fails it by chance.
 
     In CI the first run is enough if it repeats the release's numbers exactly, or those pinned after a passed rank test.
     """
     drawn = {key: found for key, found in before(scenario).items() if isinstance(found, list)}
-    name, first = f"{scenario.parents[1].name}/{scenario.stem}", first_run(scenario)
+    name, first = f"{scenario.parents[1].name}/{scenario.stem}", first_run(upgraded(scenario))
     moved = {key: first[key] for key, found in drawn.items() if first[key] != found[0]}
     if SHARE < 1 and moved == read_pins().get(name, {}):
         return
-    runs = [first, *(outcome(scenario, seed) for seed in SEEDS[1:])]
+    runs = [first, *(outcome(upgraded(scenario), seed) for seed in SEEDS[1:])]
     for key, found in drawn.items():
         now = [run[key] for run in runs]
         assert now.count(None) - found.count(None) in range(-6, 7), key
@@ -110,58 +123,32 @@ def test_what_is_drawn_keeps_its_distribution(scenario):
         write_pin(name, moved)
 
 
-# -- built-in studies -------------------------------------------------------------------------------------------------
-
-identifiers_today = cache(identifiers)
-
-
-def built_in_studies():
-    """A parameter for each built-in study of each release."""
-    for file in find("studies.json"):
-        for name, promised in json.loads(file.read_text(encoding="utf-8")).items():
-            marks = () if name == "who_leads" and file.parent.name in ("0.2.0", NEWEST) else pytest.mark.validate
-            yield pytest.param(name, promised, id=f"{file.parent.name}-{name}", marks=marks)
-
-
-@pytest.mark.parametrize(("name", "promised"), [*built_in_studies()])
-def test_a_built_in_study_keeps_its_columns_and_variants(name, promised):
-    today = identifiers_today(name)
-    assert promised["columns"].items() <= today["columns"].items(), "keep an old heading in [study.aliases]"
-    assert {*promised["variants"]} <= {*today["variants"]}
-
-
 # -- commands and programs --------------------------------------------------------------------------------------------
 
 
-def parts():
-    """A parameter for each part of each release's command lines."""
-    for file in find("commands.txt"):
-        for title, steps in parts_of(file.read_text(encoding="utf-8")).items():
-            yield pytest.param(file.parent, steps, id=f"{file.parent.name}-{title.replace(' ', '_')}")
+PARTS = parts_of((INTERFACE / "commands.txt").read_text(encoding="utf-8"))
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases(f"{OLDEST}-what_fails", "0.2.0-a_run_and_*", f"{NEWEST}-the_size_*", "1.7.0-a_group_*")
-@pytest.mark.parametrize(("release", "steps"), [*parts()])
-def test_commands_do_what_they_did(release, steps, as_user, play):
-    as_user(release)
+@pytest.mark.ci_cases("what_fails", "a_run_and_its_workbook", "the_size_of_signatures", "a_group_of_Raft_on_nodes")
+@pytest.mark.parametrize("steps", PARTS.values(), ids=[title.replace(" ", "_") for title in PARTS])
+def test_commands_do_what_they_did(steps, as_user, play):
+    as_user(str(steps))
     for command, expected in steps:
         check(command, expected, play)
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases("*-modules_of_before", "*-derived_protocols", "*-hooks", f"{NEWEST}-*")
-@pytest.mark.parametrize("program", cases(find("programs/*.py")))
+@pytest.mark.ci_cases("modules_of_before", "derived_protocols", "hooks", "sizes_of_signatures")
+@pytest.mark.parametrize("program", sorted(INTERFACE.glob("programs/*.py")), ids=lambda program: program.stem)
 def test_a_program_runs(program, as_user):
-    as_user(program.parents[1])
+    as_user(program.read_text(encoding="utf-8"))
     check_program(f"programs/{program.name}")
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases(f"{OLDEST}-*")
-@pytest.mark.parametrize("starter", cases(find("started")))
-def test_what_init_wrote_passes_its_own_test(starter, as_user):
-    as_user(starter.parent)
+def test_what_init_wrote_passes_its_own_test(as_user):
+    as_user()
     check_program("-m", "pytest", "-q", "started")
 
 
@@ -171,9 +158,9 @@ def need_node():
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("scenario", cases(find("replica/scenario.toml")))
-def test_a_replica_program_runs_and_restarts(scenario):
+def test_a_replica_program_runs_and_restarts():
     need_node()
+    scenario = INTERFACE / "replica/scenario.toml"
     crash = 'fault=[{kind="crash", target="replica/1", window_s=[1, 3]}]'
     result = simulate(load_scenario(scenario, ["duration_s=8", "committee.0.count=4", crash]))
     assert result.ok
@@ -233,6 +220,11 @@ def test_a_stored_study_opens_with_its_runs_and_variants(study, unpacked):
     assert len(opened.table()["variant"].unique()) == len(stored["variants"])
 
 
+def folder_of(stored):
+    """The folder of a stored file, as a user in the copy of `interface/` names it."""
+    return stored.parent.relative_to(RELEASES).as_posix()
+
+
 REPEAT = """
 import sys
 from quorbit import Result, simulate
@@ -250,18 +242,19 @@ assert again.ok and again.consensus.committed_blocks == stored.consensus.committ
 def test_a_stored_run_is_repeated_with_the_protocol_that_it_keeps(protocol, as_user):
     if any(protocol.rglob("*.js")):
         need_node()
-    as_user(protocol.parents[2])
+    folder = folder_of(protocol)
+    as_user(folder)
     shutil.rmtree("started")
-    check_program("-c", REPEAT, f"stored/{protocol.parent.name}")
+    check_program("-c", REPEAT, folder)
 
 
 @pytest.mark.validate
 @pytest.mark.ci_cases(f"{OLDEST}-stored-run-*", f"{NEWEST}-stored-run_with_signatures-*")
 @pytest.mark.parametrize("run", cases(find_stored("*/result.json")))
 def test_commands_take_a_stored_run(run, as_user, play):
-    as_user(run.parents[2])
+    folder = folder_of(run)
+    as_user(folder)
     shutil.rmtree("started")
-    folder = f"stored/{run.parent.name}"
     commands = ("report {}", "plot {}", "export {} blocks.csv", "export {} spans.trace.json", "compare {} {}")
     for command in commands:
         check(f"quorbit {command.replace('{}', folder)}", [("exit", "0")], play)
@@ -273,15 +266,14 @@ def test_commands_take_a_stored_run(run, as_user, play):
 @pytest.mark.ci_cases(f"{OLDEST}-*", f"{NEWEST}-stored-study-*")
 @pytest.mark.parametrize("study", cases(find_stored("*/study.json")))
 def test_commands_take_a_stored_study(study, as_user, play):
-    as_user(study.parents[2])
-    folder = f"stored/{study.parent.name}"
+    folder = folder_of(study)
+    as_user(folder)
     check(f"quorbit report {folder}", [("exit", "0"), ("file", f"{folder}/report.html")], play)
     check(f"quorbit plot {folder} -o study.svg", [("exit", "0"), ("file", "study.svg")], play)
-    sweep, heading = "quorbit sweep study.toml --workers 1", "finality, ms"
-    if study.parent.name == "sensitivity":
-        sweep, heading = "quorbit sweep sensitivity.toml --workers 1", "Relative to as written"
-    elif study.parent.name == "worlds":
-        sweep, heading = "quorbit sweep worlds.toml --workers 1", "Starlink as flown"
+    headings = {"sensitivity": "Relative to as written", "worlds": "Starlink as flown"}
+    name = study.parent.name if study.parent.name in headings else "study"
+    sweep = f"quorbit sweep {study.parents[2].name}/{name}.toml --workers 1"
+    heading = headings.get(name, "finality, ms")
     check(f"{sweep} --out anew", [("exit", "0"), ("out", heading)], play)
     assert {*parquet.read_schema(f"{folder}/runs.parquet").names} <= {*parquet.read_schema("anew/runs.parquet").names}
     check(f"{sweep} --out {folder}", [("exit", "0"), ("out", heading)], play)
@@ -290,7 +282,7 @@ def test_commands_take_a_stored_study(study, as_user, play):
 @pytest.mark.validate
 @pytest.mark.parametrize("emulation", cases(find_stored("*/emulation.json")))
 def test_commands_take_a_stored_emulation(emulation, as_user, play):
-    as_user(emulation.parents[2])
-    folder = f"stored/{emulation.parent.name}"
+    folder = folder_of(emulation)
+    as_user(folder)
     check(f"quorbit report {folder}", [("exit", "0"), ("file", f"{folder}/report.html")], play)
     check(f"quorbit view {folder}", [("exit", "0"), ("file", f"{folder}/view.html")], play)
