@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorbit.example_menu import Example, chain_names, shipped_study
-from quorbit.study.findings import Findings, Measure
+from quorbit.study.findings import Findings
 from quorbit.study.plan import Plan, plan_study
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.run_key import digest_of
@@ -69,15 +69,10 @@ def _without_names(value: Any) -> Any:
     return [*map(_without_names, value.values())] if isinstance(value, dict) else value
 
 
-def _measures_of(findings: Findings) -> list[Measure]:
-    judged = findings.judged.measures if findings.judged else []
-    return [*findings.measures, *judged, *filter(None, [findings.x])]
-
-
 def _figures_of(findings: Findings) -> list[str]:
     """Return the numbers of the table, the chart and the footnotes."""
     figures = []
-    for measure in _measures_of(findings):
+    for measure in findings.measures:
         for point in map(measure.points.get, findings.design.variants):
             figures += (
                 point.mean,
@@ -94,5 +89,5 @@ def _figures_of(findings: Findings) -> list[str]:
 
 def _kinds_of_caveats(findings: Findings) -> list[tuple[str, list[bool]]]:
     """Return the kind of each caveat, and for each variant whether it has that caveat."""
-    caveats = (caveat for measure in _measures_of(findings) for caveat in measure.caveats)
+    caveats = (caveat for measure in findings.measures for caveat in measure.caveats)
     return sorted((each.kind, [name in each.variants for name in findings.design.variants]) for each in caveats)

@@ -103,9 +103,18 @@ def _with_margins(found: dict[str, Any]) -> dict[str, Any]:
     return {**found, "sensitivity": sensitivity}
 
 
+def _as_one_analysis(found: dict[str, Any]) -> dict[str, Any]:
+    """Upgrade a study of release 1.10.0, whose text and figure showed a second analysis, `judged`, if it had one."""
+    judged = found.get("judged")
+    if judged is None:
+        return found
+    aliases = {name: found["columns"][name] for name in found.get("aliases", ()) if name not in judged["columns"]}
+    return {**found, **judged, "columns": judged["columns"] | aliases, "aliases": list(aliases)}
+
+
 STUDY: Final = StoredFormat(
     "study",
-    12,
+    13,
     {
         1: _with_ends,
         2: lambda found: {**found, "quorbit": "0.1.0", "asked": "", "runs": ""},
@@ -118,9 +127,10 @@ STUDY: Final = StoredFormat(
         9: unchanged,
         10: unchanged,
         11: unchanged,
+        12: _as_one_analysis,
     },
     unnamed=lambda found: 1 if any("half" in variant for variant in found["variants"]) else 2,
 )
 """The format of `study.json`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of 0.2.0, 4
 that of 0.3.0 and 1.0.0, 5 that of 1.1.0 and 1.2.0, 6 that of 1.3.0, 7 that of 1.4.0, 8 that of 1.5.0, 9
-that of 1.6.0, 10 that of 1.7.0 and 1.8.0, and 11 that of 1.9.0."""
+that of 1.6.0, 10 that of 1.7.0 and 1.8.0, 11 that of 1.9.0, and 12 that of 1.10.0."""

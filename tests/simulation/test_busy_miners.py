@@ -93,6 +93,6 @@ def test_short_runs_estimate_the_stale_blocks_that_executions_cause(tmp_path):
     """Their first blocks wait for no execution, and their estimates scatter so widely that the kind of mean matters."""
     slow = EXECUTING | {"compute.execute_us": 2000}
     study = run_study(miners(20, slow), vary={"committee.0.count": [10]}, repeat=40, workers=1, out=tmp_path)
-    (shown,) = study.table()["judged_mean"].to_pylist()
+    (shown,) = study.table()["mean"].to_pylist()
     assert shown == pytest.approx(np.mean(study.runs["consensus.stale_rate.estimated"].to_pylist()))
     assert shown == pytest.approx(simulate(miners(1500, slow)).consensus.stale_rate.value, rel=0.2)

@@ -7,11 +7,10 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from quorbit.study.analysis import add_judged, analyse, reanalyse
+from quorbit.study.analysis import analyse, reanalyse
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.metrics.defaults import FINALITY, PAUSE, STALL
 from quorbit.study.output.chart import chart
-from quorbit.study.output.stored_study import _layout_keys
 from quorbit.study.output.tables import as_csv, make_tables
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.templates import ENDLESS
@@ -44,7 +43,7 @@ def study_of(*points, metric=WAIT):
     """Return a study over committees of 1, 2, 3 and so on, and its rows."""
     design = design_of(variants_of(["committee.count=" + ",".join(str(at + 1) for at in range(len(points)))]))
     rows = [replace(row, variant=name) for name, some in zip(design.variants, points, strict=True) for row in some]
-    return add_judged(analyse(rows, metric, ("start",), design), rows), rows
+    return analyse(rows, metric, ("start",), design), rows
 
 
 def parts_of(study, metric=None):
@@ -97,7 +96,7 @@ def test_a_doubtful_end_does_not_cut_the_steady_rise_of_a_leading_metric():
 
 def crashes(metric=FINALITY, *, stall_of_two=STEADY):
     points = point(295, stall_ms=0), point(668, stall_ms=1600), point(877, stall_of_two, stall_ms=2019)
-    return study_of(*points, point(296, stall_ms=22_000, trouble="stopped"), metric=metric)[0].for_people()
+    return study_of(*points, point(296, stall_ms=22_000, trouble="stopped"), metric=metric)[0]
 
 
 @pytest.mark.parametrize(("spread", "last"), [(STEADY, 3), ((0.85, 1, 1.15), 2)])
@@ -114,7 +113,7 @@ def test_the_stall_of_a_chain_that_stopped_has_no_size_and_never_wins_or_ties():
 
 def test_the_table_shows_the_leading_metric_with_its_marks_and_is_no_wider():
     study, rows = study_of(point(278), point(278), point(2836, trouble="overloaded"), metric=FINALITY)
-    (table,) = make_tables(study.for_people())
+    (table,) = make_tables(study)
     assert table.header[1:3] == ["Median finality (ms)", "Mean transaction latency (ms)"]
     assert [(round(float(row[2].text.replace(",", ""))), row[2].marks) for row in table.rows] == [
         (278, ""),
@@ -122,7 +121,7 @@ def test_the_table_shows_the_leading_metric_with_its_marks_and_is_no_wider():
         (2836, "†"),
     ]
     assert len(table.header) == len(make_tables(study)[0].header)
-    named = reanalyse(study, rows, [FINALITY]).for_people()
+    named = reanalyse(study, rows, [FINALITY])
     assert (make_tables(named), len(named.drawn)) == ([table], 1)
 
 
@@ -135,23 +134,21 @@ def test_under_faults_the_table_marks_the_stall_of_a_stop_and_leaves_out_the_tra
 def test_the_leading_metric_brings_its_own_footnote():
     *complete, last = point(2000, STEADY * 2)
     lacking = replace(last, numbers=USUAL)
-    study = study_of(point(278, STEADY * 2), [*complete, lacking], metric=FINALITY)[0].for_people()
+    study = study_of(point(278, STEADY * 2), [*complete, lacking], metric=FINALITY)[0]
     (table,) = make_tables(study)
     assert [cell.marks for cell in table.rows[1][1:3]] == ["", "†"]
     assert study.footnotes()[0].startswith("† No value in 1 of 6 repetitions")
 
 
-def test_programs_see_no_leading_metric():
+def test_a_leading_metric_stands_beside_the_studys_own():
     study, _ = study_of(point(278), point(2000), metric=FINALITY)
-    assert [each.metric for each in study.judged.beside.values()] == [WAIT]
-    plain = replace(study, judged=None)
-    assert (study.metric, as_csv(study), _layout_keys(study)) == (FINALITY, as_csv(plain), _layout_keys(plain))
+    assert [each.metric for each in study.beside.values()] == [WAIT]
     assert [row["metric"] for row in csv.DictReader(io.StringIO(as_csv(study)))] == [FINALITY] * 2
 
 
 def test_a_metric_that_does_not_lead_gets_no_column():
     study, _ = study_of(point(278), point(400), metric=FINALITY)
-    assert (parts_of(study, WAIT), study.judged) == ([(1, 2, "higher")], None)
+    assert (parts_of(study, WAIT), study.beside) == ([(1, 2, "higher")], {})
 
 
 @pytest.mark.validate

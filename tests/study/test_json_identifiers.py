@@ -62,14 +62,3 @@ def test_an_alias_is_in_the_json_only_and_stays_there_when_stored(tmp_path):
         assert [variant["mean"] for variant in each.to_dict()["columns"]["old key"]["variants"]] == [2, 2]
         assert (as_markdown(each), as_csv(each)) == (as_markdown(without), as_csv(without))
     assert "columns" not in reanalyse(stored, rows, ["consensus.finality_ms.p50"]).to_dict()
-
-
-def test_a_host_groups_column_keeps_its_key_of_release_1_3(tmp_path):
-    metrics = ["consensus.finality_ms.p50", "consensus.by_committee.b.final_share.value"]
-    file = tmp_path / "study.toml"
-    settings = ["committee.1={name='b', on='star', select='plane:3'}"]
-    file.write_text(f'[study]\nscenario = "smoke"\nset = {settings}\nmetrics = {metrics}\n')
-    findings, rows, _ = analysed(file)
-    for each in (findings, reanalyse(findings, rows, metrics), reanalyse(findings, rows)):
-        assert each.to_dict()["columns"]["Final blocks of committee table b (%)"]["metric"] == metrics[1]
-        assert list(each.shown) == ["Median finality (ms)", "Final blocks of host group b (%)"]

@@ -4,10 +4,11 @@ import pytest
 
 from quorbit.cli import main
 from quorbit.study.analysis import analyse
+from quorbit.study.design.factors import Design
 from quorbit.study.metrics.estimates import estimate_loss
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.comparison import Comparison
-from quorbit.study.verdict.substitutes import choose_substitutes, find_contradictions
+from quorbit.study.verdict.substitutes import Preferences, choose_substitutes, find_contradictions
 from tests.study.in_process import in_this_process
 
 STALE, ESTIMATED, BLOCKS = "consensus.stale_rate.value", "consensus.stale_rate.estimated", "consensus.stale_blocks"
@@ -58,7 +59,8 @@ def test_one_more_stale_block_in_every_copy_is_no_difference(metric):
 
     assert not Comparison.of(study(7), metric, ["start"]).find_differences(["a", "b"])
     assert Comparison.of(study(40), metric, ["start"]).find_differences(["a", "b"])
-    (advice,) = (each.text for each in analyse(study(7), metric, ["start"]).caveats if each.kind == "wide")
+    counted = analyse(study(7), metric, ["start"], preferences=Preferences(wants_count=True))
+    (advice,) = (each.text for each in counted.caveats if each.kind == "wide")
     assert "--over chance,start" in advice
 
 
@@ -66,7 +68,8 @@ def test_copies_neither_contradict_an_estimate_nor_add_blocks_of_rare_miners():
     assert [find_contradictions(STALE, rows_of(0, seeds)) for seeds in (ONE_SEED, TEN_SEEDS)] == [[], ["a"]]
     for seeds, kinds in ((ONE_SEED, ["rare_miners"]), (TEN_SEEDS, [])):
         rows = rows_of(2, seeds, more={"consensus.rare_miner_blocks": 2})
-        assert [each.kind for each in choose_substitutes(analyse(rows, STALE, ["start"]), rows).notes] == kinds
+        chosen = choose_substitutes(rows, STALE, (), Design.of_names(["a"]), Preferences())
+        assert [each.kind for each in chosen.notes] == kinds
 
 
 MINERS = """

@@ -3,7 +3,7 @@
 import pytest
 
 from quorbit import make_scenario, simulate
-from quorbit.study.analysis import add_judged, analyse
+from quorbit.study.analysis import analyse
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.metrics.defaults import FINALITY
 from quorbit.study.runs.row import Row, row_of
@@ -59,7 +59,7 @@ def judge(*varied, **series):
         for at in range(3):
             numbers = {keys[metric]: values[place] * (1 + at / 1000) for metric, values in series.items()}
             rows.append(Row(key="", variant=name, repetition=at, ok=True, numbers=numbers))
-    return add_judged(analyse(rows, FINALITY, ("chance",), design), rows).for_people()
+    return analyse(rows, FINALITY, ("chance",), design)
 
 
 WINDOWS = "consensus.parameters.window=1,2,4"

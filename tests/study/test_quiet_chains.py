@@ -37,15 +37,13 @@ class Invented:
             numbers |= {} if idle(job) else {LATENCY: 300.0}
             self.rows.append(Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True, numbers=numbers))
         self.findings = self.plan.analyse(self.rows)
-        self.seen = self.findings.for_people()
 
 
-def test_people_see_the_latency_and_programs_keep_finality():
+def test_the_latency_leads_with_finality_beside_it():
     study = Invented()
-    assert study.findings.metric == FINALITY
-    assert list(words_of(study.findings, FINALITY).values()) == ["higher"]
-    assert list(words_of(study.seen, LATENCY).values()) == ["equal"]
-    assert make_tables(study.seen)[0].header[1:3] == ["Median transaction latency (ms)", "Median finality (ms)"]
+    assert study.findings.metric == LATENCY
+    assert list(words_of(study.findings, LATENCY).values()) == ["equal"]
+    assert make_tables(study.findings)[0].header[1:3] == ["Median transaction latency (ms)", "Median finality (ms)"]
 
 
 @pytest.mark.parametrize(
@@ -62,7 +60,7 @@ def test_people_see_the_latency_and_programs_keep_finality():
     ids=["empty_blocks", "named", "column", "one_variant", "a_run_without_load", "a_variant_without_load", "no_load"],
 )
 def test_which_metric_is_judged(given, judged):
-    assert Invented(**given).seen.metric == judged
+    assert Invented(**given).findings.metric == judged
 
 
 @pytest.mark.validate
@@ -72,18 +70,18 @@ def test_a_stored_study_shows_the_latency_until_finality_is_named(tmp_path):
     stored = read_stored_study(tmp_path)
     assert as_markdown(reanalyse(stored, study.rows)) == as_markdown(stored) == as_markdown(study.findings)
     assert chart(stored).axes[0].get_xlabel() == "Median transaction latency (ms)"
-    assert reanalyse(stored, study.rows, [FINALITY]).judged is None
+    assert reanalyse(stored, study.rows, [FINALITY]).metric == FINALITY
 
 
 @pytest.mark.validate
 def test_sensitivity_and_worlds_judge_the_latency(tmp_path):
-    tables = make_tables(Invented(sensitivity=True).seen)
+    tables = make_tables(Invented(sensitivity=True).findings)
     assert [table.title for table in tables] == ["Median transaction latency (ms)", "Median finality (ms)"]
     assert tables[1].header == ["Change", "PBFT", "Jolteon"]
     assert [cell.text for cell in tables[1].rows[0]] == ["As written", "200", "2,000"]
     file = tmp_path / "ground.toml"
     file.write_text('committee = [{ on = "terrestrial", cities = { Tokyo = 2, London = 2 } }]')
-    seen = Invented(file=file, vary=(), worlds=True).seen
+    seen = Invented(file=file, vary=(), worlds=True).findings
     assert seen.metric == next(iter(seen.shown.values())).metric == LATENCY
 
 
@@ -131,4 +129,4 @@ def test_commands_judge_the_latency(tmp_path, monkeypatch, capsys):
         assert printed("compare", *what).out.startswith("Median transaction latency")
         assert printed("compare", *what, "--metric", FINALITY).out.startswith("Median finality")
     found = json.loads(printed("compare", "a", "b", "--format", "json").out)
-    assert (found["metric"], found["judged"]["metric"]) == (FINALITY, LATENCY)
+    assert found["metric"] == LATENCY

@@ -8,11 +8,10 @@ import pytest
 from msgspec.structs import replace
 
 from quorbit import run_study
-from quorbit.study.analysis import add_judged, analyse, name_columns, reanalyse
+from quorbit.study.analysis import analyse, name_columns, reanalyse
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.metrics.defaults import FINALITY, PAUSE, STALL
 from quorbit.study.output.notable_runs import list_notable_runs
-from quorbit.study.output.stored_study import _layout_keys
 from quorbit.study.output.tables import as_csv, as_latex, as_markdown, make_tables
 from quorbit.study.runs.row import Row
 from tests.study.verdicts import words_of
@@ -44,27 +43,24 @@ def rows_of(stall_ms, *, has_faults=True):
 
 
 def judge(rows, metric=FINALITY):
-    return add_judged(analyse(rows, metric, ("chance",), DESIGN), rows)
+    return analyse(rows, metric, ("chance",), DESIGN)
 
 
-def test_people_see_no_stall_in_idle_time_and_programs_keep_the_pause():
+def test_idle_time_is_no_stall():
     rows = [replace(row, numbers=row.numbers | {STALL: 0.0}) for row in rows_of(8000.0)]
     study = judge(rows)
-    assert study.losses["Longest stall (ms)"].metric == PAUSE
-    assert list(words_of(study, PAUSE).values()) == ["higher"]
-    seen = study.for_people()
-    assert seen.substitutes == {PAUSE: STALL}
-    assert [each.mean for each in seen.losses["Longest stall (ms)"].variants] == [0, 0]
-    assert {each.metric for each in seen.contrasts} == {FINALITY}
-    _, (_, notable) = list_notable_runs(seen, {rows[3].variant: rows[3:]}, Path("study"))
+    assert study.substitutes == {PAUSE: STALL}
+    assert [each["mean"] for each in study.to_dict()["losses"]["Longest stall (ms)"]["variants"]] == [0, 0]
+    assert {each.metric for each in study.contrasts} == {FINALITY}
+    _, (_, notable) = list_notable_runs(study, {rows[3].variant: rows[3:]}, Path("study"))
     assert [each.role for each in notable] == ["typical", "worst"]
 
 
 def test_older_rows_and_a_named_pause_are_judged_by_the_pause_under_that_name():
     rows = rows_of(8000.0)
-    assert judge(rows, PAUSE).judged is None
+    assert judge(rows, PAUSE).metric == PAUSE
     del rows[0].numbers[STALL]
-    study = judge(rows).for_people()
+    study = judge(rows)
     assert "Longest pause rises" in study.answer
     assert "Longest pause (ms)" in make_tables(study)[0].header
     assert [each.metric for each in study.drawn.values()] == [FINALITY, PAUSE]
@@ -72,7 +68,7 @@ def test_older_rows_and_a_named_pause_are_judged_by_the_pause_under_that_name():
 
 @pytest.mark.parametrize(("stall_ms", "words"), [(8000.0, ["higher"]), (260.0, [])])
 def test_the_stall_has_a_column_and_a_panel_and_a_line_if_it_differs(stall_ms, words):
-    study = judge(rows_of(stall_ms)).for_people()
+    study = judge(rows_of(stall_ms))
     assert list(words_of(study, STALL).values()) == words
     assert "Longest stall (ms)" in make_tables(study)[0].header
     assert [each.metric for each in study.drawn.values()] == [FINALITY, STALL]
@@ -84,7 +80,7 @@ def test_a_stall_that_lacks_a_failed_run_has_its_footnote():
     rows[5] = replace(
         rows[5], ok=False, error="progress: nothing was committed", numbers={PAUSE: 20_000.0, STALL: 20_000.0}
     )
-    lines = as_markdown(judge(rows).for_people()).splitlines()
+    lines = as_markdown(judge(rows)).splitlines()
     header, _, complete, lacking = (line.split("|") for line in lines if line.startswith("|"))
     column = header.index(" Longest stall (ms) ")
     assert "†" in lacking[column]
@@ -95,20 +91,20 @@ def test_a_stall_that_lacks_a_failed_run_has_its_footnote():
 def test_the_page_leads_to_the_run_that_stalled_although_its_finality_is_the_best():
     rows = rows_of(260.0)
     rows[3].numbers[STALL] = 900.0
-    study = judge(rows).for_people()
+    study = judge(rows)
     _, (_, notable) = list_notable_runs(study, {rows[3].variant: rows[3:]}, Path("study"))
     assert {each.role: each.command[-1] for each in notable} == {"typical": "1", "worst": "2", "longest stall": "0"}
     assert notable[-1].value == "900 ms"
 
 
 def test_without_faults_there_is_no_stall():
-    study = judge(rows_of(8000.0, has_faults=False)).for_people()
+    study = judge(rows_of(8000.0, has_faults=False))
     assert (study.losses, words_of(study, STALL), len(study.drawn)) == ({}, {}, 1)
 
 
 def test_a_figure_of_named_metrics_has_only_those():
     rows = rows_of(8000.0)
-    study = reanalyse(analyse(rows, FINALITY, ("chance",), DESIGN), rows, [FINALITY]).for_people()
+    study = reanalyse(analyse(rows, FINALITY, ("chance",), DESIGN), rows, [FINALITY])
     assert [each.metric for each in study.drawn.values()] == [FINALITY]
     assert words_of(study, STALL)
 
@@ -119,7 +115,7 @@ def test_tables_say_that_their_means_are_geometric():
     assert all(said in text for text in (as_markdown(study), as_latex(study), " ".join(study.remarks())))
     assert said not in as_markdown(analyse(rows[::3], FINALITY, ("chance",), DESIGN))
     rows[0].numbers[STALL] = 0.0
-    assert judge(rows).for_people().describe_means() == ["Means are geometric for median finality."]
+    assert judge(rows).describe_means() == ["Means are geometric for median finality."]
     with_zero = [replace(row, numbers={FINALITY: float(row.repetition)}) for row in rows]
     assert said not in as_markdown(analyse(with_zero, FINALITY, ("chance",), DESIGN))
 
@@ -134,21 +130,11 @@ def test_a_chain_without_a_quorum_for_half_of_its_run_is_told_and_drawn(tmp_path
     assert study.table()["metric"].to_pylist() == [FINALITY] * 2
 
 
-@pytest.mark.parametrize(
-    ("metric", "columns", "heading"),
-    [
-        (FINALITY, {}, "Longest stall (ms)"),
-        (PAUSE, {}, "Longest stall (ms)"),
-        (FINALITY, name_columns([FINALITY, PAUSE]), "Longest stall (ms)"),
-        (FINALITY, {"Longest pause (ms)": PAUSE}, "Longest pause (ms)"),
-    ],
-    ids=["loss", "main", "column", "named by the user"],
-)
-def test_the_stored_header_keeps_the_released_name_of_the_pause(metric, columns, heading):
-    header = _layout_keys(analyse(rows_of(8000.0), metric, ("chance",), DESIGN, columns))["header"]
-    assert [each for each in header if each.startswith("Longest")] == [heading]
+def test_the_pause_has_one_name_everywhere():
+    study = analyse(rows_of(8000.0), FINALITY, ("chance",), DESIGN, name_columns([FINALITY, PAUSE]))
+    assert list(study.to_dict()["columns"]) == make_tables(study)[0].header[1:]
+    assert study.columns["Longest pause (ms)"].metric == PAUSE
 
 
-def test_the_pause_does_not_take_the_stored_column_of_a_named_stall():
-    rows = [replace(row, numbers=row.numbers | {STALL: 7.0}) for row in rows_of(8000.0)]
-    assert [float(each[1]) for each in _layout_keys(judge(rows, STALL))["cells"]] == [7, 7]
+def test_a_named_stall_has_no_pause_beside_it():
+    assert not judge(rows_of(8000.0), STALL).losses

@@ -1,15 +1,14 @@
-"""What programs and earlier releases rely on: the number of a study's format, and the order of its CSV columns."""
+"""The migrations of a study's format."""
 
 import json
 
 import msgspec
-import pytest
 
+from quorbit import load_study
 from quorbit.migrations.studies import STUDY
 from quorbit.study.analysis import analyse
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.output.stored_study import read_stored_study
-from quorbit.study.output.tables import as_csv
 from quorbit.study.runs.row import Row
 
 NUMBERS = {
@@ -18,33 +17,25 @@ NUMBERS = {
     "consensus.transactions_per_s": 7.0,
 }
 NUMBERS |= {"consensus.finality_ms.p50": 100.0, "network.messages": 90.0, "network.bytes": 900.0}
-BEGIN = "name,mean,from,to,ratio,low,high,ties,failures,predicted"
-COSTS = '"a block every, ms",messages a block,kB a block'
+WHOLE, STEADY = "consensus.transactions_per_s", "running.transactions_per_s"
 
 
-def study_of(vary, metric="consensus.finality_ms.p50", failing=0):
+def study_of(vary, metric="consensus.finality_ms.p50"):
     variants = variants_of(vary)
-    rows = [
-        Row(key="", variant=one.name, repetition=1, ok=at >= failing, numbers=NUMBERS)
-        for at, one in enumerate(variants)
-    ]
+    rows = [Row(key="", variant=one.name, repetition=1, ok=True, numbers=NUMBERS) for one in variants]
     return analyse(rows, metric, (), design_of(variants))
 
 
-@pytest.mark.parametrize(
-    ("vary", "failing", "header"),
-    [
-        (["consensus.protocol=pbft,raft"], 0, f"{BEGIN},{COSTS},unranked,label,consensus.protocol,caveats,metric"),
-        (["network.delay_ms=1,2"], 1, f"{BEGIN},unranked,label,network.delay_ms,caveats,metric,{COSTS}"),
-        (
-            ["consensus.protocol=pbft,raft", "network.delay_ms=1,2,3"],
-            0,
-            f"{BEGIN},row,column,{COSTS},unranked,label,row_label,column_label,consensus.protocol,network.delay_ms,caveats,metric",
-        ),
-    ],
-)
-def test_the_csv_begins_with_the_columns_of_release_1_0_0(vary, failing, header):
-    assert as_csv(study_of(vary, failing=failing)).startswith(f"{header},better")
+def test_a_study_of_format_12_opens_with_the_analysis_that_its_text_showed(tmp_path):
+    whole, steady = (study_of(["network.delay_ms=1,2"], metric).to_dict() for metric in (WHOLE, STEADY))
+    judged = {key: value for key, value in steady.items() if key != "design"}
+    judged |= {"columns": {"Steady": steady}, "beside": {"Load": whole}, "substitutes": {WHOLE: STEADY}}
+    stored = whole | {"columns": {"Load": whole, "Steady": whole, "load": whole}, "aliases": ["Steady", "load"]}
+    (tmp_path / "study.json").write_text(json.dumps(stored | {"judged": judged, "schema": "quorbit/study/12"}))
+    study = load_study(tmp_path)
+    assert steady["sentences"][0] in study.answer
+    assert study.table()["metric"].to_pylist() == [STEADY] * 2
+    assert read_stored_study(tmp_path).columns["load"].metric == WHOLE
 
 
 def test_a_formula_of_format_4_has_no_best(tmp_path):

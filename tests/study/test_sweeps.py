@@ -409,7 +409,7 @@ def test_a_number_that_varies_makes_curves() -> None:
         ("consensus.stale_rate.value", "Stale rate (%)"),
         ("network.messages", "Messages"),
         ("consensus.stale_blocks", "Stale blocks"),
-        ("consensus.transactions_per_s", "Throughput (tx/s)"),
+        ("consensus.transactions_per_s", "Throughput including the run's end (tx/s)"),
         ("faults.1.recovery.level_ms", "Time to a new final block after fault 1 (ms)"),
     ],
 )

@@ -15,8 +15,6 @@ RUNNING_FINALITY: Final = "running.finality_ms.p50"
 PREDICTED_STALE: Final = "consensus.stale_rate.predicted"
 COUNTED_STALE: Final = "consensus.stale_rate.value"
 PAUSE: Final = "consensus.longest_pause_ms"
-RELEASED_PAUSE_NAME: Final = "Longest stall"
-"""The name by which programs find the pause in JSON and CSV."""
 STALL: Final = "stalls.longest_ms"
 WRONG_VOTES: Final = "consensus.heads.wrong_vote_share"
 

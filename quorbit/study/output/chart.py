@@ -48,7 +48,6 @@ def chart_svg(findings: Findings, width_in: float = FULL_IN, runs: RunsByVariant
     The element ids depend on `width_in`, so that one page can embed the figure at several widths. The page has the
     footnotes itself.
     """
-    findings = findings.for_people()
     name = "study" if width_in == FULL_IN else f"study-{width_in * 100:.0f}"
     return themed_svg(chart(findings, width_in, footnotes=False, runs=runs), name, findings.title, findings.verdict)
 
@@ -67,7 +66,7 @@ def chart(
 
     `x_scale` and `y_scale` override the scales stored with the study. Each of the `runs` is drawn as a dot.
     """
-    findings = findings.for_people()
+    findings = findings.with_shown_theory()
     if findings.sensitivity:
         return draw_tornado(findings, width_in, x_scale or findings.x_scale, runs, footnotes=footnotes)
     design = findings.design.for_figures()

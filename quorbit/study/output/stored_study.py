@@ -18,9 +18,6 @@ from quorbit.migrations.studies import STUDY
 from quorbit.result.parquet_files import read_parquet, read_parquet_metadata, write_parquet
 from quorbit.stored_format import NewerFormatError, installed_version
 from quorbit.study.findings import Findings
-from quorbit.study.metrics.defaults import PAUSE, RELEASED_PAUSE_NAME
-from quorbit.study.metrics.metric import Metric
-from quorbit.study.output.tables import make_tables
 from quorbit.study.runs.first_runs import FIRST_RUNS, write_first_runs
 from quorbit.study.runs.run_draws import write_draws
 from quorbit.study.runs.run_key import digest_of
@@ -106,7 +103,7 @@ def write_study(
     # Older files of the same study are replaced, and an outdated HTML report is deleted.
     digest = digest_of(runs.select(["key", "digest", "error"]).to_pydict())
     about = {"schema": STUDY.name, "quorbit": installed_version(), "runs": digest}
-    written = {**about, **study.to_dict(), **_layout_keys(study), **about}
+    written = {**about, **study.to_dict(), **about}
     with atomic_folder(folder) as unfinished:
         (unfinished / STUDY_FILE).write_text(json.dumps(written, ensure_ascii=False), encoding="utf-8")
         write_parquet(unfinished / TABLE_FILE, runs.replace_schema_metadata(about))
@@ -115,28 +112,6 @@ def write_study(
         write_first_runs(unfinished, runs, jobs)
         write_draws(unfinished, runs, jobs)
         return _back_up_earlier_study(folder, unfinished, written)
-
-
-def _layout_keys(findings: Findings) -> dict[str, Any]:
-    """Return the layout entries of `study.json`, which are kept only for external programs."""
-    design, (table, *_) = findings.design, make_tables(findings)
-    variants = [
-        msgspec.to_builtins(point)
-        | {"at": design.level(point.name).number, "line": design.label(point.name, design.others)}
-        for point in findings.variants
-    ]
-    varied = design.axis.key if design.axis.numeric else ""
-    header = [_as_released(heading, findings) for heading in table.header]
-    return {"varied": varied, "header": header, "cells": table.texts, "variants": variants}
-
-
-def _as_released(heading: str, findings: Findings) -> str:
-    """Return the heading by which programs find a column. One that the user wrote stays."""
-    for measure in filter(None, (findings, findings.x, *findings.columns.values(), *findings.losses.values())):
-        shown, unit = measure.display(measure.label)
-        if Metric(measure.metric).key == PAUSE and heading == shown and heading not in findings.columns:
-            return unit.heading(RELEASED_PAUSE_NAME)
-    return heading
 
 
 def _back_up_earlier_study(folder: Path, unfinished: Path, study: Mapping[str, Any]) -> Path | None:

@@ -33,7 +33,6 @@ def study_page(
     for row in [] if folder is None else read_rows(folder, findings):
         runs.setdefault(row.variant, []).append(row)
     dots = runs if findings.repetitions > 1 else {}
-    findings = findings.for_people()
     drawable = is_drawable(findings)
     return page_template(Path(__file__).with_name("study.html")).render(
         study=findings,

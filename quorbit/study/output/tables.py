@@ -28,8 +28,6 @@ _COSTS: Final = (
     ("messages_per_block", "Messages per block", ""),
     ("kb_per_block", "kB per block", ""),
 )
-_ADDED_COLUMNS: Final = ("better", "judged_metric", "judged_mean", "judged_from", "judged_to")
-"""The CSV columns that came after release 1.0.0, in the order of their arrival. They follow all others."""
 
 
 class Cell(NamedTuple):
@@ -70,7 +68,7 @@ def make_tables(findings: Findings) -> list[Table]:
     """Build the tables of a study. For a saturation study, the table lists only each variant's maximum throughput."""
     if findings.sensitivity:
         return [table for each in findings.sensitivity for table in _tabulate_sensitivity(findings, each)]
-    return [_tabulate_knees(findings)] if findings.capacities else _tabulate_variants(findings)
+    return [_tabulate_knees(findings)] if findings.capacities else _tabulate_variants(findings.with_shown_theory())
 
 
 def _tabulate_sensitivity(findings: Findings, found: Sensitivity) -> list[Table]:
@@ -235,7 +233,6 @@ def _is_unsure(point: Point, measure: Measure) -> bool:
 
 def as_markdown(findings: Findings) -> str:
     """Format the verdict and the tables in Markdown, with their footnotes."""
-    findings = findings.for_people()
     tables = make_tables(findings)
     notes = [note for note in table_footnotes(findings, tables) if note not in findings.sentences]
     return f"{markdown_list(findings.headings, findings.sentences)}\n{_join_tables(tables, markdown_table, notes)}"
@@ -243,7 +240,6 @@ def as_markdown(findings: Findings) -> str:
 
 def as_latex(findings: Findings) -> str:
     """Format the tables in LaTeX for the package booktabs, with their footnotes and the meaning of the intervals."""
-    findings = findings.for_people()
     intervals = [findings.scope] if findings.scope.startswith(INTERVALS) else []
     tables, settings = zip(*(each.split_settings() for each in make_tables(findings)), strict=True)
     notes = [*table_footnotes(findings, tables), *intervals, *dict.fromkeys(chain.from_iterable(settings))]
@@ -279,7 +275,7 @@ def as_csv(findings: Findings) -> str:
     """Format the variants as CSV, with plain numbers in the metric's own unit, for each metric that is shown."""
     design, rows = findings.design, []
     for name, measure in findings.shown.items():
-        points, judged = measure.points, _list_judged(findings, measure)
+        points = measure.points
         order = [one for group in design.groups() for one in group] if design.axis.numeric else list(points)
         for variant in order:
             texts = (caveat.text for caveat in measure.caveats if variant in (caveat.variants or [variant]))
@@ -287,28 +283,11 @@ def as_csv(findings: Findings) -> str:
             values = {key: text.strip('"') for key, text in design.values.get(variant, {}).items()}
             shown = {"shown": name} if findings.shown_columns else {}
             about = {"caveats": caveats, "metric": measure.metric, "better": measure.better}
-            rows.append({**shown, **msgspec.to_builtins(points[variant]), **values, **about, **judged.get(variant, {})})
-    # Programs read columns by position. A row that has further keys must not put them behind a later release's columns.
-    keys = [*dict.fromkeys(key for row in rows for key in row if key not in _ADDED_COLUMNS), *_ADDED_COLUMNS]
+            rows.append({**shown, **msgspec.to_builtins(points[variant]), **values, **about})
+    keys = list(dict.fromkeys(chain.from_iterable(rows)))
     text = io.StringIO()
     write_csv(text, [keys, *([row.get(key) for key in keys] for row in rows)])
     return text.getvalue()
-
-
-def _list_judged(findings: Findings, measure: Measure) -> dict[str, dict[str, object]]:
-    """Return each variant's CSV fields for the substitute of `measure`, or {} if it has none."""
-    substitute = findings.find_substitute(measure.metric)
-    if substitute is None:
-        return {}
-    return {
-        point.name: {
-            "judged_metric": substitute.metric,
-            "judged_mean": point.mean,
-            "judged_from": point.start,
-            "judged_to": point.end,
-        }
-        for point in substitute.variants
-    }
 
 
 FORMATS: Final[Mapping[str, Callable[[Findings], str]]] = {"markdown": as_markdown, "latex": as_latex, "csv": as_csv}

@@ -55,7 +55,7 @@ class Comparison:
     """Each variant's value in each repetition; None if the run has none."""
     caveats: Caveats
     substitutes: Mapping[str, str]
-    """The metrics that stand in for those which programs read."""
+    """For each metric that the study replaces, the one that it judges instead."""
 
     @classmethod
     def of(
@@ -224,11 +224,6 @@ class Comparison:
         """Return a clause with the only option that narrows the intervals of `is_one_sample`."""
         return f"with one seed, all repetitions mine the same blocks, so use --over {','.join(('chance', *self.over))}"
 
-    def until_option(self, percent: float) -> str:
-        """Return the options that narrow this metric's intervals. `--until` follows a substitute only if told to."""
-        option = f"--until {percent:g}%"
-        return f"--metric {self.metric.key} {option}" if self.metric.key in self.substitutes.values() else option
-
     def _advise_until(self, unsettled: Iterable[Contender]) -> str:
         """Return the option, such as "--until 2%", under which the ratios of these variants become clear.
 
@@ -246,7 +241,8 @@ class Comparison:
             enough = max(off, math.log(UNSURE_FACTOR) - off)
             narrowing = min(narrowing, enough / (relative_half(each.ratio, each.low, each.high) or enough))
         percent = 100 * widest * narrowing / 2  # the estimate of the ratio is itself uncertain
-        return self.until_option(next((step for step in _UNTIL_STEPS if step <= percent), _UNTIL_STEPS[-1]))
+        target = next((step for step in _UNTIL_STEPS if step <= percent), _UNTIL_STEPS[-1])
+        return f"--until {target:g}%"
 
     def points(self) -> list[Point]:
         """Return each variant's result as a `Point` record for `study.json`, best variant first."""

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
 from quorbit.study.design.factors import PROTOCOL, Design
 from quorbit.study.findings import Contrast
-from quorbit.study.metrics.defaults import COUNTED_STALE, PAUSE, WRONG_VOTES
+from quorbit.study.metrics.defaults import COUNTED_STALE, PAUSE, STALL, WRONG_VOTES
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.biases import has_faults
@@ -162,3 +162,9 @@ def loss_metrics(rows: Sequence[Row], metric: str) -> list[str]:
     elif any(row.mined for row in rows):
         losses.append(COUNTED_STALE)
     return [*losses, *pause]
+
+
+def losses_beside(rows: Sequence[Row], metric: str, shown: Collection[str]) -> list[str]:
+    """Return the `loss_metrics` that a table of the `shown` metrics lacks. The longest stall stands for the pause."""
+    present = {*shown, PAUSE} if STALL in shown else shown
+    return [key for key in loss_metrics(rows, metric) if key not in present]

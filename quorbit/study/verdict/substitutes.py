@@ -1,19 +1,21 @@
-"""Decides where a study's text and figure judge another metric than the one that programs read."""
+"""Decides where a study judges a substitute, because its default or named metric can mislead."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from quorbit.measure.stale_shares import contradicts_estimate
 from quorbit.scenario import Scenario
 from quorbit.scenario.shared_parameters import waits_for_transactions
+from quorbit.study.design.factors import Design
 from quorbit.study.design.names import as_line
-from quorbit.study.findings import Caveat, Findings
+from quorbit.study.findings import Caveat
 from quorbit.study.metrics.defaults import COUNTED_STALE, FINALITY, PAUSE, PROPAGATION, RUNNING_FINALITY, STALL
 from quorbit.study.metrics.estimates import count_copies
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row
+from quorbit.study.verdict.side_metrics import losses_beside
 from quorbit.world.host_strata import FEWEST_BLOCKS
 
 _LATENCIES: Final = {
@@ -30,11 +32,22 @@ SUBSTITUTES: Final = {
 """For each metric that can mislead, one that answers the same question better."""
 
 
+class Preferences(NamedTuple):
+    """What a user has asked for. `Findings` stores and describes these fields."""
+
+    wants_count: bool = False
+    wants_latency: bool = False
+    theory: bool = False
+
+
 class Substitution(NamedTuple):
     substitutes: dict[str, str]
     beside: list[str]
     """The metrics that the table must have too."""
     notes: list[Caveat]
+
+    def apply(self, metric: str) -> str:
+        return self.substitutes.get(metric, metric)
 
 
 def names_count(metrics: Iterable[str]) -> bool:
@@ -51,31 +64,34 @@ def prefers_latency(scenarios: Iterable[Scenario], metrics: Iterable[str]) -> bo
     return named.isdisjoint(_LATENCIES) and any(map(waits_for_transactions, scenarios))
 
 
-def choose_substitutes(findings: Findings, rows: Sequence[Row]) -> Substitution:
+def choose_substitutes(
+    rows: Sequence[Row], metric: str, columns: Collection[str], design: Design, preferences: Preferences
+) -> Substitution:
     """Replace each metric whose substitute the runs have, unless it is a count that was asked for or is safer."""
     chosen = Substitution({}, [], [])
-    for key in _list_candidates(findings):
-        if not has_substitute(key, rows, wants_latency=findings.wants_latency):
+    shown = [metric, *columns]
+    losses = losses_beside(rows, metric, shown)
+    for key in _list_candidates(shown, losses):
+        if not _has_substitute(key, rows, wants_latency=preferences.wants_latency):
             continue
         is_count = Metric(key).is_counted_fork_rate
-        if is_count and findings.wants_count and (findings.theory or findings.shown_columns):
+        if is_count and preferences.wants_count and (preferences.theory or columns):
             continue  # the user has laid out the table
-        doubts = _describe_doubts(key, findings, rows) if is_count else []
+        doubts = _describe_doubts(key, design, rows) if is_count else []
         chosen.notes.extend(doubts)
         chosen.beside.extend((SUBSTITUTES[key], key))
-        if is_count and (doubts or findings.wants_count):
+        if is_count and (doubts or preferences.wants_count):
             continue
         chosen.substitutes[key] = SUBSTITUTES[key]
-        if is_count and key == findings.metric:
+        if is_count and key == metric:
             chosen.beside.append(PROPAGATION)
-    # A pause that the user has named is no loss, and stays. The rows of 1.6.0 or earlier have no stalls.
-    has_pause = any(each.metric == PAUSE for each in findings.losses.values())
-    if has_pause and all(STALL in row.numbers for row in rows if PAUSE in row.numbers):
+    # A pause that the user has named is no loss, and stays. Stored rows may have no stalls.
+    if PAUSE in losses and all(STALL in row.numbers for row in rows if PAUSE in row.numbers):
         chosen.substitutes[PAUSE] = STALL
     return chosen
 
 
-def has_substitute(key: str, rows: Sequence[Row], *, wants_latency: bool) -> bool:
+def _has_substitute(key: str, rows: Sequence[Row], *, wants_latency: bool) -> bool:
     """Return True if every run with a value of the metric `key` also has one of its substitute.
 
     One latency is enough, since runs without transactions would otherwise bring back the finality of empty blocks.
@@ -91,14 +107,12 @@ def has_substitute(key: str, rows: Sequence[Row], *, wants_latency: bool) -> boo
     return bool(values) and None not in values
 
 
-def _list_candidates(findings: Findings) -> list[str]:
-    keys = [each.metric for each in (findings, *findings.shown.values())]
-    if not any(Metric(key).counts_forks for key in keys):  # a preset's predicted rate would stand there twice
-        keys += [each.metric for each in findings.losses.values()]
-    return list(dict.fromkeys(keys))
+def _list_candidates(shown: Sequence[str], losses: Sequence[str]) -> list[str]:
+    has_fork_rate = any(Metric(key).counts_forks for key in shown)  # a preset's predicted rate would stand there twice
+    return list(dict.fromkeys(shown if has_fork_rate else [*shown, *losses]))
 
 
-def _describe_doubts(key: str, findings: Findings, rows: Sequence[Row]) -> list[Caveat]:
+def _describe_doubts(key: str, design: Design, rows: Sequence[Row]) -> list[Caveat]:
     """Return a note if the count `key` must lead although the runs have estimates."""
     noun = Metric(key).label.noun
     if names := list(dict.fromkeys(row.variant for row in rows if "consensus.unsampled_gaps" in row.numbers)):
@@ -109,7 +123,7 @@ def _describe_doubts(key: str, findings: Findings, rows: Sequence[Row]) -> list[
         kind, clause = "contradicted", f"the counted {noun} contradicts its estimate, so rely on the count"
     else:
         return []
-    text = as_line(findings.design, clause, names)
+    text = as_line(design, clause, names)
     return [Caveat(kind, names, clause, text, marked=False, per_metric=True)]
 
 

@@ -106,8 +106,7 @@ class Writer:
         note = as_line(self.design, clause, [first])
         if others:
             note += " " + as_line(self.design, "the repetitions also fall into two clusters", others)
-        option = self.comparison.until_option(100 * CLUSTERS_MATTER)
-        advice = f"A mean depends on how often each cluster was drawn; {option} settles it."
+        advice = f"A mean depends on how often each cluster was drawn; --until {100 * CLUSTERS_MATTER:g}% settles it."
         yield Caveat("clusters", list(found), note.removesuffix("."), f"{note} {advice}", marked=False)
 
     def find_wide_intervals(self) -> Iterator[Caveat]:
