@@ -31,10 +31,10 @@ from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.checks import Outcome
 from quorbit.fuzz.twins.enumeration import AIMED_BATCH, BATCH, Enumeration, play_aimed, play_enumerated, space_of
 from quorbit.fuzz.twins.to_scenario import schedule_tables
-from quorbit.launch.worker_process import begin_worker, pool_size, shield_children_from_ctrl_c
 from quorbit.node.contract import ProtocolError
 from quorbit.node.external.command import command_of
 from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.worker_process import begin_worker, pool_size, shield_children_from_ctrl_c
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.virtual.repeatability import find_nondeterminism
 

@@ -14,7 +14,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 from quorbit.fuzz.draw import Tables
 from quorbit.fuzz.trial import Trial, attempt
-from quorbit.launch.worker_process import leave_ctrl_c_to_parent, shield_children_from_ctrl_c
+from quorbit.node.worker_process import leave_ctrl_c_to_parent, shield_children_from_ctrl_c
 
 GONE = Trial(("error: process",), ("error: the process that ran it has ended, or was out of memory",))
 

@@ -11,11 +11,11 @@ import pytest
 
 from quorbit import Result, load_scenario, simulate
 from quorbit.cli import main
-from quorbit.launch.worker_process import begin_worker
 from quorbit.node.external import process
 from quorbit.node.external.lines import replica_schema
 from quorbit.node.external.process import running_process, stop_programs
 from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.worker_process import begin_worker
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.cluster import pack, run_portable_jobs
 from quorbit.study.runs.row import Job

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from quorbit.launch.worker_process import pool_size
 from quorbit.node.capacity import free_bytes, peak_memory_bytes, usable_cores
+from quorbit.node.worker_process import pool_size
 
 
 def system_with(root, cgroups, files):

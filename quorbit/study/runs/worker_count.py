@@ -10,8 +10,8 @@ from itertools import accumulate
 from typing import Final
 
 from quorbit.consensus.float_sums import sum_in_order
-from quorbit.launch.worker_process import pool_size
 from quorbit.node.capacity import ASSUMED_FREE_BYTES, LIMITS_VARIABLE, shared_free_bytes
+from quorbit.node.worker_process import pool_size
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.world.resource_estimate import needs_of
 

@@ -17,9 +17,9 @@ from pathlib import Path
 from queue import Empty, SimpleQueue
 from typing import Final
 
-from quorbit.launch.worker_process import begin_worker, shield_children_from_ctrl_c, start_context
 from quorbit.node.fresh_modules import RecordedCode
 from quorbit.node.run_isolation import is_isolating
+from quorbit.node.worker_process import begin_worker, shield_children_from_ctrl_c, start_context
 from quorbit.scenario import Walker
 from quorbit.study.runs.job_claims import JobClaims
 from quorbit.study.runs.row import PROCESS_DIED, Job, append_rows, error_row, run_jobs_in_worker
