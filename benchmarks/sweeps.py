@@ -6,7 +6,7 @@ import time
 from typing import Final
 
 from quorbit import load_scenario
-from quorbit.study.runs.row import run_jobs
+from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.sweep import Sweep
 
 REPETITIONS: Final = 100

@@ -17,7 +17,7 @@ from quorbit.scenario.models import label_of
 from quorbit.study.design.study_file import read_study
 from quorbit.study.design.variants import variants_of
 from quorbit.study.plan import plan_study
-from quorbit.study.runs.row import run_jobs
+from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.sweep import Sweep
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.worlds.network_variants import worlds_of

@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from benchmarks import studies, study_stamps
 from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.study.design import repetition
-from quorbit.study.runs.row import append_rows, run_jobs
+from quorbit.study.runs.job_runner import run_jobs
+from quorbit.study.runs.row import append_rows
 
 pytestmark = pytest.mark.validate
 

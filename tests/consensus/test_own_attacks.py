@@ -14,8 +14,8 @@ from quorbit.commands.run_folder import run_folder
 from quorbit.launch.launcher import Options
 from quorbit.launch.stepped.run import simulate_stepped
 from quorbit.report.stored_report_parts import NOTES_FILE
+from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.portable_jobs import pack, run_portable_jobs
-from quorbit.study.runs.row import run_jobs
 from quorbit.study.runs.run_key import run_key
 from quorbit.study.runs.sweep import Sweep
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan

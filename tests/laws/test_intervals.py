@@ -20,7 +20,7 @@ from quorbit.study.metrics.metric import Metric
 from quorbit.study.metrics.ranking import NEGLIGIBLE
 from quorbit.study.output.tables import as_markdown
 from quorbit.study.plan import plan_study
-from quorbit.study.runs.row import run_jobs
+from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.verdict.comparison import Comparison
 from tests.cases import sized
 from tests.laws.harness import rng_for

@@ -12,7 +12,7 @@ import tomli_w
 
 from quorbit import make_scenario, simulate
 from quorbit.study.plan import plan_study
-from quorbit.study.runs.row import run_jobs
+from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.saturation.loads import offered_rate, with_load
 from tests.laws.harness import rng_for
 

@@ -14,7 +14,7 @@ from quorbit.cli import main
 from quorbit.node import isolated_calls, protocol_source
 from quorbit.node.fresh_modules import fresh_modules
 from quorbit.node.protocol_source import import_protocol, loaded_source, unload_modules
-from quorbit.study.runs.row import run_jobs, run_jobs_in_worker
+from quorbit.study.runs.job_runner import run_jobs, run_jobs_in_worker
 from quorbit.study.runs.sweep import Sweep
 
 

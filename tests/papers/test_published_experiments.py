@@ -14,7 +14,8 @@ from quorbit.cli import main
 from quorbit.scenario import load_scenario
 from quorbit.study.published import Experiment
 from quorbit.study.published_statistics import Probe, bucket_median
-from quorbit.study.runs.row import PROCESS_DIED, append_rows, error_row, run_jobs
+from quorbit.study.runs.job_runner import run_jobs
+from quorbit.study.runs.row import PROCESS_DIED, append_rows, error_row
 from quorbit.world.build import build_world
 from tests.cases import SHARE
 from tests.papers import test_jolteon_aws as jolteon

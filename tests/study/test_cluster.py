@@ -30,8 +30,9 @@ from quorbit.cli import main
 from quorbit.launch.dask_client import worker_command
 from quorbit.node.protocol_source import unload_modules
 from quorbit.study.runs.cluster import _next_done, on_cluster
+from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.portable_jobs import pack, run_portable_jobs
-from quorbit.study.runs.row import PROCESS_DIED, read_row, run_jobs
+from quorbit.study.runs.row import PROCESS_DIED, read_row
 from quorbit.study.runs.sweep import Rows, Sweep, run_missing_jobs
 from tests.cases import sized
 from tests.dask_clusters import local_cluster

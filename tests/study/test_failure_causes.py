@@ -8,7 +8,7 @@ import pytest
 from quorbit import load_scenario, make_scenario
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.node.protocol_source import unload_modules
-from quorbit.study.runs.row import run_jobs
+from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.run_key import run_key
 from quorbit.study.runs.sweep import Sweep
 from quorbit.virtual.reruns.cross_check_plan import plan_cross_check

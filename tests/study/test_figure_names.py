@@ -11,7 +11,7 @@ from quorbit.study.findings import Findings
 from quorbit.study.output.chart import chart
 from quorbit.study.output.tables import FORMATS
 from quorbit.study.plan import plan_study
-from quorbit.study.runs.row import run_jobs
+from quorbit.study.runs.job_runner import run_jobs
 
 GROUP = {"on": "terrestrial", "cities": {"London": 1}}
 TABLES = {

@@ -19,7 +19,8 @@ from quorbit.migrations.rows import ROW
 from quorbit.node.signal_handlers import handling
 from quorbit.report.replay import RunReplayer
 from quorbit.study.published_statistics import Probe
-from quorbit.study.runs.row import Job, append_rows, read_row, row_of, run_jobs
+from quorbit.study.runs.job_runner import run_jobs
+from quorbit.study.runs.row import Job, append_rows, read_row, row_of
 from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.study.runs.workers import on_all_cores
 from quorbit.virtual import event_loop

@@ -15,7 +15,8 @@ from quorbit.cli import main
 from quorbit.result.parquet_files import read_parquet, read_parquet_metadata, write_parquet
 from quorbit.stored_format import NewerFormatError
 from quorbit.study.output.stored_study import read_stored_study, write_study
-from quorbit.study.runs.row import PROCESS_DIED, append_rows, error_row, read_row, run_jobs
+from quorbit.study.runs.job_runner import run_jobs
+from quorbit.study.runs.row import PROCESS_DIED, append_rows, error_row, read_row
 from quorbit.study.runs.sweep import Rows, Sweep
 
 STORED = Path(__file__).with_name("stored")

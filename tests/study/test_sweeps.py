@@ -26,7 +26,8 @@ from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.findings import Findings
 from quorbit.study.output.chart import chart
 from quorbit.study.output.tables import as_csv, as_latex, as_markdown, make_tables
-from quorbit.study.runs.row import Job, Row, run_jobs
+from quorbit.study.runs.job_runner import run_jobs
+from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.sweep import Rows, Sweep, run_missing_jobs
 from quorbit.study.runs.workers import on_all_cores
 from tests.study.verdicts import words_of
@@ -105,7 +106,7 @@ def test_a_study_that_was_killed_goes_on_where_it_was(tmp_path: Path) -> None:
 def test_a_row_is_kept_as_soon_as_its_run_is_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     jobs = Sweep.of(VARIANTS).jobs(1)
     simulated = iter([simulate(jobs[0].scenario)])
-    monkeypatch.setattr("quorbit.study.runs.row.simulate", lambda *_, **__: next(simulated))
+    monkeypatch.setattr("quorbit.study.runs.job_runner.simulate", lambda *_, **__: next(simulated))
     with pytest.raises(StopIteration):  # the end comes in the middle of the second run
         run_jobs(jobs, tmp_path / "runs.jsonl")
     assert [row.variant for row in Rows(tmp_path / "runs.jsonl").of(jobs)] == ["pbft"]

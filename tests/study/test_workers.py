@@ -10,7 +10,8 @@ from quorbit import load_scenario
 from quorbit.node.capacity import ASSUMED_FREE_BYTES, LIMITS_VARIABLE, shared_free_bytes
 from quorbit.study.runs import worker_count, workers
 from quorbit.study.runs.job_claims import JobClaims
-from quorbit.study.runs.row import Job, read_row, run_jobs
+from quorbit.study.runs.job_runner import run_jobs
+from quorbit.study.runs.row import Job, read_row
 from quorbit.study.runs.worker_count import count_workers
 from quorbit.world.resource_estimate import needs_of
 

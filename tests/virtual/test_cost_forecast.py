@@ -20,7 +20,8 @@ from quorbit.commands import study_runner
 from quorbit.commands.forecasts import RunForecast, StudyForecast, expect_rerun_share
 from quorbit.commands.progress import ProgressLine
 from quorbit.network.routes.search_meter import SEARCHES
-from quorbit.study.runs.row import OUT_OF_MEMORY, append_rows, error_row, run_jobs
+from quorbit.study.runs.job_runner import run_jobs
+from quorbit.study.runs.row import OUT_OF_MEMORY, append_rows, error_row
 from quorbit.study.runs.run_costs import RunCost, costs_file, read_costs
 from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter

@@ -25,7 +25,8 @@ from quorbit.report.page.run_page import report_page
 from quorbit.study.metrics.defaults import FINALITY
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.checked_runs import check_variants
-from quorbit.study.runs.row import Row, run_jobs
+from quorbit.study.runs.job_runner import run_jobs
+from quorbit.study.runs.row import Row
 from quorbit.virtual.reruns import cross_check, cross_check_plan, first_blocks, lifted_reruns, search_budget
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from quorbit.virtual.reruns.cross_check_plan import restarts_often

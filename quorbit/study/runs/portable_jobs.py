@@ -26,7 +26,8 @@ from quorbit.node.fresh_modules import imported_once
 from quorbit.node.protocol_source import UnloadedModules, unload_modules
 from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, Portable
-from quorbit.study.runs.row import Job, Row, run_jobs_in_worker
+from quorbit.study.runs.job_runner import run_jobs_in_worker
+from quorbit.study.runs.row import Job, Row
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 
 _ONE_AT_A_TIME: Final = threading.Lock()

@@ -22,7 +22,8 @@ from quorbit.node.run_isolation import is_isolating
 from quorbit.node.worker_process import begin_worker, shield_children_from_ctrl_c, start_context
 from quorbit.scenario import Walker
 from quorbit.study.runs.job_claims import JobClaims
-from quorbit.study.runs.row import PROCESS_DIED, Job, append_rows, error_row, run_jobs_in_worker
+from quorbit.study.runs.job_runner import run_jobs_in_worker
+from quorbit.study.runs.row import PROCESS_DIED, Job, append_rows, error_row
 from quorbit.study.runs.worker_count import count_workers
 
 _LARGE: Final = 500
@@ -121,7 +122,7 @@ def _modules_for(groups: Sequence[Sequence[Job]]) -> list[str]:
     modules = ["scipy.sparse.csgraph"] if large else []
     if shells:
         modules.append("skyfield.sgp4lib")
-    return [*modules, "pyarrow", "quorbit.study.runs.row"]
+    return [*modules, "pyarrow", "quorbit.study.runs.job_runner"]
 
 
 @contextmanager
