@@ -1,4 +1,4 @@
-"""Atomic writes of files and folders: a full disk or a killed process leaves the old contents intact.
+"""Atomic writes of files, and locks: a full disk or a killed process leaves the old contents intact.
 
 Data is first written to a hidden staging folder next to its destination. The writer locks that folder, so the next
 writer can recognise and remove staging folders that killed processes left behind.
@@ -8,16 +8,14 @@ from __future__ import annotations
 
 import os
 import shutil
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from tempfile import gettempdir, mkdtemp
-from typing import Final
+from typing import IO, Final
 
 _PREFIX: Final = ".quorbit-unfinished-"
-_PREFIXES: Final = (_PREFIX, ".unfinished-")
-"""Name prefixes of staging folders in a run's folder. Release 0.1.0 used the second."""
-
 _SCRATCH: Final = "quorbit-scratch-"
 
 
@@ -29,7 +27,7 @@ def atomic_file(file: Path) -> Iterator[Path]:
     if file.exists() and not (place.is_file() and os.access(place.parent, os.W_OK)):
         yield file
         return
-    with _staging_folder(place.parent, (_PREFIX,)) as unfinished:
+    with staging_folder(place.parent) as unfinished:
         yield unfinished / place.name
         if place.exists():
             shutil.copymode(place, unfinished / place.name)
@@ -43,43 +41,26 @@ def write_atomically(file: Path, content: str | bytes) -> None:
 
 
 @contextmanager
-def atomic_folder(folder: Path) -> Iterator[Path]:
-    """Yield a staging folder whose files are moved into `folder` together if the `with` block succeeds.
-
-    If two processes write at once, the later one's files replace all files of the same names. Raises OSError.
-    """
-    folder.mkdir(parents=True, exist_ok=True)
-    with _staging_folder(folder, _PREFIXES) as unfinished:
-        yield unfinished
-        with _locked(folder):
-            for file in sorted(unfinished.iterdir()):
-                if file.is_dir():
-                    shutil.rmtree(folder / file.name, ignore_errors=True)
-                file.replace(folder / file.name)
-
-
-@contextmanager
 def scratch_folder() -> Iterator[Path]:
     """Yield a private temporary folder, and delete it afterwards. Raises OSError.
 
     Temporary folders that killed processes left behind are deleted too.
     """
-    with _staging_folder(Path(gettempdir()).resolve(), (_SCRATCH,)) as made:
+    with staging_folder(Path(gettempdir()).resolve(), _SCRATCH) as made:
         yield made
 
 
 @contextmanager
-def _staging_folder(folder: Path, prefixes: tuple[str, ...]) -> Iterator[Path]:
+def staging_folder(folder: Path, prefix: str = _PREFIX) -> Iterator[Path]:
     """Yield a new, locked subfolder of `folder` for unfinished files, and delete the subfolder afterwards.
 
-    Subfolders that killed processes left behind are deleted first. `prefixes` lists how the names of such subfolders
-    begin; the new one uses the first prefix.
+    Subfolders that killed processes left behind are deleted first. Their names begin with `prefix`.
     """
-    with _locked(folder):
-        for left in [each for each in folder.iterdir() if each.name.startswith(prefixes) and each.is_dir()]:
+    with locked(folder):
+        for left in [each for each in folder.iterdir() if each.name.startswith(prefix) and each.is_dir()]:
             if not _is_locked(left):
                 shutil.rmtree(left, ignore_errors=True)
-        made = Path(mkdtemp(dir=folder, prefix=prefixes[0]))
+        made = Path(mkdtemp(dir=folder, prefix=prefix))
         lock = _lock(made)
     try:
         yield made
@@ -90,7 +71,7 @@ def _staging_folder(folder: Path, prefixes: tuple[str, ...]) -> Iterator[Path]:
 
 
 @contextmanager
-def _locked(folder: Path) -> Iterator[None]:
+def locked(folder: Path) -> Iterator[None]:
     """Hold an exclusive lock on a folder for the duration of the `with` block."""
     lock = _lock(folder)
     try:
@@ -98,6 +79,20 @@ def _locked(folder: Path) -> Iterator[None]:
     finally:
         if lock is not None:
             os.close(lock)
+
+
+def try_lock(file: IO[str]) -> bool:
+    """Lock a file until it is closed or this process ends. Return False if the file is already locked."""
+    if sys.platform == "linux":  # only emulations lock a file
+        import fcntl
+
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return False
+        except OSError:  # some network file systems have no locks
+            pass
+    return True
 
 
 def _lock(folder: Path, *, wait: bool = True) -> int | None:

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from quorbit.atomic_files import atomic_file, atomic_folder, scratch_folder, write_atomically
+from quorbit.atomic_files import atomic_file, scratch_folder, write_atomically
 
 STOPS_WITHIN = """
 import sys, time
 from pathlib import Path
-from quorbit.atomic_files import atomic_folder
-with atomic_folder(Path(sys.argv[1])) as unfinished:
+from quorbit.atomic_files import staging_folder
+with staging_folder(Path(sys.argv[1])) as unfinished:
     (unfinished / "a").write_text("half")
     print("writing", flush=True)
     time.sleep(600)
@@ -64,8 +64,6 @@ def test_devices_can_be_written_to():
 
 
 def test_what_a_killed_writer_left_goes_with_the_next_one_and_a_living_ones_stays(tmp_path):
-    old = tmp_path / ".unfinished-of-release-0.1.0"
-    old.mkdir()
     writers = [
         subprocess.Popen([sys.executable, "-c", STOPS_WITHIN, str(tmp_path)], stdout=subprocess.PIPE) for _ in range(2)
     ]
@@ -76,8 +74,7 @@ def test_what_a_killed_writer_left_goes_with_the_next_one_and_a_living_ones_stay
         assert len(names(tmp_path)) == 2
         writers[0].send_signal(signal.SIGKILL)
         writers[0].wait()
-        with atomic_folder(tmp_path) as unfinished:
-            (unfinished / "a").write_text("whole")
+        write_atomically(tmp_path / "a", "whole")
         left = names(tmp_path)
         assert (tmp_path / "a").read_text() == "whole"
         assert len(left) == 2, "one of them still writes"
@@ -98,13 +95,3 @@ def test_what_a_killed_process_left_among_temporary_files_goes_with_the_next_run
         assert names(tmp_path) == sorted([first.name, second.name])
         assert left not in (first.name, second.name)
     assert names(tmp_path) == []
-
-
-def test_the_files_of_two_writers_never_mix(tmp_path):
-    with atomic_folder(tmp_path) as first:
-        with atomic_folder(tmp_path) as second:
-            for name in "abc":
-                (first / name).write_text("first")
-                (second / name).write_text("second")
-        assert {file.read_text() for file in tmp_path.iterdir() if file.is_file()} == {"second"}
-    assert {file.read_text() for file in tmp_path.iterdir()} == {"first"}

@@ -110,7 +110,7 @@ def follow(page: str) -> None:
             words += ["--repeat", "1"]
         with pytest.MonkeyPatch.context() as patch, suppress(Accepted):
             if not any(map(READS.match, lines[number:])):
-                patch.setattr(run, "check_writable", stop)
+                patch.setattr(run, "check_run_folder", stop)
                 patch.setattr(study_runner, "_choose_executor", stop)
             assert main(words) == 0, line
 

@@ -80,9 +80,10 @@ def _emulate_programs(
             raise typer.BadParameter(str(error), param_hint="PROGRAM") from None
         scenario = scenario.model_copy(update=given)
     from quorbit.emulate.emulation import Emulation
+    from quorbit.emulate.emulation_result import FILES
     from quorbit.emulate.isolation import IsolationError
     from quorbit.emulate.requirements import check_for_emulation
-    from quorbit.emulate.running_emulations import FolderError, check_folder
+    from quorbit.emulate.running_emulations import FolderError, check_unclaimed
     from quorbit.launch.interruption import Interruption
     from quorbit.world.build import build_world
 
@@ -90,7 +91,9 @@ def _emulate_programs(
     folder = out or run_folder(path.stem, scenario, "emulate")
     check_writable(folder, "--out")
     try:
-        check_folder(folder)
+        check_unclaimed(folder)
+        with report_write_errors(folder, "--out"):
+            FILES.check_folder(folder, scenario)
     except FolderError as error:
         raise typer.BadParameter(str(error), param_hint="--out") from None
     with ProgressLine("building the network") as line:

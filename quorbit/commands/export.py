@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from quorbit.commands.options import RunFolder
-from quorbit.commands.run_folder import read_run
+from quorbit.commands.run_folder import check_output, read_run
 from quorbit.commands.terminal import DONE, report_user_errors, report_write_errors
 from quorbit.stored_format import UnreadableRunError
 
@@ -25,6 +25,7 @@ def export(
     """Export a run to Cesium, Perfetto, Gephi or Excel."""
     from quorbit.report.exports.formats import export_run
 
+    check_output(file, "FILE")
     with report_write_errors(file, "FILE"):
         try:
             export_run(read_run(run), file)

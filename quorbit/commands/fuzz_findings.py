@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final, TypedDict
 
 import tomli_w
 
-from quorbit.atomic_files import write_atomically
 from quorbit.commands.step_scripts import SUFFIX
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.fuzz.campaign import Campaign, shrink_scenario, shrink_schedule, shrink_stall
@@ -28,6 +27,7 @@ from quorbit.node.external.protocol import why_inapplicable
 from quorbit.node.external.translation import Opaque
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.report.number_format import counted
+from quorbit.result.output_folder import write_scenario_file
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType
@@ -88,21 +88,19 @@ def _script_failure(campaign: Campaign, results: StepResults, kind: str, what: s
     # Each replay of a handler that does not return would wait for the watchdog.
     script, trial = (script, first) if first.overdue else shrink_script(script, first.failed[0])
     sentences = trial.sentences or first.sentences
-    file = out / f"fuzz-{campaign.protocol.rpartition(':')[2]}-{kind}-{number}{SUFFIX}"
-    file.parent.mkdir(parents=True, exist_ok=True)
+    stem = f"fuzz-{campaign.protocol.rpartition(':')[2]}-{kind}-{number}"
     comment = f"Found by quorbit fuzz, seed {campaign.seed}, and shrunk. quorbit trace shows what happens."
-    write_atomically(file, format_script(script, "\n".join((comment, *sentences))))
+    file = write_scenario_file(out, stem, SUFFIX, format_script(script, "\n".join((comment, *sentences))))
     return {"number": number, "checks": list(trial.failed), "sentences": list(sentences), "scenario": str(file)}
 
 
 def write_failure(campaign: Campaign, file: Path, number: int, tables: Tables, trial: Trial) -> Failure:
-    """Save a scenario that failed during fuzzing to `file`, and return a description of the failure.
+    """Save a scenario that failed during fuzzing to `file`, or beside it, and return a description of the failure.
 
     `tables` is the scenario as parsed TOML, and `trial` holds the checks that failed. `number` identifies the scenario
     within the fuzzing session.
     """
-    file.parent.mkdir(parents=True, exist_ok=True)
-    write_atomically(file, _scenario_text(campaign, tables, trial))
+    file = write_scenario_file(file.parent, file.stem, file.suffix, _scenario_text(campaign, tables, trial))
     return {
         "number": number,
         "checks": list(trial.failed),

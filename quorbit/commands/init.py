@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from quorbit.atomic_files import atomic_folder
+from quorbit.atomic_files import staging_folder
 from quorbit.commands.terminal import DONE, report_write_errors
 from quorbit.escaping import command_line
 
@@ -98,13 +98,17 @@ def init(
     if there:
         exist = "exists" if len(there) == 1 else "exist"
         raise typer.BadParameter(f"{', '.join(there)} {exist} already; nothing was written", param_hint="DIR")
-    with report_write_errors(folder, "DIR"), atomic_folder(folder) as unfinished:
+    with report_write_errors(folder, "DIR"):
+        folder.mkdir(parents=True, exist_ok=True)
+    with report_write_errors(folder, "DIR"), staging_folder(folder) as unfinished:
         for name in names:
             source = _FOR_RAFT.get(name, name) if base == "raft" else name
             text = starter.joinpath(source).read_text(encoding="utf-8")
             for old, new in changes.items():
                 text = text.replace(old, new)
             (unfinished / name).write_bytes(text.encode())
+        for name in names:
+            (unfinished / name).replace(folder / name)
     for name, what in names.items():
         print(f"{folder / name!s:<32} {what}")
     print(f"\nnext: {command_line('quorbit', 'run', folder / 'scenario.toml')}, {test}")

@@ -14,6 +14,7 @@ from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
     LATEST_RUN,
     RunProtocol,
+    check_output,
     import_matplotlib,
     read_run,
     read_study_in,
@@ -89,6 +90,7 @@ def plot(
     width_mm = None if width is None else _width_mm(width)
     if out is not None and out.suffix.lower() not in FORMATS:
         raise typer.BadParameter(f"{out}: must end in {', '.join(FORMATS)}", param_hint="--out")
+    check_output(out, "--out")
     if name is None:
         tell_newer_study(run, "plot")
     is_run = len(runs) > 1 or (name is not None and (folder / "result.json").is_file())

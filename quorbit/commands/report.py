@@ -11,6 +11,7 @@ from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
     LATEST_RUN,
     RunProtocol,
+    check_output,
     import_matplotlib,
     load_run_protocol,
     read_emulation_in,
@@ -73,6 +74,7 @@ def report(
     metric: StudyMetrics = None,
 ) -> int:
     """Write the HTML report of a run or a study."""
+    check_output(out, "--out")
     tell_newer_study(run, "report")
     folder = resolve_run_folder(run)
     file = out or folder / "report.html"

@@ -2,16 +2,18 @@
 
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import chdir, suppress
 from hashlib import blake2b
 from importlib import import_module
 from itertools import chain
 from pathlib import Path
+from tempfile import mkdtemp
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from quorbit.commands.terminal import check_writable, report_write_errors
 from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
@@ -45,6 +47,38 @@ def run_folder(name: str, scenario: "Scenario", bus: str) -> Path:
     for part in (bus.encode(), scenario.toml().encode(), *contents):
         digest.update(blake2b(part).digest())
     return RUNS / f"{name}-seed{scenario.seed}-{digest.hexdigest()}"
+
+
+def check_run_folder(folder: Path, scenario: "Scenario") -> None:
+    """Raise BadParameter if a run of `scenario` cannot be stored in `folder`."""
+    from quorbit.result.model import FILES
+
+    check_writable(folder, "--out")
+    with report_write_errors(folder, "--out"):
+        FILES.check_folder(folder, scenario)
+
+
+def store_run(result: "Result", folder: Path) -> None:
+    """Write a finished run. If a file of the user's has come in its way since it began, write it into a subfolder.
+
+    Raises BadParameter in that case too, so that no script reads the folder as this run's.
+    """
+    with report_write_errors(folder, "--out"):
+        try:
+            result.write(folder)
+        except FileExistsError as error:
+            result.write(aside := Path(mkdtemp(prefix="run-", dir=folder)))
+            where = f"this run is in {folder / aside.name}"
+            raise typer.BadParameter(f"{where}, because {error.strerror}", param_hint="--out") from None
+
+
+def check_output(file: Path | None, option: str, inputs: Iterable[Path] = ()) -> None:
+    """Raise BadParameter if a page, figure or export may not replace the `file` that `option` names."""
+    from quorbit.result.output_folder import check_output_file
+
+    if file is not None:
+        with report_write_errors(file, option):
+            check_output_file(file, inputs)
 
 
 def link_latest(folder: Path) -> None:

@@ -11,7 +11,7 @@ import typer
 
 from quorbit.commands.options import ArtefactsFolder, ScenarioFile, Seed, Sets, settings_of
 from quorbit.commands.run import build_with_progress, launch_with_progress, print_and_store, start_live_view
-from quorbit.commands.run_folder import RUNS, run_folder
+from quorbit.commands.run_folder import RUNS, check_run_folder, run_folder
 from quorbit.commands.terminal import check_writable, print_line, report_user_errors, warn
 from quorbit.commands.unix_only import why_no_nodes
 from quorbit.install_advice import install_command
@@ -63,7 +63,10 @@ def serve(
 
     loaded = _load_to_serve(scenario, settings_of(seed, sets), location)
     check_for_nodes(loaded, served=True)
-    check_writable(out or RUNS, "--out")
+    if out is None:  # the folder's name depends on how long the chain runs
+        check_writable(RUNS, "--out")
+    else:
+        check_run_folder(out, loaded)
     try:
         broker = broker_named(loaded.mqtt.broker, os.environ)
     except (ValueError, OSError) as error:

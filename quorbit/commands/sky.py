@@ -11,6 +11,7 @@ import typer
 
 from quorbit.commands.options import AsJson, ScenarioFile, Seed, Sets, Show, settings_of
 from quorbit.commands.progress import ProgressLine
+from quorbit.commands.run_folder import check_output
 from quorbit.commands.terminal import DONE, print_json, print_line, print_table, report_user_errors, warn
 
 if TYPE_CHECKING:
@@ -114,6 +115,8 @@ def sky(
     from quorbit.scenario.load import with_cities
 
     loaded, settings, at_s = _load_for_times(scenario, settings_of(seed, sets), at_s, domains=domains)
+    for option, file in {"--out": out, "--delays": delays, "--graph": graph, "--passes": passes}.items():
+        check_output(file, option, loaded.files())
     loaded = with_cities(loaded, [*(between or ()), *(spread_from or ())])
     if view:
         from quorbit.commands.sky_exports import write_view

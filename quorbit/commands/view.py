@@ -11,6 +11,7 @@ from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
     LATEST_RUN,
     RunProtocol,
+    check_output,
     import_matplotlib,
     load_run_protocol,
     read_emulation_in,
@@ -31,6 +32,7 @@ def view(
     run_protocol: RunProtocol = False,
 ) -> int:
     """Write an interactive globe of a run, as HTML."""
+    check_output(out, "--out")
     import_matplotlib()
     from quorbit.report.globe.page import globe_page, render_scene_page
     from quorbit.report.globe.scene import why_no_globe

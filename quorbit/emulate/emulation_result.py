@@ -12,6 +12,7 @@ from quorbit.emulate.event_times import EventTimes, EventWay
 from quorbit.measure.result_structs import ReportPart, Unit, plain
 from quorbit.migrations.emulations import EMULATION
 from quorbit.result.model import FaultReport, LatenessPercentiles
+from quorbit.result.output_folder import PROGRAM_FOLDERS, RUNNING_FILE
 from quorbit.result.stored_run import RunFiles, TabledReport, decode_attributes
 from quorbit.scenario import Scenario
 
@@ -22,10 +23,8 @@ else:
 
 EMULATION_FILE: Final = "emulation.json"
 """The file in an emulation's folder that holds its result."""
-RUNNING_FILE: Final = "running.json"
-"""The file that lists the members of a running emulation. It also serves as the folder's lock."""
 _TABLES: Final = ("links", "loads", "log_events")
-_FILES: Final = RunFiles(EMULATION_FILE, EMULATION, _TABLES, "quorbit emulate")
+FILES: Final = RunFiles(EMULATION_FILE, EMULATION, _TABLES, "quorbit emulate", PROGRAM_FOLDERS)
 
 
 class ProgramReport(ReportPart, frozen=True, kw_only=True):
@@ -66,7 +65,7 @@ class PairTraffic(ReportPart, frozen=True, kw_only=True):
 class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
     """A run of real programs: the content of `emulation.json`, and the tables beside it."""
 
-    schema: str = _FILES.format.name
+    schema: str = FILES.format.name
     """Name and version of this layout."""
     quorbit: str
     """Version of Quorbit that made the result."""
@@ -131,7 +130,8 @@ class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
         running is deleted.
         """
         folder = Path(folder)
-        _FILES.write(folder, self.to_dict(), {name: getattr(self, name) for name in _TABLES}, self.scenario)
+        content, tables = self.to_dict(), {name: getattr(self, name) for name in _TABLES}
+        FILES.write(folder, content, tables, self.scenario, content, has_begun=(folder / RUNNING_FILE).exists())
         if not running:
             (folder / RUNNING_FILE).unlink(missing_ok=True)
 
@@ -142,8 +142,8 @@ class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
         Raises OSError if the folder cannot be read, and ValueError if its content is invalid.
         """
         folder = Path(folder)
-        found = _FILES.read(folder)
+        found = FILES.read(folder)
         try:
             return cls(**decode_attributes(cls, found, (*_TABLES, "scenario")))
         except msgspec.ValidationError as error:
-            raise _FILES.damage_error(folder, f"{EMULATION_FILE} lacks something: {error}") from error
+            raise FILES.damage_error(folder, f"{EMULATION_FILE} lacks something: {error}") from error

@@ -5,34 +5,24 @@ from __future__ import annotations
 import ctypes
 import json
 import os
-import shutil
-import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import Any, Final
 
-from quorbit.emulate.emulation_result import EMULATION_FILE, RUNNING_FILE
+from quorbit.atomic_files import try_lock
 from quorbit.emulate.isolation import environment_inside
 from quorbit.escaping import command_line
+from quorbit.migrations.folders import is_list_of_members
+from quorbit.result.output_folder import RUNNING_FILE, is_emulating
 from quorbit.scenario.quantities import unknown_name_message
 
 _NAMESPACES: Final = ("user", "net", "mnt", "pid")
 """The namespaces to join. The user namespace comes first, because it grants the right to join the others."""
-REPLACED: Final = ("files", "logs")
-"""The subfolders of an emulation that are deleted when another one uses the same folder."""
 
 
 class FolderError(Exception):
-    """An emulation's output folder is in use or cannot be cleared. The message gives the remedy."""
-
-
-def runs_in(folder: Path) -> bool:
-    try:
-        with (folder / RUNNING_FILE).open("r+", encoding="utf-8") as file:
-            return not _lock(file)
-    except OSError:
-        return False
+    """An emulation's output folder is in use or cannot be written. The message gives the remedy."""
 
 
 def running_here() -> list[Path]:
@@ -43,39 +33,24 @@ def running_here() -> list[Path]:
             if (process / "cwd").readlink() == here:
                 files = [file.resolve() for file in (process / "fd").iterdir()]
                 found |= {file.parent for file in files if file.name == RUNNING_FILE}
-    return sorted(Path(os.path.relpath(folder)) for folder in found if runs_in(folder))
+    return sorted(Path(os.path.relpath(folder)) for folder in found if is_emulating(folder))
 
 
-def check_folder(folder: Path) -> None:
-    """Raise `FolderError` if an emulation is running in `folder`, or if starting one would delete unrelated files."""
-    if runs_in(folder):
+def check_unclaimed(folder: Path) -> None:
+    """Raise `FolderError` if an emulation is running in `folder`, or if a file of the user's has its lock's name."""
+    if is_emulating(folder):
         raise _taken(folder)
-    if any((folder / name).is_file() for name in (EMULATION_FILE, RUNNING_FILE)):
-        return
-    for place in (folder / name for name in REPLACED):
-        if place.exists() and not (place.is_dir() and not any(place.iterdir())):
-            raise FolderError(
-                f"{place}: is not from an emulation, and would be deleted; choose another folder with --out"
-            )
-
-
-def delete_earlier(folder: Path) -> None:
-    """Delete the files and logs that an earlier emulation left in `folder`. Raises `FolderError` on failure."""
-    for place in (folder / name for name in REPLACED):
-        try:
-            with suppress(FileNotFoundError):  # from Python 3.14 on, `exists` hides a lack of permission
-                shutil.rmtree(place)
-        except OSError as error:
-            why = f"{place}: cannot be deleted: {error.strerror or error}"
-            raise FolderError(f"{why}; if root has run an emulation there, choose another folder with --out") from None
+    file = folder / RUNNING_FILE
+    if file.is_file() and not is_list_of_members(file):
+        raise FolderError(f"{file} is not from an emulation, and would be lost; move it, or choose another folder")
 
 
 @contextmanager
 def claimed(folder: Path) -> Iterator[None]:
     """Lock `folder` for an emulation for the duration of the context. Raises `FolderError` if it is unavailable."""
-    check_folder(folder)
+    check_unclaimed(folder)
     with (folder / RUNNING_FILE).open("a", encoding="utf-8") as file:
-        if not _lock(file):  # another one has just begun
+        if not try_lock(file):  # another one has just begun
             raise _taken(folder)
         # Clear the members of an earlier run, whose process ids may have been reused.
         (folder / RUNNING_FILE).write_text("[]", encoding="utf-8")
@@ -90,26 +65,12 @@ def _taken(folder: Path) -> FolderError:
     )
 
 
-def _lock(file: IO[str]) -> bool:
-    """Lock a file until it is closed or this process ends. Return False if the file is already locked."""
-    if sys.platform == "linux":  # nothing is emulated elsewhere
-        import fcntl
-
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return False
-        except OSError:  # some network file systems have no locks
-            pass
-    return True
-
-
 def running_member(folder: Path, name: str) -> Mapping[str, Any]:
     """Find a host of the emulation that is running in `folder`.
 
     `name` is the host's number or endpoint; `london` matches gs/london. Raises ValueError with a message for the user.
     """
-    if not runs_in(folder):
+    if not is_emulating(folder):
         raise ValueError(f"nothing runs in {folder}; quorbit emulate SCENARIO starts something")
     members: list[dict[str, Any]] = json.loads((folder / RUNNING_FILE).read_text(encoding="utf-8"))
     found = [

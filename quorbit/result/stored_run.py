@@ -13,16 +13,18 @@ from functools import partial
 from hashlib import blake2b
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
+from uuid import uuid4
 
 import msgspec
 
-from quorbit.atomic_files import atomic_folder
 from quorbit.escaping import command_line
 from quorbit.measure.result_structs import ReportPart
+from quorbit.node.protocol_source import KEPT
+from quorbit.result.output_folder import check_folder, list_taken_names, storing
 from quorbit.result.parquet_files import write_parquet
 from quorbit.result.table_checks import find_layout_damage, find_value_damage, stored_committee_size
 from quorbit.scenario import Scenario, ScenarioError, stored_scenario
-from quorbit.scenario.files.bundle_files import SCENARIO_FILE, Portable
+from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, SCENARIO_FILE, Portable
 from quorbit.stored_format import StoredFormat, UnreadableRunError, installed_version
 
 if TYPE_CHECKING:
@@ -30,6 +32,9 @@ if TYPE_CHECKING:
 
 LARGE_BYTES: Final = 2**20
 """Tables in files of at least this size are read lazily, on first use."""
+PAGES: Final = ("report.html", "view.html")
+NOTES_FILE: Final = f"{KEPT}/page.json"
+"""Where, in the stored copy of a user's code, the parts of a report are that need this code."""
 
 
 class LazyTable:
@@ -125,18 +130,39 @@ class RunFiles(msgspec.Struct, frozen=True):
     tables: tuple[str, ...]
     command: str
     """The command that makes such runs."""
+    subfolders: tuple[str, ...] = ()
+    """Those that are written while the run lasts."""
 
     def damage_error(self, folder: Path, why: str) -> UnreadableRunError:
         """Return the error for a folder with a missing or damaged file."""
         again = command_line(*self.command.split(), folder / SCENARIO_FILE)
         return UnreadableRunError(f"{folder}: is damaged or incomplete: {why}; to recreate it, run: {again}")
 
+    def check_folder(self, folder: Path, scenario: Scenario) -> None:
+        """Raise OSError if a run of `scenario` could not be stored in `folder` without losing a file of the user's."""
+        inputs = {name.partition("/")[0] for name in self._bundle(folder, scenario).files}
+        check_folder(folder, [*self._own_names(), SCENARIO_FILE, *inputs])
+
+    def write_scenario(self, folder: Path, scenario: Scenario) -> None:
+        """Make `folder` that of a run that is about to begin, and writes into it. Raises OSError."""
+        portable = self._bundle(folder, scenario)
+        with storing(folder, uuid4().hex, self._list_attached(portable)) as staged:
+            portable.write(staged)
+
     def write(
-        self, folder: Path, content: Mapping[str, Any], tables: Mapping[str, Table], scenario: Scenario
+        self,
+        folder: Path,
+        content: Mapping[str, Any],
+        tables: Mapping[str, Table],
+        scenario: Scenario,
+        facts: object,
+        *,
+        has_begun: bool = False,
     ) -> Portable:
         """Write a run's JSON file, tables and scenario to `folder`, and return the scenario as it was written.
 
-        An earlier run in the folder is replaced only once all new files are complete. Raises OSError if writing fails.
+        `facts` are those of `storing`. `has_begun` says that `write_scenario` has given the folder to this run. Raises
+        OSError.
         """
         text = json.dumps(content, indent=2, ensure_ascii=False, allow_nan=False)
         if "digest" not in content:  # emulations have no digest, but their tables need one to identify the run
@@ -150,17 +176,26 @@ class RunFiles(msgspec.Struct, frozen=True):
             "expectation": scenario.expectation,
             "digest": content["digest"],
         }
-        files = [self.numbers, *(f"{table}.parquet" for table in self.tables)]
-        with atomic_folder(folder) as unfinished:
+        portable = self._bundle(folder, scenario)
+        with storing(folder, facts, self._list_attached(portable), lambda: has_begun) as unfinished:
             (unfinished / self.numbers).write_text(text + "\n", encoding="utf-8")
             for name in self.tables:
                 table = tables[name].replace_schema_metadata(about)
                 # Times rarely repeat, so a dictionary of them is slower to write and makes the file larger.
                 repeating = [column for column in table.column_names if not column.endswith("_ns")]
                 write_parquet(unfinished / f"{name}.parquet", table, use_dictionary=repeating)
-            portable = Portable.of(scenario, files)
             portable.write(unfinished)
         return portable
+
+    def _own_names(self) -> list[str]:
+        return [self.numbers, *(f"{table}.parquet" for table in self.tables), *PAGES, *self.subfolders]
+
+    def _bundle(self, folder: Path, scenario: Scenario) -> Portable:
+        return Portable.of(scenario, [*self._own_names(), *list_taken_names(folder)])
+
+    def _list_attached(self, portable: Portable) -> list[str]:
+        notes = [f"{PROTOCOL_FOLDER}/{NOTES_FILE}"] if portable.has_protocol else []
+        return [*PAGES, *self.subfolders, *notes]
 
     def read(self, folder: Path) -> dict[str, Any]:
         """Read a run's folder into one dictionary, which has the JSON file's keys, the tables and the scenario.

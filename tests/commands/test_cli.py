@@ -416,6 +416,7 @@ def test_a_run_prints_a_table_and_leaves_its_artefacts(capsys, tiny, tmp_path, m
     assert last == f"which assumptions decide it: quorbit sweep {tiny} --sensitivity --set seed=5"
     written = sorted(path.name for path in folder.iterdir())
     assert written == [
+        ".quorbit-files.json",
         "arrivals.parquet",
         "blocks.parquet",
         "events.parquet",

@@ -3,59 +3,66 @@
 from __future__ import annotations
 
 import json
-import os
 import sys
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from quorbit.cli import main
-from quorbit.emulate.emulation_result import ProgramReport
+from quorbit.emulate.emulation_result import FILES, EmulationResult, ProgramReport
 from quorbit.emulate.isolation import environment_inside
 from quorbit.emulate.log_text import MOST_PRINTED, last_line
-from quorbit.emulate.running_emulations import FolderError, check_folder, claimed, delete_earlier
+from quorbit.emulate.running_emulations import FolderError, check_unclaimed, claimed
 from quorbit.report.page.emulation_page import answer_from_last_lines, program_rows
-from quorbit.scenario import make_scenario
+from quorbit.scenario import load_scenario, make_scenario
 from tests.realtime.emulations import in_orbit
 
 needs_locks = pytest.mark.skipif(sys.platform != "linux", reason="nothing is emulated elsewhere")
 SLEEP = ["--", "sleep", "1"]
 
 
-@pytest.mark.parametrize("name", ["files", "logs"])
+@pytest.mark.parametrize("name", ["files/thesis.tex", "logs/a.log", "running.json", "scenario.toml", "emulation.json"])
 def test_nobodys_own_files_are_deleted(name: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    own = tmp_path / name / "thesis.tex"
-    own.parent.mkdir()
-    check_folder(tmp_path)
-    own.touch()
+    own = tmp_path / name
+    own.parent.mkdir(exist_ok=True)
+    own.write_text("[1]")
     assert main(["emulate", "smoke", "--out", str(tmp_path), *SLEEP]) == 2
-    assert f"{own.parent}: is not from an emulation, and would be deleted" in capsys.readouterr().err
-    assert list(tmp_path.iterdir()) == [own.parent]
-    assert own.exists()
-    (tmp_path / "emulation.json").touch()
-    check_folder(tmp_path)
+    assert f"{own} is not from " in capsys.readouterr().err
+    assert [file for file in tmp_path.rglob("*") if file.is_file()] == [own]
+    assert own.read_text() == "[1]"
 
 
-@pytest.mark.skipif(os.name != "posix", reason="Windows has other permissions")
-def test_what_root_has_left_is_no_reason_to_fail_without_a_word(tmp_path: Path) -> None:
-    (tmp_path / "files" / "0").mkdir(parents=True)
-    delete_earlier(tmp_path)
-    assert not (tmp_path / "files").exists()
-    (tmp_path / "files" / "0").mkdir(parents=True)
-    for folder in (tmp_path, *tmp_path.parents[:2]):
-        folder.chmod(0o755)
-    (tmp_path / "files").chmod(0o555)
-    user = os.geteuid()
-    if user == 0:  # whom no permission stops
-        os.seteuid(65_534)
-    try:
-        with pytest.raises(FolderError, match="cannot be deleted: Permission denied; if root"):
-            delete_earlier(tmp_path)
-    finally:
-        os.seteuid(user)
-        (tmp_path / "files").chmod(0o755)
+def begin(folder: Path, log: str) -> None:
+    FILES.write_scenario(folder, load_scenario("smoke"))
+    (folder / "logs").mkdir()
+    (folder / "logs/0-sleep.log").write_text(log)
+
+
+@needs_locks
+def test_each_emulation_keeps_its_logs_even_if_it_was_killed(tmp_path: Path, unpacked: Any) -> None:
+    result = EmulationResult.read(unpacked("1.10.0/stored/emulation"))
+    with claimed(tmp_path):
+        begin(tmp_path, "killed")
+    for log in ("first", "second"):
+        with claimed(tmp_path):
+            begin(tmp_path, log)
+            result.write(tmp_path, running=True)
+        replace(result, warnings=[log]).write(tmp_path)
+    kept = {(folder / "logs/0-sleep.log").read_text(): folder for folder in tmp_path.glob("earlier-*")}
+    assert kept.keys() == {"killed", "first"}
+    assert EmulationResult.read(kept["first"]).warnings == ["first"]
+    assert EmulationResult.read(tmp_path).warnings == [(tmp_path / "logs/0-sleep.log").read_text()]
+
+
+@needs_locks
+def test_a_run_leaves_a_running_emulation_alone(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    with claimed(tmp_path):
+        begin(tmp_path, "running")
+        assert main(["run", "smoke", "--out", str(tmp_path)]) == 2
+    assert "an emulation runs there" in capsys.readouterr().err
 
 
 @needs_locks
@@ -65,17 +72,17 @@ def test_a_second_start_leaves_the_first_alone(tmp_path: Path, capsys: pytest.Ca
         (tmp_path / "logs" / "0-sleep.log").touch()
         assert main(["emulate", "smoke", "--out", str(tmp_path), *SLEEP]) == 2
         with pytest.raises(FolderError):
-            check_folder(tmp_path)
+            check_unclaimed(tmp_path)
     said = capsys.readouterr().err
     assert len(said.splitlines()) == 1
     assert f"runs there already; quorbit emulate --enter 0 --out {tmp_path} " in said
     assert (tmp_path / "logs" / "0-sleep.log").exists()
-    check_folder(tmp_path)
+    check_unclaimed(tmp_path)
 
 
 @needs_locks
 def test_of_two_that_start_at_once_one_has_the_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorbit.emulate.running_emulations.check_folder", lambda folder: None)  # both have looked
+    monkeypatch.setattr("quorbit.emulate.running_emulations.check_unclaimed", lambda folder: None)  # both have looked
     with claimed(tmp_path), pytest.raises(FolderError, match="runs there already"), claimed(tmp_path):
         pass
 

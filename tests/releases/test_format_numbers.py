@@ -80,8 +80,8 @@ def lost_keys(written, read, path):
 
 
 def losses(folder, copy):
-    """Return what a folder's copy lacks."""
-    files = [folder / "study.json"] if (folder / "study.json").exists() else folder.iterdir()
+    """Return what a folder's copy lacks. The hidden list of files is no part of the result."""
+    files = [folder / "study.json"] if (folder / "study.json").exists() else folder.glob("[!.]*")
     lost = set()
     for file in files:
         again = copy / file.name

@@ -112,6 +112,7 @@ def test_a_broken_study_is_a_sentence_and_made_anew(folder, capsys, content):
         assert main([command, str(folder)]) == 2
         assert "study.json: is damaged; quorbit sweep rewrites it" in capsys.readouterr().err
     if content == "{":
+        write_parquet(folder / "runs.parquet", runs("old").replace_schema_metadata({"schema": "quorbit/study/12"}))
         assert main(["sweep", "smoke", *SHORT]) == 0
         assert main(["report", str(folder)]) == 0
 
@@ -158,10 +159,11 @@ def test_the_same_study_of_an_earlier_release_is_kept_with_its_page(tmp_path, di
     change(tmp_path, quorbit="1.5.0")
     (tmp_path / "report.html").write_text("its page")
     before = {name: (tmp_path / name).read_bytes() for name in ("study.json", "runs.parquet", "report.html")}
-    kept = write_study(tmp_path, study, runs(digest), {})
+    write_study(tmp_path, study, runs(digest), {})
+    (kept,) = tmp_path.glob("earlier-*")
     assert not (tmp_path / "report.html").exists()
-    assert write_study(tmp_path, study, runs("more"), {}) is None
-    assert write_study(tmp_path, msgspec.structs.replace(study, asked="that"), runs("more"), {}) != kept
+    write_study(tmp_path, msgspec.structs.replace(study, asked="that"), runs("more"), {})
+    assert len(list(tmp_path.glob("earlier-*"))) == 2
     assert {name: (kept / name).read_bytes() for name in before} == before
 
 

@@ -99,7 +99,7 @@ def test_the_artefacts_say_what_the_result_says(tmp_path: Path) -> None:
     result.write(tmp_path / "run")
     folder = tmp_path / "run"
     tables = {f"{name}.parquet" for name in TABLES}
-    assert {file.name for file in folder.iterdir()} == {"result.json", "scenario.toml", *tables}
+    assert {file.name for file in folder.iterdir()} == {".quorbit-files.json", "result.json", "scenario.toml", *tables}
     report = json.loads((folder / "result.json").read_text(encoding="utf-8"))
     assert report == result.to_dict()
     assert simulate(load_scenario(folder / "scenario.toml")).digest == result.digest

@@ -6,15 +6,15 @@ The files are replaced together. The first two carry the same digest, which reve
 from __future__ import annotations
 
 import json
-import shutil
 from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from quorbit.atomic_files import atomic_folder
 from quorbit.migrations.studies import STUDY
+from quorbit.result.output_folder import check_folder, storing
 from quorbit.result.parquet_files import read_parquet, read_parquet_metadata, write_parquet
 from quorbit.stored_format import NewerFormatError, installed_version
 from quorbit.study.findings import Findings
@@ -51,11 +51,12 @@ def read_stored_study(folder: Path) -> Findings | None:
         raise ValueError(f"{file}: is damaged; quorbit sweep rewrites it") from error
 
 
-def check_replaceable(folder: Path) -> None:
-    """Raise `NewerFormatError` if a later release wrote the study in `folder`, to prevent overwriting it.
+def check_study_folder(folder: Path) -> None:
+    """Raise OSError if a study in `folder` would displace a user's file, and `NewerFormatError` for a later release's.
 
-    A corrupt study raises no error and may be overwritten.
+    A damaged study raises no error.
     """
+    check_folder(folder, (STUDY_FILE, TABLE_FILE, PAGE_FILE, FIRST_RUNS))
     try:
         read_stored_study(folder)
     except NewerFormatError:
@@ -94,65 +95,36 @@ def read_rows(folder: Path, study: Findings) -> list[Row]:
 
 def write_study(
     folder: Path, study: Findings, runs: Table, scenarios: Mapping[str, str], jobs: Sequence[Job] = ()
-) -> Path | None:
+) -> None:
     """Save a study's findings and its table of runs in `folder`. Raises OSError if writing fails.
 
     `scenarios` holds extra files to write, as {file name: TOML text}. Of the `jobs`, enough is kept to repeat each
-    run. If `folder` holds a different study or that of another release, it is backed up, and that path is returned.
+    run.
     """
-    # Older files of the same study are replaced, and an outdated HTML report is deleted.
     digest = digest_of(runs.select(["key", "digest", "error"]).to_pydict())
     about = {"schema": STUDY.name, "quorbit": installed_version(), "runs": digest}
     written = {**about, **study.to_dict(), **about}
-    with atomic_folder(folder) as unfinished:
+    facts = {key: value for key, value in written.items() if key != "command"}
+    with storing(folder, facts, [PAGE_FILE], partial(_is_continued, folder, study, runs)) as unfinished:
         (unfinished / STUDY_FILE).write_text(json.dumps(written, ensure_ascii=False), encoding="utf-8")
         write_parquet(unfinished / TABLE_FILE, runs.replace_schema_metadata(about))
         for name, scenario in scenarios.items():
             (unfinished / name).write_text(scenario, encoding="utf-8")
         write_first_runs(unfinished, runs, jobs)
         write_draws(unfinished, runs, jobs)
-        return _back_up_earlier_study(folder, unfinished, written)
 
 
-def _back_up_earlier_study(folder: Path, unfinished: Path, study: Mapping[str, Any]) -> Path | None:
-    """Back up the study in `folder`, if the `study` that replaces it has another question or another release.
-
-    The backup is written to the staging folder `unfinished`. Returns the path that it will have in the end, or None
-    without a backup. An outdated HTML report is deleted.
-    """
+def _is_continued(folder: Path, study: Findings, runs: Table) -> bool:
+    """Return True if `study` only adds runs to the one in `folder`, as after Ctrl-C, and that has no page to keep."""
+    if (folder / PAGE_FILE).exists():
+        return False
     try:
-        earlier = _read_identity(folder)
-    except ValueError:  # a damaged study is only replaced
-        earlier = {"quorbit": study["quorbit"], "asked": study["asked"], "runs": None}
-    if earlier is None or all(earlier[key] == study[key] for key in earlier):
-        return None
-    moved = None
-    if earlier["quorbit"] != study["quorbit"]:
-        # A later backup of this release's answer to the same question must not replace it.
-        moved = folder / f"earlier-{digest_of(earlier)[:8]}"
-    elif earlier["asked"] != study["asked"]:
-        moved = folder / f"earlier-{earlier['asked'][:8]}"
-    if moved is not None:
-        _copy_study(folder, unfinished / moved.name)
-    # Delete the page first: an interruption then loses a page that can be rebuilt, but never leaves a stale one.
-    (folder / PAGE_FILE).unlink(missing_ok=True)
-    return moved
+        earlier = json.loads((folder / STUDY_FILE).read_bytes())
+        is_same_question = (earlier["quorbit"], earlier["asked"]) == (installed_version(), study.asked)
+        return is_same_question and _identify_runs(read_parquet(folder / TABLE_FILE)) <= _identify_runs(runs)
+    except (OSError, ValueError, LookupError, TypeError):
+        return False
 
 
-def _read_identity(folder: Path) -> dict[str, Any] | None:
-    """Return the release and the hashes of the study in `folder`, or None without one. Raises ValueError."""
-    stored = read_stored_study(folder)
-    if stored is None:
-        return None
-    written = json.loads((folder / STUDY_FILE).read_bytes())
-    asked = stored.asked or digest_of(written)  # the oldest studies have no hashes
-    return {"quorbit": written.get("quorbit"), "asked": asked, "runs": stored.runs}
-
-
-def _copy_study(folder: Path, target: Path) -> None:
-    target.mkdir()
-    for file in (folder / name for name in (STUDY_FILE, TABLE_FILE, PAGE_FILE)):
-        if file.is_file():
-            shutil.copy2(file, target)
-    if (folder / FIRST_RUNS).is_dir():
-        shutil.copytree(folder / FIRST_RUNS, target / FIRST_RUNS, symlinks=True)
+def _identify_runs(runs: Table) -> set[tuple[str, str]]:
+    return set(zip(runs["key"].to_pylist(), runs["digest"].to_pylist(), strict=True))
