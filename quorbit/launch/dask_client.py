@@ -6,7 +6,7 @@ import importlib.metadata
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from distributed import Client
+from distributed import Client, Security
 
 from quorbit.launch.source_digest import source_digest
 
@@ -21,10 +21,12 @@ def connect(address: str) -> Client:
 
     Raises ValueError if no scheduler answers there, or if a worker has other code.
     """
+    _check_security(address)
     try:
         client = Client(address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
     except (OSError, ValueError) as error:
-        raise ValueError(f"{address}: no Dask scheduler answers there") from error
+        with_key = " with this key" if address.startswith("tls://") else ""
+        raise ValueError(f"{address}: no Dask scheduler answers there{with_key}") from error
     try:
         if workers := sorted(client.nthreads()):
             _check_workers(client, workers)
@@ -34,6 +36,16 @@ def connect(address: str) -> Client:
     return client
 
 
+def _check_security(address: str) -> None:
+    """Raise ValueError if Dask's settings do not fit the address. Dask itself would hang, and print a traceback."""
+    security = Security()
+    tls = security.get_tls_config_for_role("client")
+    if address.startswith("tls://") and not (tls["ca_file"] and tls["cert"]):
+        raise ValueError(f"{address}: needs a key; set Dask's variables for TLS, as docs/clusters.md shows")
+    if security.require_encryption and (address.startswith("tcp://") or "://" not in address):
+        raise ValueError(f"{address}: Dask's settings require encryption; begin the address with tls://")
+
+
 def no_workers(address: str) -> str:
     return f"{address}: the scheduler has no workers; start some with: {worker_command(address)}"
 
@@ -41,8 +53,8 @@ def no_workers(address: str) -> str:
 def worker_command(address: str) -> str:
     """Return the command that starts a worker with one thread for each core of a machine."""
     # `--nworkers auto` ignores `--nthreads`, and makes threads from five cores on. By default, Dask would also pause or
-    # kill a worker that needs more than its core's share of the memory.
-    return f"dask worker {address} --nworkers -1 --nthreads 1 --memory-limit 0"
+    # kill a worker that needs more than its core's share of the memory. Its status pages ask for no key.
+    return f"dask worker {address} --nworkers -1 --nthreads 1 --memory-limit 0 --dashboard-address 127.0.0.1:0"
 
 
 def check_same_code(worker: str, theirs: Mapping[str, str], ours: Mapping[str, str]) -> None:

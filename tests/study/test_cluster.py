@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import errno
 import os
-import re
 import shutil
 import signal
+import socket
+import ssl
 import subprocess
 import sys
 import threading
@@ -281,15 +282,60 @@ def test_a_worker_with_a_full_disk_gives_rows_that_are_repeated(monkeypatch):
     assert (row.outside, row.error) == (True, "on a worker: OSError: [Errno 28] No space left on device")
 
 
-def manuals_commands():
+def manuals_lines(beginning):
     text = (Path(__file__).parents[2] / "docs/clusters.md").read_text(encoding="utf-8")
-    return [line.split() for line in re.findall(r"^dask [^#\n]*", text, re.MULTILINE)]
+    return [line for line in text.splitlines() if line.startswith(beginning)]
+
+
+def manuals_commands():
+    return [line.split() for line in manuals_lines("dask ")]
 
 
 def test_the_manual_starts_workers_as_the_warnings_advise():
-    assert manuals_commands() == [["dask", "scheduler"], worker_command("tcp://host:8786").split()]
+    assert manuals_commands()[1] == worker_command("tls://host:8786").split()
 
 
+def make_manuals_key(home):
+    """Make a key in `home` as the manual does, and return the environment variables that use it."""
+    home.mkdir()
+    script = "\n".join([*manuals_lines(("(umask", "export ")), "env"])
+    environment = {"HOME": str(home), "PATH": os.environ["PATH"]}
+    printed = subprocess.run(["sh", "-ec", script], env=environment, capture_output=True, text=True, check=True).stdout
+    assert (home / "dask.pem").stat().st_mode & 0o777 == 0o600
+    return dict(line.split("=", 1) for line in printed.splitlines() if line.startswith("DASK_"))
+
+
+def accepts(address, key):
+    """Return True if a process of the test's own cluster greets a client that has this key."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    if key is not None:
+        context.load_cert_chain(key)
+    port = int(address.rpartition(":")[2])
+    try:
+        with socket.create_connection(("127.0.0.1", port), timeout=60) as plain, context.wrap_socket(plain) as stream:
+            return bool(stream.recv(1))
+    except (ssl.SSLError, ConnectionError):
+        return False
+
+
+@pytest.mark.parametrize(
+    ("address", "required", "remedy"),
+    [("tls://127.0.0.1:0", False, "needs a key"), ("tcp://127.0.0.1:0", True, "begin the address with tls://")],
+)
+def test_settings_that_do_not_fit_the_address_get_a_sentence(address, required, remedy, capsys):
+    with dask.config.set({"distributed.comm.require-encryption": required}):
+        assert main(["sweep", "smoke", f"--scheduler={address}"]) == 2
+    assert remedy in capsys.readouterr().err
+
+
+def using(variables):
+    """Configure this process as the environment `variables` would have."""
+    merged = dask.config.merge(dask.config.config, dask.config.collect_env(variables))
+    return dask.config.set(distributed=merged["distributed"])
+
+
+@pytest.mark.skipif(shutil.which("openssl") is None, reason="the manual makes its key with openssl")
 @pytest.mark.validate
 def test_the_manuals_cluster_and_a_worker_with_threads_give_the_rows_of_this_machine(write_study, tmp_path, capsys):
     def study(out, *options):
@@ -303,16 +349,22 @@ def test_the_manuals_cluster_and_a_worker_with_threads_give_the_rows_of_this_mac
     assert sum(row.ok and not row.cross_check for row in here.values()) == 6
     (_, *scheduler), (_, worker, _, *options) = manuals_commands()
     ports = "--port=0", "--dashboard-address=127.0.0.1:0"
+    key, _ = (make_manuals_key(tmp_path / name) for name in ("home", "other"))
     with (
-        dask_process(*scheduler, *ports, "--scheduler-file=s.json", folder=tmp_path),
+        dask_process(*scheduler, *ports, "--scheduler-file=s.json", folder=tmp_path, **key),
+        using(key),
         Client(scheduler_file=str(tmp_path / "s.json"), set_as_default=False) as client,
     ):
         address = client.scheduler.address
-        with dask_process(worker, address, *options, folder=tmp_path):
+        with dask_process(worker, address, *options, folder=tmp_path, **key):
             client.wait_for_workers(CPU_COUNT)
             assert study("manual", f"--scheduler={address}") == (here, 0)
+            (listening, *_) = client.nthreads()
+            assert [accepts(each, None) for each in (address, listening)] == [False, False]
+            assert [accepts(each, tmp_path / "other/dask.pem") for each in (address, listening)] == [False, False]
+            assert [accepts(each, tmp_path / "home/dask.pem") for each in (address, listening)] == [True, True]
         while client.nthreads():
             time.sleep(0.05)
-        with dask_process(worker, address, "--nthreads=3", folder=tmp_path):
+        with dask_process(worker, address, "--nthreads=3", folder=tmp_path, **key):
             client.wait_for_workers(1)
             assert study("threads", f"--scheduler={address}") == (here, 1)

@@ -28,7 +28,7 @@ def on_cluster(
 ) -> Iterator[None]:
     """Run groups of jobs on a Dask cluster, append each job's result to `file`, and yield after each group.
 
-    `address` is the scheduler's address, such as tcp://host:8786. A job that repeatedly crashes its worker is recorded
+    `address` is the scheduler's address, such as tls://host:8786. A job that repeatedly crashes its worker is recorded
     as an error. Raises ValueError if the cluster cannot be used, or is lost.
 
     A cluster without workers is waited for, because it may start them on demand. `warn` is told so once, and
