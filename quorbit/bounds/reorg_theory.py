@@ -18,6 +18,7 @@ from quorbit.bounds.fork_rates import Prediction
 from quorbit.consensus.byzantine.mining import PrivateAttack, SelfishMining
 from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics
 from quorbit.measure.reversals import MinerRevenue, ReversalRate, miner_revenues, revenue, reversal_rates
+from quorbit.measure.secret_branches import lasting_proposers
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.world.run_settings import Setup, protocol_parameters
 
@@ -160,16 +161,23 @@ def add_reversals(
     confirmations = getattr(protocol_parameters(setup.scenario, setup.protocol), "confirmations", 1)
     final = metrics.whole.chain.rows
     rates: Sequence[ReversalRate] = reversal_rates(metrics.block_log, final, confirmations, metrics.since_ns)
-    revenues: Sequence[MinerRevenue] = miner_revenues(metrics.proposers, weights, honest)
+    proposers = lasting_proposers(metrics, _list_withholders(setup))
+    revenues: Sequence[MinerRevenue] = miner_revenues(proposers, weights, honest)
     if stale is not None:
         rates, revenues = _with_predictions(setup, metrics, stale, rates, revenues)
     if revenues:
-        total = revenue(~honest[metrics.proposers]) if revenues[1:] else revenues[0].revenue
+        total = revenue(~honest[proposers]) if revenues[1:] else revenues[0].revenue
         found = replace(found, byzantine_revenue_total=total)
     interval_s = getattr(protocol_parameters(setup.scenario, setup.protocol), "block_interval_s", None)
     if isinstance(interval_s, int | float):
         found = replace(found, mining_interval_ms=1e3 * interval_s)
     return replace(found, reversed_blocks=metrics.chain.reversed, reversals=rates, byzantine_revenue=revenues or None)
+
+
+def _list_withholders(setup: Setup) -> list[int]:
+    """Return the miners that keep a branch secret in order to publish it later."""
+    attacks = (each for each in setup.config.adversaries if each.behaviour in RULES)
+    return [miner for each in attacks for miner in each.replicas]
 
 
 def _with_predictions(

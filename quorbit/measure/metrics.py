@@ -120,7 +120,8 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     reversals: Annotated[Sequence[ReversalRate] | None, ROSENFELD14, LESS] = None
     """How often blocks were reversed, by how many confirmations they had; only for longest chains."""
     byzantine_revenue: Annotated[Sequence[MinerRevenue] | None, EYAL14, LESS] = None
-    """Each Byzantine miner's share of the final chain, compared with its hash power; only for longest chains."""
+    """Each Byzantine miner's share of the final chain, compared with its hash power; only for longest chains. The
+    unpublished lead of an attacker that is up at the end replaces the final blocks of the same heights."""
     downtime: Annotated[Downtime | None, LESS] = None
     """How many replicas were down, and for how long the others lacked a quorum. A replica that an outage only
     disconnects does not count as down."""
@@ -136,7 +137,8 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     """The stake and the losses of each host group, by its name or else its number from 0. Runs that
     were stored by 1.0.0 or earlier do not have it."""
     byzantine_revenue_total: Annotated[Rate | None, EYAL14, LESS] = None
-    """Share of the final chain that all Byzantine miners mined together; only for longest chains that have some."""
+    """Share of the final chain that all Byzantine miners mined together, with an unpublished lead as in
+    `byzantine_revenue`; only for longest chains that have some."""
     mining_interval_ms: Annotated[float | None, Unit("ms"), NEITHER] = None
     """Mean time between two mined blocks, stale ones included, on which the fork rate depends. It is a setting, not a
     measurement; only for longest chains."""

@@ -203,14 +203,46 @@ def builds_on_accomplices(result):
 # A lead at the end
 
 
+def play_lead(pool, *faults):
+    """End with a secret branch of 12 blocks against 8 public ones, of which 6 are final, after 5 common ones."""
+    return play([*HONEST_END, *pool * (12 // len(pool)), *[9] * 8], [attack("selfish_mining", *pool), *faults])
+
+
 @pytest.mark.parametrize("pool", [[0], [0, 1]])
-def test_the_answer_tells_of_an_unpublished_lead(pool, tmp_path):
-    result = play([*HONEST_END, *pool * (12 // len(pool)), *[9] * 8], [attack("selfish_mining", *pool)])
-    assert result.consensus.byzantine_revenue_total.count == 0
-    told = "share leaves out an unpublished lead of 4 blocks, whose branch would replace 6 of the 11 final blocks."
+def test_revenue_counts_an_unpublished_lead_and_the_answer_tells_of_it(pool, tmp_path):
+    result = play_lead(pool)
+    total = result.consensus.byzantine_revenue_total
+    assert (total.count, total.of) == (6, 11)
+    assert [each.revenue.count for each in result.consensus.byzantine_revenue] == [6 // len(pool)] * len(pool)
+    told = "counts an unpublished lead; in the table of blocks, it has 0 of 11 final blocks."
     assert told in result.answer
     result.write(tmp_path)
     assert told in Result.read(tmp_path).answer
+
+
+def test_a_secret_branch_that_is_only_as_long_as_the_public_one_earns_nothing():
+    cut_off = {"kind": "outage", "target": "replica/0", "window_s": [55]}
+    result = play([*HONEST_END, *[0] * 8, *[9] * 8], [attack("selfish_mining", 0), cut_off])
+    assert result.consensus.byzantine_revenue_total.count == 0
+
+
+def test_an_attacker_that_is_down_at_the_end_earns_nothing_from_its_lead():
+    result = play_lead([0], crash(0, 252))
+    assert result.consensus.byzantine_revenue_total.count == 0
+    assert "leaves out an unpublished lead of 4 blocks, whose branch would replace 6 of the 11" in result.answer
+
+
+@pytest.mark.parametrize(("pool", "fault"), [([0], crash(0, 251, 252)), ([0, 1], crash(1, 252))], ids=["back", "pool"])
+def test_one_miner_that_is_up_at_the_end_can_publish_the_lead(pool, fault):
+    assert play_lead(pool, fault).consensus.byzantine_revenue_total.count == 6
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("faults", "share"), [([], 1), ([crash(0, 500)], 0)], ids=["up", "down"])
+def test_a_selfish_majority_earns_nearly_all_blocks_unless_it_crashes_for_good(faults, share):
+    miners = [{"on": "laboratory", "count": 5, "weight": [80, 5, 5, 5, 5]}]
+    result = simulate(make_scenario(tables([attack("selfish_mining", 0), *faults], 1500) | {"committee": miners}))
+    assert result.consensus.byzantine_revenue_total.value == pytest.approx(share, abs=0.05)
 
 
 @pytest.mark.parametrize(

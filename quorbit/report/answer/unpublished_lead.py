@@ -1,7 +1,6 @@
 """The line of an answer on a secret branch that is still ahead when the run ends.
 
-An attacker's revenue counts only final blocks. But a selfish miner with nearly half of the power, or more, keeps its
-lead for long, and all its blocks count as lost until it publishes that lead.
+The revenue of an attacker that is up at the end includes that branch, whose blocks are not final in the run's tables.
 """
 
 from __future__ import annotations
@@ -19,14 +18,32 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 NOTABLE_SHARE: Final = 0.02
-"""A lead is mentioned if its branch would replace more than this share of the final blocks."""
+"""A lead that the revenue lacks is mentioned if its branch would replace more than this share of the final blocks."""
 
 
 def describe_unpublished_lead(result: Result) -> Iterator[Line]:
+    """Yield a line if the revenue differs from the table of blocks, or else if it lacks a notable lead."""
+    miners, total = result.consensus.byzantine_revenue, result.consensus.byzantine_revenue_total
+    if not miners or total is None or not total.of:
+        return
+    final = result.blocks.filter(result.blocks["final"]).sort_by("height")
+    proposers = final["proposer"].to_numpy()[-total.of :]  # without those of a lead-in
+    in_table = [int((proposers == miner.replica).sum()) for miner in miners]
+    if in_table == [miner.revenue.count for miner in miners]:
+        yield from _describe_uncounted_lead(result)
+    else:
+        yield Line(
+            "The attack's share counts an unpublished lead; in the table of blocks, it has ",
+            f"{sum(in_table):,} of {counted(total.of, 'final block')}",
+            ".",
+        )
+
+
+def _describe_uncounted_lead(result: Result) -> Iterator[Line]:
     """Yield a line if the highest block is secret, and its branch would replace many final blocks."""
     withholds = any(declaration_of(fault.behaviour or "").suits == "mining" for fault in result.faults)
     heights, final = (result.blocks[column].to_numpy() for column in ("height", "final"))
-    if not withholds or not final.any():
+    if not withholds:
         return
     top = int(heights.argmax())
     replaced = int((final & (heights > _final_ancestor_height(result, top))).sum())
