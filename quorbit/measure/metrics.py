@@ -31,6 +31,7 @@ from quorbit.measure.result_structs import (
     NEITHER,
     OF_BLOCKS,
     OF_TRANSACTIONS,
+    OUTPUT,
     AtMost,
     ReportPart,
     Source,
@@ -52,7 +53,7 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
 
     proposed_blocks: Annotated[int, NEITHER]
     """Number of distinct blocks that were proposed."""
-    committed_blocks: Annotated[int, MORE]
+    committed_blocks: Annotated[int, MORE, OUTPUT]
     """Number of blocks that at least one honest replica committed."""
     pending_blocks: Annotated[int, LESS]
     """Number of committed blocks that some live replica has not committed when the run ends."""
@@ -80,13 +81,13 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     block_interval_ms: Annotated[Summary | None, Unit("ms"), LESS]
     """Time between the proposals of consecutive final blocks. Blocks are sorted by proposal time, because a DAG commits
     them in another order."""
-    chain_growth_per_s: Annotated[float | None, Unit("1/s"), GKL15, MORE]
+    chain_growth_per_s: Annotated[float | None, Unit("1/s"), GKL15, MORE, OUTPUT]
     """Number of final blocks per second of virtual time."""
     view_changes: Annotated[int, LESS]
     """Number of views that some replica entered because the previous view timed out or was abandoned."""
     views_per_block: Annotated[float | None, LESS]
     """Number of views entered, divided by the number of final blocks."""
-    transactions_per_s: Annotated[float | None, Unit("1/s"), MORE, AtMost("workload.submitted_per_s")]
+    transactions_per_s: Annotated[float | None, Unit("1/s"), MORE, OUTPUT, AtMost("workload.submitted_per_s")]
     """Number of transactions on the final chain per second of virtual time. In a run that counts blocks, this and
     the other rates of the chain are measured from one commit to another."""
     transaction_latency_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS]

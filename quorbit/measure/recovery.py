@@ -11,7 +11,7 @@ import numpy as np
 from quorbit.consensus.membership import epoch_of
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.metrics import BlockMetrics
-from quorbit.measure.result_structs import MORE, Beside, ReportPart, Unit
+from quorbit.measure.result_structs import MORE, OUTPUT, Beside, ReportPart, Unit
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.network.transport.silences import Silence
@@ -20,7 +20,7 @@ from quorbit.network.transport.silences import Silence
 class FaultRecovery(ReportPart, frozen=True, kw_only=True):
     """Progress of the honest replicas during a fault and after it."""
 
-    committed_blocks: Annotated[int, MORE]
+    committed_blocks: Annotated[int, MORE, OUTPUT]
     """Number of blocks whose first commit by an honest replica happened during the fault."""
     lost_blocks: int
     """Number of blocks by honest proposers that were pending when the fault began, or proposed during it, and are stale

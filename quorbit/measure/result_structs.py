@@ -68,6 +68,8 @@ class OutOf(NamedTuple):
 
 SIGNED: Final = "may be negative"
 """Annotation for a number that may be negative."""
+OUTPUT: Final = "output"
+"""Annotation for what a chain gets done, such as its throughput. It adds up over runs, and a stop only lowers it."""
 OR_INF: Final = "or inf"
 """Annotation for a number that may be infinite. `result.json` stores infinity as the string "inf"."""
 OF_BLOCKS: Final = OutOf("consensus.proposed_blocks", "blocks")

@@ -11,7 +11,7 @@ from quorbit.consensus.replica import Checkpoints
 from quorbit.measure.client_latency import ClientMetrics
 from quorbit.measure.confirmation import LatencyParts
 from quorbit.measure.pauses import STALL_FACTOR
-from quorbit.measure.result_structs import LESS, MORE, NEITHER, OF_TRANSACTIONS, ReportPart, Unit
+from quorbit.measure.result_structs import LESS, MORE, NEITHER, OF_TRANSACTIONS, OUTPUT, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
 from quorbit.node.transactions.client_intake import KINDS
@@ -28,7 +28,7 @@ class RunningChain(ReportPart, frozen=True, kw_only=True):
     one epoch longer. It is 0 in other protocols, and if no later block became final."""
     finality_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS]
     """`consensus.finality_ms` after the warm-up."""
-    transactions_per_s: Annotated[float | None, Unit("1/s"), MORE]
+    transactions_per_s: Annotated[float | None, Unit("1/s"), MORE, OUTPUT]
     """Transactions of the final blocks, divided by the time in which those blocks were proposed. A stall or a growing
     delay at the end counts, unless the chain has come through as long a stall, goes on, and had room in its last block.
     It is null if there are too few blocks."""

@@ -30,6 +30,7 @@ from quorbit.measure.result_structs import (
     MORE,
     NEITHER,
     OF_TRANSACTIONS,
+    OUTPUT,
     SIGNED,
     AtMost,
     ReportPart,
@@ -60,9 +61,9 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     dropped: Annotated[Mapping[str, int], LESS]
     """Number of transactions that entered no mempool, by reason: mempool_full, or a reason of `network.drops` for
     transactions lost in the network. With an application also invalid, duplicate and too_large."""
-    final: Annotated[int, MORE, AtMost("workload.submitted")]
+    final: Annotated[int, MORE, OUTPUT, AtMost("workload.submitted")]
     """Number of transactions on the final chain that the median replica committed."""
-    final_share: Annotated[float | None, MORE, AtMost(1.0)]
+    final_share: Annotated[float | None, MORE, OUTPUT, AtMost(1.0)]
     """Share of submitted transactions that became final; only these count in `consensus.transaction_latency_ms`."""
     to_replica_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS]
     """Time from a final transaction's submission to its entry into a replica's mempool."""
@@ -71,7 +72,12 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     in_consensus_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS]
     """Time from the proposal of a final transaction's block to the commit by the median replica."""
     goodput_bytes_per_s: Annotated[
-        float | None, Unit("B/s"), RFC2647, MORE, AtMost("workload.submitted_per_s", "consensus.transactions_per_s")
+        float | None,
+        Unit("B/s"),
+        RFC2647,
+        MORE,
+        OUTPUT,
+        AtMost("workload.submitted_per_s", "consensus.transactions_per_s"),
     ]
     """Bytes of transactions on the final chain per second of virtual time."""
     goodput_share: Annotated[float | None, RFC2647, MORE]
@@ -96,7 +102,7 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     backlog_at_clients: Annotated[bool | None, NEITHER] = None
     """True if the backlog grows only by the transactions of clients that are cut off from the replicas, which is no
     overload of the chain. Only if `stable` is false."""
-    steady_transactions_per_s: Annotated[float | None, Unit("1/s"), MORE] = None
+    steady_transactions_per_s: Annotated[float | None, Unit("1/s"), MORE, OUTPUT] = None
     """Throughput after a warm-up: transactions that became final per second, from the first commit after a third of
     the run. A stall at the end of the run counts. In a run that counts blocks, the warm-up is its lead-in."""
     steady_latency_ms: Annotated[float | None, Unit("ms"), LESS] = None
@@ -109,7 +115,7 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     """`confirmation_ms` without the wait for a block: the time to the first replica, the route delay from there to the
     proposer, and the time from the proposal until the client has its replies. It leaves out the block interval,
     `workload.share_interval_ms` and pauses of the chain. Only with clients under epochs."""
-    confirmed_share: Annotated[float | None, MORE, AtMost(1.0)] = None
+    confirmed_share: Annotated[float | None, MORE, OUTPUT, AtMost(1.0)] = None
     """Share of submitted transactions that were confirmed during the run; only these count in `confirmation_ms`. Only
     with a customer, or with clients under epochs or store and forward."""
     median_parts_ms: Annotated[LatencyParts | None, Unit("ms"), LESS] = None

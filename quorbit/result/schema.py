@@ -9,7 +9,18 @@ from typing import Annotated, Final, Literal, NamedTuple, TypeGuard, get_args, g
 
 import msgspec
 
-from quorbit.measure.result_structs import OR_INF, SIGNED, AtMost, Beside, Better, OutOf, ReportPart, Source, Unit
+from quorbit.measure.result_structs import (
+    OR_INF,
+    OUTPUT,
+    SIGNED,
+    AtMost,
+    Beside,
+    Better,
+    OutOf,
+    ReportPart,
+    Source,
+    Unit,
+)
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.network.key_declarations import field_docstrings
 from quorbit.node.external.lines import replica_schema
@@ -48,6 +59,7 @@ class Definition(NamedTuple):
     limit: AtMost | None
     signed: bool
     among: tuple[OutOf, ...]
+    is_output: bool
 
     @property
     def type_name(self) -> str:
@@ -85,6 +97,7 @@ def definitions(part: type[ReportPart], *, tables: bool = False) -> Iterator[Def
             limit=next((mark for mark in marks if isinstance(mark, AtMost)), None),
             signed=SIGNED in marks,
             among=tuple(mark for mark in marks if isinstance(mark, OutOf)),
+            is_output=OUTPUT in marks,
         )
 
 

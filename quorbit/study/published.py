@@ -161,9 +161,10 @@ class Experiment:
         `rows` has one result per job of `list_jobs`, in the same order. The deviations are percentages, one per cell of
         the published table. The list is empty if only one number was published.
         """
-        # The mean over repetitions of a positive metric is geometric, as in every study. Other means are arithmetic.
         values = np.array([value for row in rows for value in self.read_values(row)])
         if not self.published.cases:
-            return estimate(values, geometric=self.published.statistic is None and not (values <= 0).any()), []
+            # As in every study, a positive metric has a geometric mean, unless it is a chain's output.
+            is_arithmetic = self.published.statistic is not None or Metric(self.study.metric).is_output
+            return estimate(values, geometric=not is_arithmetic and not (values <= 0).any()), []
         errors = 100 * (values / [case.value for case in self.published.cases] - 1)
         return estimate(values.mean(keepdims=True)), [None if math.isnan(each) else each for each in errors.tolist()]

@@ -97,7 +97,7 @@ def test_no_interval_reaches_beyond_what_is_possible() -> None:
     assert "(" in text
     rows = [Row(key="", variant="a", repetition=i, ok=True, numbers=each) for i, each in enumerate(runs["shaky"])]
     (variant,) = analyse(rows, "consensus.transactions_per_s", ("start",)).to_dict()["variants"]
-    assert 0 < variant["from"] < variant["mean"] < variant["to"] == 1000.0
+    assert 0 == variant["from"] < variant["mean"] < variant["to"] == 1000.0
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ def test_no_interval_is_cut_at_a_load_that_was_drawn(metric: str, limit: str, fa
     runs = [{"consensus.transactions_per_s": each, limit: each, metric: factor * each} for each in (70.0, 77.0, 85.0)]
     rows = [Row(key="", variant="a", repetition=i, ok=True, numbers=each) for i, each in enumerate(runs)]
     (found,) = analyse(rows, metric, ("start",)).variants
-    assert found.end / found.mean == pytest.approx(found.mean / found.start)
+    assert found.end - found.mean == pytest.approx(found.mean - found.start)
 
 
 def test_no_interval_is_cut_at_its_own_mean() -> None:

@@ -3,7 +3,7 @@
 import json
 import re
 from pathlib import Path
-from statistics import fmean, geometric_mean
+from statistics import fmean
 
 import msgspec
 import pytest
@@ -193,7 +193,7 @@ def test_each_repetition_has_its_own_knee_and_only_the_first_a_search_for_the_bo
     plan = plan.with_loads(run, 4)  # as --until does
     jobs = [job for number in (1, 2, 3) for job in plan.jobs(number)]  # and then Ctrl-C
     findings = plan.analyse(run(jobs))
-    assert findings.capacities[0].transactions_per_s == pytest.approx(geometric_mean([80, 190, 56]))
+    assert findings.capacities[0].transactions_per_s == pytest.approx(fmean([80, 190, 56]))
     assert float(findings.design.values["as written load 0.4"][RATE]) == pytest.approx(0.4 * fmean([80, 190, 56]), 1e-5)
     table = tabulate_runs(run(jobs), jobs, findings.design).to_pylist()
     assert [each[RATE] for each in table if each["variant"] == "as written load 0.4"] == [32, 76, 22.4]

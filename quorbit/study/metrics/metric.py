@@ -42,7 +42,7 @@ _OF_THE_STOP: Final = (
     "faults.",
     "epochs.exposure.",
 )
-_UNDECLARED: Final = Definition("", float, True, True, "", "", "", False, None, None, False, ())
+_UNDECLARED: Final = Definition("", float, True, True, "", "", "", False, None, None, False, (), False)
 _NEXT_KEY: Final = rf"\.\w+[\s)]*[-+*/%,][\s(]*(?:{'|'.join(Result.__struct_fields__)})\."
 _STATISTIC: Final = rf"\.(?:{'|'.join(ValueStatistics.__struct_fields__)})(?=\s*(?:[-+*/%),]|$))"
 _MEASURED: Final = rf"measured\.(?:(?!{_NEXT_KEY}).)+?{_STATISTIC}"
@@ -288,10 +288,17 @@ class Metric:
     def is_estimated_fork_rate(self) -> bool:
         return self.counts_forks and self.key.endswith(".estimated")
 
+    @cached_property
+    def is_output(self) -> bool:
+        """True for what a chain gets done, such as its blocks or its throughput. A halted chain has a value of it."""
+        if _is_formula(self.key):
+            return all(part.is_output for part in self._formula[1].values())
+        return self._definition.is_output
+
     @property
     def adds_up(self) -> bool:
         """True if one long run would give the arithmetic mean of short ones. A geometric mean would be too low."""
-        return self.is_share or self.is_estimated_fork_rate
+        return self.is_share or self.is_estimated_fork_rate or self.is_output
 
     @property
     def needs_forks(self) -> bool:

@@ -137,14 +137,17 @@ def find_differences(
     binary: bool = False,
     pooled: Mapping[str, Estimate] | None = None,
     level: float = SIGNIFICANCE_LEVEL,
+    *,
+    arithmetic: bool = False,
 ) -> set[frozenset[str]]:
     """Return the pairs of variants whose difference is significant at `level`, and larger than `NEGLIGIBLE`.
 
     `values` has each variant's result in each repetition, with None for a failed run. `binary` says that each is 0 or
-    1. If they are rates, `pooled` has each variant's rate over all its repetitions.
+    1. If they are rates, `pooled` has each variant's rate over all its repetitions. Positive values are
+    tested by their logarithms, unless `arithmetic` is set.
     """
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
-    geometric = not (binary or pooled) and not any((row <= 0).any() for row in arrays.values())
+    geometric = not (binary or pooled or arithmetic) and not any((row <= 0).any() for row in arrays.values())
     arrays = {name: np.log(row) if geometric else row for name, row in arrays.items()}
     p_values = {}
     for one, other in combinations(arrays, 2):

@@ -18,7 +18,7 @@ from quorbit.measure.result_structs import flat_numbers
 from quorbit.migrations.rows import ROW
 from quorbit.report.run_tables import is_overloaded
 from quorbit.result.model import Result
-from quorbit.result.outcome import UNDECIDED
+from quorbit.result.outcome import STOPPED, UNDECIDED
 from quorbit.result.run_stalls import stalls_of
 from quorbit.result.stable_leader import leader_hits
 from quorbit.scenario import Scenario
@@ -37,6 +37,7 @@ PROCESS_DIED: Final = "the process that ran it has ended, or was out of memory"
 OUT_OF_MEMORY: Final = "it did not finish, because its memory reached the limit; use fewer --workers, or shorter runs"
 MOST_CLIENTS: Final = 100
 """Number of clients whose own metrics a row keeps. Each adds about ten columns to a study's table of runs."""
+_STEADY_RATES: Final = ("running.transactions_per_s", "workload.steady_transactions_per_s")
 _NOT_LAYOUT: Final = {"name", "operator", "altitude_km", "isl_rate_gbps", "epoch"}
 """The keys of a shell that treat a cluster of its satellites like any others."""
 
@@ -100,10 +101,21 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
         return {each[1]: self.numbers[each[0]] for each in found if each}
 
     def counts_for(self, metric: Metric) -> bool:
-        """Return True if the run passed its checks, or was only too short for a finality that `metric` does without."""
+        """Return True if the run passed its checks, or was only too short for a finality that `metric` does without.
+
+        A halted chain fails the check of progress, but a mean of output without it would be too high.
+        """
+        if self.outcome == STOPPED and metric.is_output:
+            return True
         # An undecided run that has broken a rule has a success rate of 0.
         is_too_short = self.outcome == UNDECIDED and SUCCESS not in self.numbers
         return self.ok or (is_too_short and not metric.needs_finality)
+
+    def with_halted_rates(self) -> Row:
+        """Return the row with a steady throughput of 0, if its chain halted before one could be measured."""
+        if self.outcome != STOPPED:
+            return self
+        return msgspec.structs.replace(self, numbers={**dict.fromkeys(_STEADY_RATES, 0.0), **self.numbers})
 
 
 class Job(msgspec.Struct, frozen=True):
@@ -200,7 +212,7 @@ def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
         cpu_s=result.engine.cpu_s,
         batched=result.engine.is_batched,
         numbers=dict(flat_numbers(_with_few_clients(result).to_dict() | {SUCCESS: judge_success(result)})),
-    )
+    ).with_halted_rates()
 
 
 def _with_few_clients(result: Result) -> Result:

@@ -74,6 +74,6 @@ def rows_in_table(table: pa.Table, design: Design) -> list[Row]:
             caveats=msgspec.convert(found.get("caveats", []), list[RunCaveat]),
             leader_hits=dict(found.get("leader_hits", ())),
             numbers={name: found[name] for name in metrics if found[name] is not None},
-        )
+        ).with_halted_rates()
         for found in map(with_cut, table.to_pylist())
     ]

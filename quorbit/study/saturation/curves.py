@@ -160,7 +160,7 @@ def add_knees(findings: Findings, curves: Curves, rows: Sequence[Row]) -> Findin
     points, capacities = {point.name: point for point in knees.points()}, {}
     for variant, name in at_knee.items():
         point, limit, label = points[variant], curves.bottlenecks[name], design.label(variant, design.others)
-        # A run that never commits fails its checks, and so has no value.
+        # An undecided run that never commits fails its checks, and so has no value.
         rate = 0.0 if all(each[name].sustains_nothing for each in curves.knees.values()) else point.mean
         capacities[variant] = Capacity(name, label, rate, point.start, point.end, limit.resource, limit.gain)
     notes = list(_find_caveats(curves, capacities.values(), rows))

@@ -86,6 +86,8 @@ def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[st
     partial = _find_partial_values(metric, runs, valid)
     found, advantages = partial.found, partial.advantages
     found += _find_reversals(runs)
+    if metric.is_output:
+        found += _find_halted(valid, metric)
     if metric.label.unit == "ms" and "leader" in over:
         found += _find_undrawn_leaders(valid)
     for caveat in find_spared_leaders(valid, design):
@@ -375,6 +377,14 @@ def _find_reversals(runs: Runs) -> Iterator[Caveat]:
         made = counted(sum(len(runs[name]) for name in names), "run")
         clause = f"final blocks were reversed in {sum(counts.values())} of {made}"
         yield Caveat(REVERSED, names, clause, f"F{clause[1:]}.", comparable=True)
+
+
+def _find_halted(runs: Runs, metric: Metric) -> Iterator[Caveat]:
+    """Yield a caveat on the means that include a halted chain. They are right, but may describe no single run."""
+    halted = select_runs(runs, lambda row: row.outcome == STOPPED and row.value_of(metric) is not None)
+    if names := [name for name, rows in halted.items() if rows]:
+        text = "Includes runs in which the chain stopped or never started."
+        yield Caveat("halted", names, "includes halted chains", text, comparable=True)
 
 
 def _find_undrawn_leaders(runs: Runs) -> Iterator[Caveat]:

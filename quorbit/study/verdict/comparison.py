@@ -196,7 +196,9 @@ class Comparison:
         values = {name: self.values[name] for name in names}
         if self.is_one_sample:  # a paired test needs independent repetitions, so only the intervals decide
             values, pooled = {name: [found[name].mean] for name in names}, found
-        return find_differences(values, metric.is_success, pooled, SIGNIFICANCE_LEVEL / claims)
+        # The logarithm of a halted chain's output would outweigh the other runs, and could oppose the means.
+        level = SIGNIFICANCE_LEVEL / claims
+        return find_differences(values, metric.is_success, pooled, level, arithmetic=metric.is_output)
 
     def widest(self) -> float:
         """Return the half-width of the widest interval as a share of its mean, such as 0.02 for ±2 %.

@@ -1,0 +1,86 @@
+"""A halted chain has 0 blocks and 0 tx/s, and counts in a study's arithmetic means of output."""
+
+from pathlib import Path
+
+import pytest
+
+from quorbit import make_scenario, run_study
+from quorbit.study.analysis import analyse
+from quorbit.study.metrics.metric import Metric
+from quorbit.study.plan import plan_study
+from quorbit.study.runs.row import Row
+from quorbit.study.runs.run_table import rows_in_table, tabulate_runs
+from quorbit.study.verdict.comparison import Comparison
+
+BLOCKS, FINALITY = "consensus.committed_blocks", "consensus.finality_ms.p50"
+WHOLE, STEADY = "consensus.transactions_per_s", "running.transactions_per_s"
+OUTPUTS = (BLOCKS, WHOLE, STEADY, "consensus.chain_growth_per_s", "workload.steady_transactions_per_s")
+OUTPUTS += ("workload.final", "workload.goodput_bytes_per_s", f"{WHOLE} / 1000")
+
+
+def row_of(repetition, value, outcome="healthy", variant="a"):
+    numbers = dict.fromkeys(OUTPUTS, value) | {"network.messages": 9.0, "network.bytes": 900.0, FINALITY: 50.0}
+    ok = outcome == "healthy"
+    return Row(key="", variant=variant, repetition=repetition, ok=ok, outcome=outcome, numbers=numbers)
+
+
+def mean_of(rows, metric):
+    return analyse(rows, metric, ("chance",)).variants[0].mean
+
+
+@pytest.mark.parametrize("metric", OUTPUTS)
+def test_output_has_an_arithmetic_mean_with_the_halted_chains(metric):
+    scale = 1000 if "/" in metric else 1
+    assert scale * mean_of([row_of(1, 100.0), row_of(2, 4.0)], metric) == 52
+    assert scale * mean_of([row_of(1, 100.0), row_of(2, 4.0, "stopped")], metric) == 52
+    assert scale * mean_of([row_of(1, 100.0), row_of(2, 0.0, "stopped")], metric) == 50
+
+
+def test_equal_means_of_output_do_not_differ_although_their_logarithms_do():
+    rows = [row_of(number, 50.0, variant="even") for number in range(40)]
+    rows += [row_of(number, 99.0) if number % 2 else row_of(number, 1.0, "stopped") for number in range(40)]
+    assert not Comparison.of(rows, STEADY, ["chance"]).find_differences(["a", "even"])
+
+
+def test_a_halted_chain_has_no_time_and_an_unsafe_one_no_output():
+    assert row_of(1, 0.0, "stopped").value_of(Metric(FINALITY)) is None
+    assert row_of(1, 4.0, "unsafe").value_of(Metric(BLOCKS)) is None
+
+
+def test_a_halted_chain_in_a_stored_table_gains_its_throughput():
+    plan = plan_study(Path("smoke"), {})
+    (job,) = plan.jobs(1)
+    row = Row(key=job.key, variant=job.variant, repetition=1, ok=False, outcome="stopped", numbers={BLOCKS: 0.0})
+    (tabulated,) = rows_in_table(tabulate_runs([row], [job], plan.design), plan.design)
+    assert tabulated.value_of(Metric(STEADY)) == 0
+
+
+def crashing(**fault):
+    return make_scenario(
+        {
+            "duration_s": 6,
+            "consensus": {"protocol": "tendermint", "delta_ms": 100},
+            "network": {"model": "fixed", "delay_ms": 20},
+            "workload": {"transactions_per_s": 100},
+            "compute": {"signatures": "modelled"},
+            "committee": [{"on": "laboratory", "count": 7, "weight": [30, 20, 10, 10, 10, 10, 10]}],
+            "fault": [{"kind": "crash", "target": "all", "count": 2, **fault}],
+        }
+    )
+
+
+@pytest.mark.validate
+def test_chains_that_never_start_count_in_the_mean_the_runs_and_the_figure(tmp_path):
+    study = run_study(crashing(), vary={"fault.0.count": [2, 4]}, metrics=[WHOLE], out=tmp_path)
+    assert study.table()["mean"].to_pylist() == pytest.approx([61.6, 0], abs=0.05)
+    assert study.runs[STEADY].to_pylist().count(0) == 14
+    assert all(study.table()["caveats"].to_pylist())
+    (axes,) = study.plot().axes
+    assert [4, 0] in [point for line in axes.lines for point in line.get_xydata().tolist()]
+    assert axes.get_xlim()[1] >= 4
+
+
+@pytest.mark.validate
+def test_chains_that_stop_early_do_no_worse_than_those_that_never_start(tmp_path):
+    study = run_study(crashing(window_s=[0.3]), vary={"fault.0.count": [2]}, metrics=[WHOLE], repeat=6, out=tmp_path)
+    assert study.table()["mean"].to_pylist() == pytest.approx([53.9], abs=0.05)
