@@ -46,8 +46,6 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     "Studies, for quorbit sweep": {
         "orbit_or_fibre": 20,
         "flown_or_fibre": 40,
-        "tour": 10,
-        "demo": 10,
         "committee_size": 60,
         "kuiper_forks": 60,
         "iridium_seam": 60,

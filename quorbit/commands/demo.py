@@ -15,7 +15,6 @@ from quorbit.commands.unix_only import why_no_nodes
 
 NEXT: Final = """Try next:
   quorbit sweep flown_or_fibre            # on Starlink as flown, the answer reverses
-  quorbit sweep tour                      # another study, with three protocols
   quorbit run bitcoin                     # a real chain; then quorbit report --open
   quorbit sweep orbit_pbft --sensitivity  # which assumptions decide an answer
   quorbit init mine --from hotstuff       # a protocol of your own"""

@@ -62,9 +62,8 @@ def test_the_next_study_differs_from_the_demo_only_in_its_satellites():
     assert own.network.transport == demos.network.transport
 
 
-@pytest.mark.parametrize("name", ["orbit_or_fibre", "tour"])
-def test_the_first_studies_have_a_warm_transport_everywhere(name):
-    variants = plan_study(STUDIES / f"{name}.toml", {}).sweep.variants.values()
+def test_the_demo_has_a_warm_transport_everywhere():
+    variants = plan_demo().sweep.variants.values()
     assert len(variants) == 6
     assert {(each.network.transport.kind, each.network.transport.warm) for each in variants} == {("tcp", True)}
 
@@ -85,13 +84,3 @@ def test_the_shown_case_runs_on_real_nodes_by_the_wall_clock():
     assert (virtual.scenario.mqtt.clock, virtual.warnings) == ("wall", [])
     sentence = compare_on_nodes(virtual)
     assert "too busy" in sentence or "in virtual time (+" in sentence
-
-
-def test_each_leader_has_several_turns_in_the_study_of_transports():
-    """A leader's first blocks find cold connections under any TCP, so they must not decide the median."""
-    variants = plan_study(STUDIES / "demo.toml", {}).sweep.variants.values()
-    assert len({(each.committee[0].on, each.network.transport) for each in variants}) == 6
-    for each in variants:
-        slowest_block_s = each.consensus.parameters["block_interval_ms"] / 1000 + 1.4
-        assert each.duration_s / slowest_block_s >= 5 * each.committee[0].count
-        assert each.workload.block_bytes == 1_000_000

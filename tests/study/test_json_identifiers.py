@@ -1,4 +1,4 @@
-"""The values and keys by which programs select from a study's JSON and CSV keep the spelling of release 0.2.0."""
+"""What programs select by in a study's JSON and CSV does not depend on the labels that people see."""
 
 import csv
 from pathlib import Path
