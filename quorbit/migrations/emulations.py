@@ -9,7 +9,7 @@ from quorbit.stored_format import StoredFormat, unchanged
 
 EMULATION: Final = StoredFormat(
     "emulation",
-    9,
+    10,
     {
         1: unchanged,
         2: lambda found: {**found, "log_events": log_events_table(())},
@@ -19,7 +19,8 @@ EMULATION: Final = StoredFormat(
         6: unchanged,
         7: unchanged,
         8: unchanged,
+        9: unchanged,
     },
 )
 """The format of an emulation's folder. Version 2 added a digest that detects another run's tables; 3 added
-log events, 4 to 6, 8 and 9 new keys of the scenario, and 7 the congestion control."""
+log events, 4 to 6 and 8 to 10 new keys of the scenario, and 7 the congestion control."""

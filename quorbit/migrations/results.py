@@ -245,6 +245,7 @@ _MIGRATIONS: Final[Mapping[int, Migration]] = {
     12: unchanged,
     13: unchanged,
     14: unchanged,
+    15: unchanged,
 }
-RESULT: Final = StoredFormat("result", 15, _MIGRATIONS)
+RESULT: Final = StoredFormat("result", 16, _MIGRATIONS)
 """The format of a run's folder."""

@@ -18,6 +18,7 @@ from pydantic import TypeAdapter, ValidationError
 from quorbit.consensus.replica import Replica
 from quorbit.escaping import command_line
 from quorbit.example_menu import FOLDER, Example, example_names, shipped_study
+from quorbit.migrations.scenarios import is_stored, upgrade_scenario
 from quorbit.network.tables.json_and_toml import NestingError, parse_toml
 from quorbit.network.tables.text_files import read_text
 from quorbit.node.protocol_registry import BUILT_IN, built_in_base
@@ -41,7 +42,7 @@ from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.conflicts import PROTOCOL, advise_on_relays, settle_conflicts
 from quorbit.scenario.merge.layers import Input, Layers, name_shells, tables_at, value_at
-from quorbit.scenario.merge.model_transport import imply_transport, lost_transport_warnings
+from quorbit.scenario.merge.model_transport import fill_in_transport, imply_transport, lost_transport_warnings
 from quorbit.scenario.merge.moved_hosts import keep_host_values
 from quorbit.scenario.merge.origin import (
     DELTA,
@@ -52,10 +53,12 @@ from quorbit.scenario.merge.origin import (
     VERIFICATION,
     Origin,
     record_origin,
+    take_origin,
 )
 from quorbit.scenario.merge.protocol_swap import adapt_to_protocol
 from quorbit.scenario.merge.run_length import convert_duration
-from quorbit.scenario.merge.stored_layer import is_stored, read_record, reopen
+from quorbit.scenario.merge.stored_defaults import choices_for, mark_unwritten, put_back
+from quorbit.scenario.merge.stored_layer import open_times, reopen
 from quorbit.scenario.merge.unsigned_times import zero_signature_times
 from quorbit.scenario.mistakes import ScenarioError, Sources, printable_text
 from quorbit.scenario.models import DEFAULT_START, Scenario
@@ -136,10 +139,12 @@ def stored_scenario(path: Path) -> Scenario:
         tables = parse_toml(_read_text(path))
     except ValueError:
         raise ScenarioError([f"{path}: is incomplete or damaged"]) from None
-    origin = read_record(tables)
+    tables = upgrade_scenario(tables, path)
+    origin = take_origin(tables)
     _fill_in_rates(tables)
     scenario = Reader(path.parent, stored=True).scenario(tables)
     scenario._origin = origin
+    mark_unwritten(scenario, open_times(tables, origin or Origin()))
     bind_stored_command(scenario)
     return scenario
 
@@ -192,8 +197,14 @@ def _read_settings(overrides: Sequence[str | Setting]) -> list[Setting]:
     return [Setting.read(each) if isinstance(each, str) else each for each in overrides]
 
 
+def _upgraded(given: Input) -> Input:
+    if not is_stored(given.tables):
+        return given
+    return given._replace(tables=upgrade_scenario(given.tables, Path(given.sources.name)))
+
+
 def _build(given: Input) -> Scenario:
-    given, mistakes = correct_headers(given)
+    given, mistakes = correct_headers(_upgraded(given))
     tables, folder = deepcopy(dict(given.tables)), given.folder
     stored_stations = tables.get("ground_station") if is_stored(tables) else None
     layers, stored_origin = _merge(tables, given)
@@ -249,6 +260,7 @@ def _build(given: Input) -> Scenario:
         raise sources.error([advise_on_relays(layers, each) for each in mistakes], sentences)
     untidy = station_table.untidy_warning(draft, from_file=bool(sources.lines))
     draft._sources = replace(sources, warnings=(*untidy, *sources.warnings, *reader.warnings))
+    mark_unwritten(draft, layers.stored_defaults)
     draft._input = given
     draft._duration_blocks = origin.duration_blocks
     draft._excused = handed_over | copied | station_table.explained
@@ -304,17 +316,33 @@ def _merge(tables: dict[str, object], given: Input) -> tuple[Layers, Origin]:
     # A user's protocol is not run here, because an override may replace it.
     is_known = stored and str(value_at(tables, PROTOCOL)) in BUILT_IN
     protocol = try_load_protocol(tables, given.folder) if is_known else None
-    origin, inherited = reopen(tables, protocol, partial(_fill_in_defaults, protocol=protocol), given.settings)
+    fill_in = partial(_fill_in_defaults, protocol=protocol)
+    origin, inherited, defaults = reopen(tables, protocol, fill_in, given.settings)
+    fill_in_all = partial(_fill_in_all, protocol=protocol, folder=given.folder)
+    before = choices_for(tables, defaults, fill_in_all) if given.settings else []
     lost = lost_transport_warnings(tables, origin)
     layers = Layers.stack(tables, given.settings, given.sources, inherited)
     layers.warnings += lost
     settle_conflicts(layers)
+    if given.settings:
+        after = choices_for(tables, defaults, fill_in_all)
+        defaults = [each for each, old, new in zip(defaults, before, after, strict=True) if old == new]
+    put_back(layers, defaults)
     if stored and tables.get("ground_station") and "ground_stations" in tables:
         # A stored scenario does not say which of its stations once came from that key.
         layers.warnings.append(
             "ground_stations adds to the stored stations; to replace them, add --set 'ground_station=[]'"
         )
     return layers, origin
+
+
+def _fill_in_all(tables: dict[str, object], protocol: type[Replica] | None, folder: Path) -> None:
+    """Make all of `_build`'s choices of defaults at once, to see which of them an override changes."""
+    _fill_in_contact_defaults(tables, folder)
+    fill_in_transport(tables)
+    _ = [*expand_cities(tables, folder), *expand_sites(tables)]  # `_build` reports these mistakes
+    zero_signature_times(tables, None if protocol is None else protocol.facts)
+    _fill_in_defaults(tables, protocol)
 
 
 def _fill_in_defaults(tables: dict[str, object], protocol: type[Replica] | None) -> None:

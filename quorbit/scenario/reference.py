@@ -9,12 +9,14 @@ from quorbit.scenario.models import Scenario
 
 JsonSchema: TypeAlias = dict[str, Any]
 """A JSON Schema, or a part of one: keywords and their values."""
+_FORMAT: Final = "The format in which Quorbit has stored this scenario. Only a stored scenario has this key."
 _ORIGIN: Final = "The values that Quorbit, and not the user, has chosen. Only a stored scenario has this table."
 
 
 def scenario_schema() -> JsonSchema:
     """Return the JSON Schema of a scenario file, with each key's meaning, type, range and default."""
     schema: JsonSchema = _simplify_schema(Scenario.model_json_schema())
+    schema["properties"]["schema"] = {"type": "string", "description": _FORMAT}
     schema["properties"][TABLE] = {"type": "object", "description": _ORIGIN}
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **schema}
 

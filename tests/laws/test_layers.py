@@ -307,7 +307,7 @@ def test_full_brings_its_transport_and_takes_it_away_again(own, expected, tmp_pa
         changed = load_scenario(stored, [f"network.{new}"])
         assert (changed, load_warnings(changed)) == (after, load_warnings(after))
         assert changed_scenario(stored_scenario(stored), [f"network.{new}"]) == after
-        assert load_scenario(edited(stored, old, new)) == after
+        assert load_scenario(edited(stored, f"\n{old}", f"\n{new}")) == after
 
 
 @pytest.mark.validate
@@ -320,7 +320,7 @@ def test_full_and_the_way_back_mean_the_same_whatever_came_between(own, tmp_path
 
 def test_a_stored_default_without_a_record_is_not_the_users(tmp_path):
     file = tmp_path / "old.toml"
-    file.write_text(load_scenario("smoke").toml().partition("[origin")[0])
+    file.write_text(load_scenario("smoke").toml().partition("\n")[2].partition("[origin")[0])  # without `schema`
     full = load_scenario(file, set=FULL)
     assert (transport_of(full), load_warnings(full)) == (("tcp", True), ())
 
@@ -333,5 +333,5 @@ def test_edits_of_a_stored_full_scenario_act_or_are_named(tmp_path):
         "tcp",
         False,
     )
-    (warning,) = load_warnings(load_scenario(edited(file, '"full"', '"links"')))
+    (warning,) = load_warnings(load_scenario(edited(file, '\nmodel = "full"', '\nmodel = "links"')))
     assert warning.startswith("the stored network.transport.kind came with")

@@ -29,6 +29,7 @@ COMMITS = {
     "1.7.0": "6776e555",
     "1.8.0": "2b175ab3",
     "1.9.0": "b18e1405",
+    "1.10.0": "aa28bb24",
 }
 """The commit of each version. The newest may be missing, because no commit can name itself: see `last_release`."""
 UNIX = 3

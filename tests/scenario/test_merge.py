@@ -321,7 +321,7 @@ def test_a_study_of_throughput_says_that_each_replica_of_a_dag_has_the_whole_lim
 
 def as_in_1_2(scenario, folder):
     tables = tomllib.loads(scenario.toml())
-    del tables["origin"], tables["real_chain"]["preset"], tables["workload"]["block_bytes_of"]
+    del tables["schema"], tables["origin"], tables["real_chain"]["preset"], tables["workload"]["block_bytes_of"]
     (folder / "old.toml").write_text(tomli_w.dumps(tables))
     return folder / "old.toml"
 

@@ -46,6 +46,8 @@ class Layers:
     """The text of each override, by its key."""
     inherited: set[KeyPath] = field(default_factory=set)
     """The keys that have the value of `base`, and that the user has not set."""
+    stored_defaults: set[KeyPath] = field(default_factory=set)
+    """The keys of a stored file that no layer has given, and that keep the values with which they were stored."""
     constellation_of: dict[KeyPath, str] = field(default_factory=dict)
     """The name of the built-in constellation, for each key that it has filled in."""
     unadapted: dict[KeyPath, Any] = field(default_factory=dict)

@@ -17,6 +17,8 @@ from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import Layers, find_preset, table_at, tables_at, value_at
 from quorbit.scenario.mistakes import key_text
 
+FORMAT_NUMBER: Final = 2
+"""That of the stored scenarios which are written now. `migrations/scenarios.py` reads the earlier ones."""
 TABLE: Final = "origin"
 DURATION: Final = ("duration_s",)
 BLOCKS: Final = ("duration_blocks",)
@@ -53,6 +55,8 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
     """Which of `kind` and `warm` in `[network.transport]` were written, and not just stored as defaults."""
     implied_transport: dict[str, Any] = {}
     """The values that `network.model` gave those keys."""
+    transport_model: str = ""
+    """The `network.model` with which those keys were stored. It shows whether the model was edited since."""
     stated_leader: bool = False
     """True if `first_leader = 0` was written, and not just stored as the default."""
     drawn_leader: int | None = None
@@ -63,11 +67,11 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
 
     def as_table(self, tables: Mapping[str, Any]) -> dict[str, Any]:
         """Return `[origin]` for a file that has `tables`."""
-        table: dict[str, Any] = msgspec.to_builtins(replace(self, consensus_hash=_hash_consensus(tables)))
+        table: dict[str, Any] = msgspec.to_builtins(replace(self, consensus_hash=hash_consensus(tables)))
         return table
 
 
-def _hash_consensus(tables: Mapping[str, Any]) -> str:
+def hash_consensus(tables: Mapping[str, Any]) -> str:
     keys = table_at(tables, "consensus") | {"protocol_folder": ""}
     return blake2b(json.dumps(keys, sort_keys=True, default=str).encode(), digest_size=4).hexdigest()
 
@@ -79,7 +83,7 @@ def take_origin(tables: dict[str, Any]) -> Origin | None:
     except msgspec.ValidationError:
         return None
     del tables[TABLE]
-    if origin.consensus_hash == _hash_consensus(tables):
+    if origin.consensus_hash == hash_consensus(tables):
         return origin
     lengths = {"duration_blocks": None, "duration_limit_s": None}
     return replace(origin, consensus_hash="", swapped=False, unadapted={}, derived={}, **lengths)
@@ -98,7 +102,8 @@ def following_keys(tables: Mapping[str, Any]) -> list[KeyPath]:
 
 def record_origin(layers: Layers, *, swapped: bool, extends: Mapping[str, str]) -> Origin:
     """Record the values that the merge has chosen. Call it before `duration_blocks` is converted."""
-    chosen = [path for path in following_keys(layers.tables) if not layers.is_own(path)]
+    given = [path for path in following_keys(layers.tables) if path not in layers.stored_defaults]
+    chosen = [path for path in given if not layers.is_own(path)]
     return Origin(
         duration_blocks=layers.get(BLOCKS),
         duration_limit_s=None if layers.get(BLOCKS) is None else layers.get(DURATION),

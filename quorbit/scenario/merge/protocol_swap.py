@@ -66,7 +66,7 @@ def adapt_to_protocol(layers: Layers, protocol: type[Replica], origin: Origin) -
     first_base = origin.extends.get(first, first)
     is_same = first == last or first_base == built_in_base(protocol)
     if not is_same:
-        # A preset that 1.2.0 stored after a swap has another protocol than the one whose block size it has.
+        # A copy of a preset may name another protocol than the one whose block size it has.
         own_protocol = value_at(find_preset(layers.tables), PROTOCOL) or first_base
         _keep_load(layers, _load_known(own_protocol, in_file=True))
     if is_same and not origin.swapped and old_pace is None:

@@ -1,0 +1,96 @@
+"""Migrations that upgrade a stored `scenario.toml`, so that it repeats its run whatever the defaults are today."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from copy import deepcopy
+from pathlib import Path
+from typing import Any, Final
+
+from quorbit.consensus.key_roles import list_parameters
+from quorbit.migrations.scenario_defaults import ADDED_KEYS, PARAMETERS
+from quorbit.migrations.scenario_origins import guess_origin
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.scenario.merge.layers import table_at, tables_at
+from quorbit.scenario.merge.origin import FORMAT_NUMBER, TABLE, hash_consensus
+from quorbit.scenario.mistakes import ScenarioError
+from quorbit.stored_format import StoredFormat
+
+_ALWAYS_STORED: Final = frozenset(
+    {"seed", "shell", "ground_station", "network", "workload", "compute", "fault", "expect", "mqtt"}
+)
+
+
+def is_stored(tables: Mapping[str, Any]) -> bool:
+    """Return True for a file that `Scenario.toml` wrote.
+
+    Those of 1.10.0 and earlier name no format. But no person writes all their tables, and all keys of [mqtt].
+    """
+    has_mqtt = table_at(tables, "mqtt").keys() >= {"time_scale", "lateness_budget_ms"}
+    return "schema" in tables or (has_mqtt and tables.keys() >= _ALWAYS_STORED)
+
+
+def upgrade_scenario(tables: Mapping[str, Any], place: Path) -> dict[str, Any]:
+    """Return a copy of a stored scenario in the current format. Raises ScenarioError, which names `place`."""
+    try:
+        return SCENARIO.current(deepcopy(dict(tables)), place)
+    except ValueError as error:
+        raise ScenarioError([str(error)]) from None
+
+
+def _from_first_format(tables: dict[str, Any]) -> dict[str, Any]:
+    """Migrate a scenario of 1.10.0 or earlier."""
+    if TABLE not in tables:
+        tables[TABLE] = guess_origin(tables)
+    origin = table_at(tables, TABLE)
+    is_unedited = origin.get("consensus_hash") == hash_consensus(tables)
+    _add_keys(tables)
+    _add_parameters(tables)
+    _record_model(tables)
+    _fix_default_times(tables)
+    if is_unedited:
+        origin["consensus_hash"] = hash_consensus(tables)
+    return tables
+
+
+def _add_keys(tables: dict[str, Any]) -> None:
+    implied = table_at(tables, TABLE, "implied_transport")
+    for dotted, value in ADDED_KEYS.items():
+        *outer, key = dotted.split(".")
+        if outer == ["network", "transport"] and key in implied:  # the user has deleted it, and the model gives it
+            continue
+        for table in tables_at(tables, ".".join(outer)) or [table_at(tables, *outer)]:
+            table.setdefault(key, deepcopy(value))
+
+
+def _add_parameters(tables: dict[str, Any]) -> None:
+    """Write out the parameters whose defaults have changed. The others stay out, because some follow the contacts."""
+    consensus = table_at(tables, "consensus")
+    name = str(consensus.get("protocol"))
+    base = str(table_at(tables, TABLE, "extends").get(name, name))
+    if base not in PARAMETERS:
+        return
+    for parameter in list_parameters(load_protocol(base).Parameters):
+        before = PARAMETERS[base].get(parameter.name, parameter.default)
+        if before != parameter.default:
+            table_at(consensus, "parameters").setdefault(parameter.name, before)
+
+
+def _record_model(tables: dict[str, Any]) -> None:
+    """Record for which model the transport was stored. Only "full" implied one, so an edit to or from it shows."""
+    origin, model = table_at(tables, TABLE), str(table_at(tables, "network").get("model"))
+    if origin.get("implied_transport"):
+        origin["transport_model"] = "full"
+    elif model != "full":
+        origin["transport_model"] = model
+
+
+def _fix_default_times(tables: dict[str, Any]) -> None:
+    """Let Δ and the lateness limit count as written, unless contacts give them. No other network had a say in them."""
+    if not table_at(tables, "network").get("store_and_forward"):
+        for key in ("consensus.delta_ms", "mqtt.lateness_budget_ms"):
+            table_at(tables, TABLE, "derived").pop(key, None)
+
+
+SCENARIO: Final = StoredFormat("scenario", FORMAT_NUMBER, {1: _from_first_format})
+"""The format of the `scenario.toml` of a run or an emulation, and of the files in a study's `first-runs/`."""

@@ -1,0 +1,220 @@
+"""A stored scenario means what it meant, whatever has become of the defaults. `README.md` says what to do if not."""
+
+import json
+import shutil
+import tomllib
+
+import msgspec
+import pytest
+
+from quorbit import ScenarioError, load_scenario, simulate
+from quorbit.consensus.key_roles import list_parameters
+from quorbit.consensus.protocols.tendermint import Tendermint
+from quorbit.migrations.scenario_defaults import PARAMETERS
+from quorbit.migrations.scenarios import SCENARIO, upgrade_scenario
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.scenario import load
+from quorbit.scenario.compute import Compute
+from quorbit.scenario.load import changed_scenario, stored_scenario
+from quorbit.scenario.merge import model_transport
+from quorbit.scenario.models import Consensus
+from quorbit.scenario.network_keys import Network
+from quorbit.scenario.transport_keys import TransportTable
+from quorbit.scenario.workload import Workload
+from tests.releases.folders import COMMITS, RELEASES, copy_upgraded, find, find_stored
+from tests.releases.store_scenarios import parameters_of
+
+ANOTHER_SEED = {"seed": 77}
+"""An override makes loading choose anew what follows from other keys."""
+
+
+def values_of(tree, key=""):
+    """Return the values below a table by their dotted keys."""
+    if not isinstance(tree, dict | list):
+        return {key: tree}
+    items = tree.items() if isinstance(tree, dict) else enumerate(tree)
+    return {inner: value for name, each in items for inner, value in values_of(each, f"{key}.{name}").items()}
+
+
+def keys_from_todays_defaults(file):
+    upgraded = upgrade_scenario(tomllib.loads(file.read_text(encoding="utf-8")), file)
+    return sorted(values_of(stored_scenario(file).resolved()).keys() - values_of(upgraded).keys())
+
+
+def differences(one, other):
+    one, other = (values_of(each.resolved()) | values_of(parameters_of(each), "parameters") for each in (one, other))
+    return {key: (one.get(key), other.get(key)) for key in one.keys() | other.keys() if one.get(key) != other.get(key)}
+
+
+# -- these fail if a default changes without its migration ------------------------------------------------------------
+
+
+@pytest.mark.validate
+def test_no_scenario_in_an_archive_gets_a_default_of_today(unpacked):
+    found = {file: keys_from_todays_defaults(unpacked(file)) for file in find_stored("*/scenario.toml")}
+    assert {file: keys for file, keys in found.items() if keys} == {}, "add these keys to ADDED_KEYS"
+
+
+def test_each_parameter_has_the_value_that_stored_scenarios_mean():
+    for name, known in PARAMETERS.items():
+        with_default = {
+            each.name for each in list_parameters(load_protocol(name).Parameters) if each.default is not None
+        }
+        assert with_default <= known.keys(), f"add the value that does what {name} did without it to PARAMETERS"
+
+
+@pytest.fixture(scope="module")
+def stored_by_last_release(release, tmp_path_factory):
+    """For each scenario of a release: its copy with the upgrade steps, its stored form, and the parameters that it had."""
+    folder, versions = tmp_path_factory.mktemp("scenarios"), [file.parent for file in find("outcomes.json")]
+    for version in versions:
+        shutil.copytree(version / "scenarios", folder / version.name / "scenarios")
+    files = sorted(folder.glob("*/scenarios/*.toml"))
+    printed, _ = release().python(str(RELEASES / "store_scenarios.py"), str(folder), *map(str, files))
+    for version in versions:  # in the same place, so that both name the same data files and modules
+        shutil.rmtree(folder / version.name)
+        copy_upgraded(version, folder / version.name)
+    stored = [folder / f"{number}.toml" for number in range(len(files))]
+    return list(zip(files, stored, json.loads(printed), strict=True))
+
+
+def changed_meanings(stored_by_last_release):
+    """Return how stored scenarios differ from the upgraded files, which `test_releases.py` holds to their outcomes."""
+    found = {}
+    for upgraded, stored, parameters in stored_by_last_release:
+        plain = load_scenario(stored)
+        wrong = dict.fromkeys(keys_from_todays_defaults(stored), "missing")
+        wrong |= {key: (was, now) for key, was in parameters.items() if was != (now := parameters_of(plain)[key])}
+        wrong |= differences(load_scenario(upgraded), plain)
+        wrong |= differences(load_scenario(upgraded, set=ANOTHER_SEED), load_scenario(stored, set=ANOTHER_SEED))
+        found |= {(upgraded.stem, key): values for key, values in wrong.items()}
+    return found
+
+
+@pytest.mark.validate
+def test_what_the_last_release_stores_means_what_it_meant(stored_by_last_release):
+    assert changed_meanings(stored_by_last_release) == {}
+
+
+@pytest.mark.validate
+def test_a_changed_parameter_without_its_entry_is_found(stored_by_last_release, monkeypatch):
+    change_parameter(monkeypatch)
+    monkeypatch.delitem(PARAMETERS, "tendermint")
+    found = changed_meanings([each for each in stored_by_last_release if "tendermint" in each[0].stem])
+    assert {key for _, key in found} == {"timeout_commit_ms"}
+
+
+# -- these change a default -------------------------------------------------------------------------------------------
+
+
+def declare(model, key, value):
+    return lambda monkeypatch: monkeypatch.setattr(model.model_fields[key], "default", value)
+
+
+def change_parameter(monkeypatch):
+    fields = [("timeout_commit_ms", float, 77.0)]
+    changed = msgspec.defstruct("Changed", fields, bases=(Tendermint.Parameters,), frozen=True, kw_only=True)
+    monkeypatch.setattr(Tendermint, "Parameters", changed)
+
+
+def imply_tcp_everywhere(monkeypatch):
+    def fill_in_transport(tables):
+        table = tables.setdefault("network", {}).setdefault("transport", {})
+        implied = {key: value for key, value in {"kind": "tcp", "warm": True}.items() if key not in table}
+        table |= implied
+        return implied
+
+    for module in (model_transport, load):
+        monkeypatch.setattr(module, "fill_in_transport", fill_in_transport)
+
+
+def derive_the_load(monkeypatch):
+    """The declared default stays, and a new step of loading, which knows nothing of stored scenarios, chooses another."""
+    complete_targets = load._complete_targets
+
+    def with_load(tables):
+        tables.setdefault("workload", {}).setdefault("transactions_per_s", 7.0)
+        complete_targets(tables)
+
+    monkeypatch.setattr(load, "_complete_targets", with_load)
+
+
+CHANGES = {
+    "first key": declare(Workload, "transaction_bytes", 77),
+    "later key": declare(Compute, "signature_bytes", 666),
+    "later table": declare(TransportTable, "kind", "quic"),
+    "model": declare(Network, "model", "links"),
+    "delta": declare(Consensus, "delta_ms", 3.0),
+    "parameter": change_parameter,
+    "implied transport": imply_tcp_everywhere,
+    "derived load": derive_the_load,
+}
+STORE = "import sys, quorbit; print(quorbit.load_scenario(sys.argv[1]).toml())"
+WRITTEN = """
+duration_s = 0.15
+consensus.protocol = "tendermint"
+compute = { preset = "server", signatures = "modelled" }
+committee = [{ on = "terrestrial", select = "first", count = 4 }]
+ground_station = [
+    { name = "a", latitude_deg = 50, longitude_deg = 0 },
+    { name = "b", latitude_deg = 50, longitude_deg = 10 },
+    { name = "c", latitude_deg = 40, longitude_deg = 0 },
+    { name = "d", latitude_deg = 40, longitude_deg = 10 },
+]
+"""
+
+
+@pytest.fixture(scope="module")
+def folder(release, tmp_path_factory):
+    """A folder with `written.toml`, and with what the first release, 1.10.0 and today's code store of it."""
+    folder = tmp_path_factory.mktemp("changed")
+    written = folder / "written.toml"
+    written.write_text(WRITTEN, encoding="utf-8")
+    for version in ("0.1.0", "1.10.0"):
+        stored, _ = release(COMMITS[version]).python("-c", STORE, str(written))
+        (folder / f"{version}.toml").write_text(stored, encoding="utf-8")
+    (folder / "today.toml").write_text(load_scenario(written).toml(), encoding="utf-8")
+    return folder
+
+
+def meaning_of(scenario):
+    return values_of(scenario.resolved()) | parameters_of(scenario), simulate(scenario).digest
+
+
+def ways_to_repeat(file):
+    opened = stored_scenario(file)
+    again = file.with_name("again.toml")
+    again.write_text(opened.toml(), encoding="utf-8")
+    repeated = opened, load_scenario(file), load_scenario(again)
+    reseeded = load_scenario(file, set=ANOTHER_SEED), changed_scenario(opened, ["seed=77"])
+    return [*repeated, *reseeded]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("version", ["0.1.0", "1.10.0"])
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_stored_scenario_repeats_after_a_default_has_changed(change, version, folder, monkeypatch):
+    written, stored = folder / "written.toml", folder / f"{version}.toml"
+    written_before = meaning_of(load_scenario(written))
+    digests = [simulate(each).digest for each in ways_to_repeat(stored)]
+    before = load_scenario(stored)
+    CHANGES[change](monkeypatch)
+    assert meaning_of(load_scenario(written)) != written_before
+    assert [simulate(each).digest for each in ways_to_repeat(stored)] == digests
+    assert load_scenario(stored).network == before.network
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("change", [each for each in CHANGES if each != "parameter"])
+def test_loading_takes_no_value_out_of_a_scenario_that_is_stored_today(change, folder, monkeypatch):
+    before = load_scenario(folder / "written.toml")
+    CHANGES[change](monkeypatch)
+    assert load_scenario(folder / "today.toml") == before
+
+
+def test_a_scenario_of_a_later_release_is_refused(tmp_path):
+    file = tmp_path / "later.toml"
+    file.write_text(load_scenario("smoke").toml().replace(SCENARIO.name, "quorbit/scenario/99"), encoding="utf-8")
+    for read in (load_scenario, stored_scenario):
+        with pytest.raises(ScenarioError, match="update Quorbit"):
+            read(file)
