@@ -6,6 +6,7 @@ import math
 import re
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -24,7 +25,7 @@ _SYNTAX: Final = {
     ("d", "contact"): "START FROM TO",
     ("d", "range"): "START FROM TO",
 }
-_LOCAL_COMMANDS: Final = frozenset("1sxmevilhqt?^")
+_LOCAL_COMMANDS: Final = frozenset("1sxmevilht?^")
 """Commands that manage or query the local node, and do not change any contact."""
 _NODE: Final = re.compile(r"(\d{1,20})|(\d{1,10})\.(\d{1,10})")
 _Link = tuple[str, str]
@@ -54,18 +55,27 @@ def parse_ion_plan(
     Returns (ascending node names, contacts, whether times count from 1970, warnings). With `start_ns`, which stands for
     the time at which ION reads the plan, all times count from 1970.
     """
-    plan, in_other_section = _IonPlan(file, start_ns), False
-    for line, written in enumerate(text.split("\n"), start=1):
-        words = written.split()
-        if words[:2] in (["##", "begin"], ["##", "end"]):  # ionstart reads the commands of several programs
-            in_other_section = words[1] == "begin" and words[2:3] != ["ionadmin"]
-        elif not in_other_section and (words := written.partition("#")[0].split() if "#" in written else words):
-            plan.execute(line, words)
+    plan = _IonPlan(file, start_ns)
+    for line, words in _commands(text):
+        plan.execute(line, words)
     contacts = list(plan.contacts_with_delays())
     warnings = tuple(warning_on_lines(file, lines, note) for note, lines in plan.notes.items())
     if start_ns is not None:
         warnings += (f"{file}: has dates too, so relative times count from start = {format_timestamp(start_ns)}",)
     return sorted(plan.numbers, key=plan.numbers.__getitem__), contacts, bool(plan.absolute), warnings
+
+
+def _commands(text: str) -> Iterator[tuple[int, list[str]]]:
+    """Yield the line and the words of each command for ionadmin, up to the `q` with which that program quits."""
+    in_other_section = False
+    for line, written in enumerate(text.split("\n"), start=1):
+        words = written.split()
+        if words[:2] in (["##", "begin"], ["##", "end"]):  # ionstart reads the commands of several programs
+            in_other_section = words[1] == "begin" and words[2:3] != ["ionadmin"]
+        elif not in_other_section and (words := written.partition("#")[0].split() if "#" in written else words):
+            if words[0] in ("q", "quit"):
+                return
+            yield line, words
 
 
 class _IonPlan:
@@ -153,7 +163,7 @@ class _IonPlan:
     def contacts_with_delays(self) -> Iterator[ListedContact]:
         """Yield each contact (a period in which a link exists) with the delay from ION's matching "range" command.
 
-        If the delay changes during a contact, the contact is split there.
+        A contact is split where its delay changes. Where the ranges of its link leave a gap, it is not used, as in ION.
         """
         ranges = self._entries["range"]
         for same in ranges.values():
@@ -161,20 +171,21 @@ class _IonPlan:
             same.sort(key=lambda each: each.begin_ns)
         for (source, target), contacts in self._entries["contact"].items():
             # A range from the lower to the higher node number also holds in reverse, unless that has its own.
-            own, implied = ranges.get((source, target), []), ranges.get((target, source), [])
+            implied = ranges.get((target, source), []) if self.numbers[target] < self.numbers[source] else []
+            own = ranges.get((source, target), [])
             for contact in contacts if source != target else ():
-                during = _overlapping(own, contact) or _overlapping(
-                    implied if self.numbers[target] < self.numbers[source] else [], contact
-                )
-                if not during:
+                if not (own or implied):
                     self._note('the contact has no "a range", so its delay is 0; ION would not use it', contact.line)
                     yield contact
-                begin_ns = contact.begin_ns
-                for index, each in enumerate(during, start=1):
-                    if index == len(during) or during[index].delay_ns != each.delay_ns:
-                        end_ns = contact.end_ns if index == len(during) else during[index].begin_ns
-                        yield ListedContact(*contact[:3], begin_ns, end_ns, each.delay_ns, contact.ns_per_byte)
-                        begin_ns = end_ns
+                    continue
+                during = _overlapping(own or implied, contact)
+                if during and during[0].begin_ns <= contact.begin_ns and contact.end_ns <= during[0].end_ns:
+                    yield ListedContact(*contact[:5], during[0].delay_ns, contact.ns_per_byte)  # a shortcut
+                    continue
+                parts = _covered_parts(contact, own, implied)
+                if sum(each.end_ns - each.begin_ns for each in parts) < contact.end_ns - contact.begin_ns:
+                    self._note('the contact is used only while an "a range" covers it, as in ION', contact.line)
+                yield from parts
 
     def _node(self, word: str) -> str:
         if word not in self._names:
@@ -229,6 +240,24 @@ def _number(word: str) -> float:
         return float(word)
     except ValueError:
         return math.nan
+
+
+def _covered_parts(
+    contact: ListedContact, own: Sequence[ListedContact], implied: Sequence[ListedContact]
+) -> list[ListedContact]:
+    """Return the parts of `contact` that a range covers, each with its delay. Its `own` ranges have priority."""
+    own, implied = _overlapping(own, contact), _overlapping(implied, contact)
+    ends = {time_ns for each in (*own, *implied) for time_ns in (each.begin_ns, each.end_ns)}
+    inner = sorted(time_ns for time_ns in ends if contact.begin_ns < time_ns < contact.end_ns)
+    parts: list[ListedContact] = []
+    for begin_ns, end_ns in pairwise((contact.begin_ns, *inner, contact.end_ns)):
+        part = contact._replace(begin_ns=begin_ns, end_ns=end_ns)
+        for covering in _overlapping(own, part) or _overlapping(implied, part):
+            if parts and (parts[-1].end_ns, parts[-1].delay_ns) == (begin_ns, covering.delay_ns):
+                parts[-1] = parts[-1]._replace(end_ns=end_ns)
+            else:
+                parts.append(part._replace(delay_ns=covering.delay_ns))
+    return parts
 
 
 def _overlapping(ranges: Sequence[ListedContact], contact: ListedContact) -> Sequence[ListedContact]:
