@@ -24,6 +24,7 @@ from quorbit.network.space.omm_records import csv_records, json_records, kvn_rec
 from quorbit.network.space.tle import read_tle
 from quorbit.network.tables.table_files import TableError, TableFile
 from quorbit.network.tables.text_files import (
+    EncodingError,
     Files,
     cached_by_file,
     describe_files,
@@ -65,10 +66,10 @@ def read_elements(file: Files) -> ElementSets:
     """
     models, titles, warnings = list[Satrec](), list[str](), list[str]()
     for one in each_file(file):
-        found, guesses = _read_file(one)
+        found, about_text = _read_file(one)
         models += found.models
         titles += found.titles
-        warnings += (*guesses, *_record_warnings(one, found))
+        warnings += (*about_text, *_record_warnings(one, found))
         if not found.models:
             warnings.append(f"{one}: holds no element set")
     if not models:
@@ -78,24 +79,26 @@ def read_elements(file: Files) -> ElementSets:
 
 
 def _read_file(file: Path) -> tuple[ParsedElements, list[str]]:
-    """Parse all parts of a file. Also return warnings about what had to be guessed, such as the text encoding."""
+    """Parse all parts of a file. Also return the warnings about its text and its tables."""
     found = ParsedElements()
     try:
         content = read_text(file)
-        guesses, parts = content.warnings, parts_of(content.text)
+        warnings, parts = list(content.warnings), parts_of(content.text)
         for part in parts:
             parsed, more = _parse_part(file, part, alone=len(parts) == 1)
             found.extend(parsed)
-            guesses += more
+            warnings += more
     except TableError:
         raise  # it names the file and the line already
+    except EncodingError as error:
+        raise TableError(file, error.line, str(error)) from None
     except ValueError as error:
         raise ValueError(f"{file}: {error}") from None
     if found.mistakes:
         shown = [f"{file}:{place}: {what}" for place, what in found.mistakes[:MISTAKES_SHOWN]]
         rest = len(found.mistakes) - MISTAKES_SHOWN
         raise ValueError("\n".join([*shown, *([f"and {rest} more like these"] if rest > 0 else [])]))
-    return found, list(dict.fromkeys(guesses))
+    return found, list(dict.fromkeys(warnings))
 
 
 def median_epoch(files: Iterable[Files]) -> datetime:

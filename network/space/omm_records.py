@@ -21,7 +21,13 @@ _ALSO: Final[Mapping[str, tuple[str, ...]]] = {
 }
 _ANGLES: Final = ("INCLINATION", "RA_OF_ASC_NODE", "ARG_OF_PERICENTER", "MEAN_ANOMALY")
 _COLUMNS: Final = tuple(
-    Column(name, fallbacks=_ALSO.get(name, ()), units=DEGREES if name in _ANGLES else {}, needed=name in ORBIT)
+    Column(
+        name,
+        fallbacks=_ALSO.get(name, ()),
+        units=DEGREES if name in _ANGLES else {},
+        needed=name in ORBIT,
+        holds="text" if name in TEXTS else "numbers",
+    )
     for name in (*TEXTS, *NUMBERS)
 )
 _WITHOUT_EFFECT: Final = frozenset(

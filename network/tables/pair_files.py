@@ -10,11 +10,14 @@ from typing import Final
 
 from quorbit.network.tables.table_files import SOURCE, TARGET, Row, TableFile, is_error
 from quorbit.network.tables.text_files import cached_by_file
+from quorbit.network.tables.written_numbers import NumberColumn
 
 _ENDS: Final = ("sat", "satellite", "node", "peer", "replica", "")
 _COLUMNS: Final = tuple(
     replace(
-        column, fallbacks=(*column.fallbacks, *(end + mark for end in _ENDS for mark in marks if end or mark > "9"))
+        column,
+        fallbacks=(*column.fallbacks, *(end + mark for end in _ENDS for mark in marks if end or mark > "9")),
+        holds="whole numbers",
     )
     for column, marks in ((SOURCE, "1a"), (TARGET, "2b"))
 )
@@ -41,6 +44,10 @@ def read_pair_rows(file: Path) -> PairRows:
     # Text after a # is a comment. The separator may differ from line to line.
     table = TableFile(file, trailing_comments=True)
     header = table.find(_COLUMNS)
+    if header is None:
+        table.decide_numbers_by(
+            lambda: [NumberColumn([cell for _, row in table.rows() for cell in row], is_whole=True)]
+        )
     rows = [(line, _names(table, cells)) for line, cells in (table.rows() if header is None else table.below(header))]
     if header is None:
         rows = [(line, list(filter(None, names))) for line, names in rows]

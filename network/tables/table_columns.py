@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from functools import cached_property
 from itertools import zip_longest
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple, TypeAlias
 from unicodedata import normalize
 
 Units: TypeAlias = Mapping[str, float]
@@ -29,9 +29,10 @@ DEGREES: Final = _units(("deg degree degrees dd grad", 1), ("rad radian radians"
 DEGREES_NORTH: Final = {**DEGREES, **_units(("degn degreesn degreesnorth", 1), ("degs degreessouth", -1))}
 DEGREES_EAST: Final = {**DEGREES, **_units(("dege degreese degreeseast", 1), ("degw degreeswest", -1))}
 MILLISECONDS: Final = _units(
-    ("ms msec millis millisecond milliseconds", 1),
+    ("ms msec msecs millis millisecond milliseconds", 1),
+    ("millisekunden millisecondes millisecondi milisegundos milissegundos мс мсек 毫秒 ミリ秒 밀리초", 1),
     ("s sec secs second seconds", 1000),
-    ("us μs usec micros microsecond microseconds", 1e-3),
+    ("us μs usec usecs μsec micros microsecond microseconds", 1e-3),
     ("ns nsec nanos nanosecond nanoseconds", 1e-6),
 )
 SECONDS: Final = {"s": 1.0, **{name: size / 1000 for name, size in MILLISECONDS.items()}}
@@ -46,6 +47,18 @@ MEGABITS: Final = _units(
 )
 BYTES: Final = _units(("bytes byte b", 1), ("kb", 1000), ("mb", 1e6), ("kib", 1024), ("mib", 1024**2))
 _ALL_UNITS: Final = frozenset({*METRES, *DEGREES_NORTH, *DEGREES_EAST, *MILLISECONDS, *MEGABITS, *BYTES})
+
+UNKNOWN_TIME_UNIT: Final = re.compile(
+    r"(?:[cdkp]|m[ku]|[ÂÃÎƒ][^\s(\[]{1,3}|[?\ufffd]+)s|(?:мк|н)с|\w*(?:сек(?:унд\w*)?|秒|초)"
+    r"|(?i:\w*(?:se[ck](?:ond|und)(?:[ei]|e[nrs]|s)?|segundos?)|ticks|jiffies|minutes|hours)"
+)
+"""Matches a word that is a unit of time in another language, a rare one, or what a wrong encoding has made of µs."""
+_LOST_UNIT: Final = re.compile(r"(?:(?<![^\W_])[?\ufffd]+|[?\ufffd]+[a-z]{1,4})[)\] ]*$")
+"""Matches the end of a column's name whose unit has lost letters on saving, as in "RTT (?s)" and "alt_??"."""
+_FOREIGN_WORD: Final = re.compile(r"[^\x00-\u024f]{1,3}")
+"""Matches a short word in another script than Latin, such as "км"."""
+
+_NO_UNIT: Final = "-[]() "
 
 _CLOSE: Final = 0.8
 """Minimum similarity, from 0 to 1, for a column name to be reported as a possible misspelling."""
@@ -82,8 +95,12 @@ class Column:
     """Names that are tried, in order, only if the table has neither `name` nor a synonym."""
     perhaps: tuple[str, ...] = ()
     """Names that are ambiguous without a unit. Such a column is not read, and the warning suggests a better name."""
+    in_titles: tuple[str, ...] = ()
+    """Further words by which a title may refer to the column, as in "Times in ms"."""
     units: Units = field(default_factory=dict)
     needed: bool = False
+    holds: Literal["numbers", "whole numbers", "text"] = "numbers"
+    """Text, such as a name, has no say in whether 1,234 has a decimal comma."""
 
     @cached_property
     def stem(self) -> str:
@@ -128,6 +145,17 @@ class Column:
             if stem in self._ranks and unit in self.units:
                 return self._ranks[stem], unit
         return None
+
+    def has_unclear_unit(self, heading: str) -> bool:
+        """Return True if a `heading` names this column, with a unit that is garbled or not known."""
+        if not self.units or self.unit == "deg":  # a lost sign can only have been °
+            return False
+        if lost := _LOST_UNIT.search(heading):
+            return name_key(heading[: lost.start()]).removesuffix("in") in self._ranks
+        words = _words(heading)
+        if self.match(words) or "".join(words[:-1]).removesuffix("in") not in self._ranks:
+            return False
+        return bool(_FOREIGN_WORD.fullmatch(words[-1]) or UNKNOWN_TIME_UNIT.fullmatch(words[-1]))
 
 
 ALTITUDE: Final = Column(
@@ -199,11 +227,10 @@ class Header:
     def with_units(self, cells: Sequence[str]) -> Header:
         """Return this header with the next row merged into its names, if that holds units such as `-,deg,km`."""
         keys = [name_key(cell) for cell in cells[: len(self.names)]]
-        is_unit = (key in _ALL_UNITS or not cell.strip("-[]() ") for key, cell in zip(keys, cells, strict=False))
-        if any(cells[len(self.names) :]) or not all(is_unit):
+        if any(cells[len(self.names) :]) or not _is_row_of_units(cells):
             return self
         names = [
-            name if not key or _words(name)[-1:] == [key] else f"{name} ({cell})"
+            name if not cell.strip(_NO_UNIT) or _words(name)[-1:] == [key] else f"{name} ({cell})"
             for name, key, cell in zip_longest(self.names, keys, cells[: len(self.names)], fillvalue="")
         ]
         extended = Header.of(self.line, names, self.columns.values(), self.rows_above + 1)
@@ -240,6 +267,15 @@ class Header:
             if not hints and known is None and len(key) >= _LONG_ENOUGH:
                 hints = [spellings[close] for close in get_close_matches(key, spellings, n=1, cutoff=_CLOSE)]
             yield name, f"call it {' or '.join(hints)} if it is that" if hints else ""
+
+
+def _is_row_of_units(cells: Sequence[str]) -> bool:
+    """Return True if all cells are blank or units. Beside a known unit, a garbled or foreign one counts too."""
+    filled = list(filter(None, (cell.strip(_NO_UNIT) for cell in cells)))
+    unknown = [cell for cell in filled if name_key(cell) not in _ALL_UNITS]
+    if unknown and len(unknown) == len(filled):
+        return False
+    return all(_LOST_UNIT.match(cell) or _FOREIGN_WORD.fullmatch(cell) for cell in unknown)
 
 
 def _hint(column: Column, unit: str) -> str:

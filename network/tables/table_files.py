@@ -10,16 +10,26 @@ import csv
 import math
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, islice, takewhile
+from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
 from quorbit.network.tables.table_columns import Column, Header, Layout, Match, Units, name_key
 from quorbit.network.tables.table_formats import FORMATS, FormatError, convert_table
 from quorbit.network.tables.table_formats import Row as Row
-from quorbit.network.tables.text_files import CONTROLS_DROPPED, Text, read_text, warning_on_lines, without_controls
-from quorbit.network.tables.written_numbers import UnclearNumberError, WrittenNumbers
+from quorbit.network.tables.text_files import (
+    CONTROLS_DROPPED,
+    SAVE_AS_UTF8,
+    EncodingError,
+    Text,
+    has_lost_letters,
+    read_text,
+    warning_on_lines,
+    without_controls,
+)
+from quorbit.network.tables.written_numbers import NumberColumn, UnclearNumberError, WrittenNumbers
 
 _SEPARATORS: Final = "\t;,|"
 _SAMPLE: Final = 50
@@ -37,6 +47,8 @@ _WITH_UNIT: Final = re.compile(r"(.*[\d.]) *+([a-zA-Zµμ°][a-zA-Z°/ ]*+)")
 _ROUNDING: Final = 1e-3
 """Relative difference that rounding may cause between two columns that give one value in different units."""
 _JSON_ESCAPE: Final = re.compile(r"\\[ubf]")
+_ROW_NUMBER: Final = re.compile(r'"\d+"')
+_LINE: Final = re.compile(r".*\n|.+")
 _END: Final = "\0"
 """A line that is fed to the CSV reader after the text. It ends up inside a cell if a quote is never closed."""
 
@@ -70,16 +82,15 @@ class TableFile:
         try:
             read = read_text(file) if part is None else Text(part)
             self._converted = convert_table(read.text)
-        except FormatError as error:
+        except (EncodingError, FormatError) as error:
             raise TableError(file, error.line, str(error)) from None
         except OSError as error:
             raise TableError(file, 1, f"cannot be read as a table: {error.strerror}") from error
         except ValueError as error:
             raise TableError(file, 1, f"cannot be read as a table: it {error}; {FORMATS}") from error
-        self.warnings = read.warnings
+        self.warnings = list(read.warnings)
         self._notes: dict[str, list[int]] = {}
         self.unread: dict[str, str] = {}
-        self.is_cloudping = self._converted is not None and self._converted.is_cloudping
         if self._converted is not None:
             self.warnings += [f"{file}:{line}: {text}" for line, text in self._converted.warnings]
             self.unread = dict.fromkeys(self._converted.unread_keys, "")
@@ -87,7 +98,8 @@ class TableFile:
                 self._drop_escaped_controls(self._converted.rows)
             # JSON has no decimal commas.
             rows = [] if self._converted.is_json else self._converted.rows
-            self._text, self._separator = "\n".join("\t".join(cells) for _, cells in rows), "\t"
+            self._text = "\n".join("\t".join(cells) for _, cells in rows)
+            self._separator = "," if self._converted.is_json else "\t"
         else:
             said = _SEP_DIRECTIVE.fullmatch(read.text.partition("\n")[0])
             # Keep the newline, so that line numbers stay right.
@@ -95,7 +107,17 @@ class TableFile:
             if trailing_comments:
                 self._text = _COMMENT.sub("", self._text)
             self._separator = self._likeliest_separator() if said is None else said[1]
-        self.number = WrittenNumbers(self._text, self._separator).read
+            self._add_missing_corner()
+        self._numbers = WrittenNumbers(self._text, self._separator)
+        self.number = self._numbers.read
+
+    def _add_missing_corner(self) -> None:
+        """Put an empty heading over the quoted row numbers of R's `write.table`, whose first line has none."""
+        lines = list(islice(_lines(self._text), _SAMPLE))
+        if lines[1:] and all(_ROW_NUMBER.match(line) for line in lines[1:] if line.strip()):
+            widths = [len(cells) for _, cells in islice(self._split(self._separator), _SAMPLE)]
+            if widths[1:] and set(widths[1:]) == {widths[0] + 1}:
+                self._text = f'""{self._separator}{self._text}'
 
     def _drop_escaped_controls(self, rows: list[Row]) -> None:
         for line, cells in rows:
@@ -134,6 +156,11 @@ class TableFile:
             return [(1, [key]) for key in self._converted.outer_keys]
         return list(takewhile(lambda row: _is_comment(row[1]), self.rows(comments=True)))
 
+    def titles(self, header: Header) -> list[Row]:
+        """Return the comments and other rows above `header` or, for JSON, the keys under which the table is nested."""
+        above = takewhile(lambda row: row[0] < header.line, self.rows(comments=True))
+        return [*(self.captions() if self._converted else ()), *above]
+
     def comments_below(self, header: Header) -> Iterator[Row]:
         """Yield the comment rows below `header`, each without its #."""
         if self._converted is not None or "#" not in self._text:
@@ -152,8 +179,8 @@ class TableFile:
                     written[-1] = written[-1].removesuffix(_END)
                     if check_quotes and "\n" in written[-1].strip():
                         raise TableError(self.file, line + 1, "opens a quote that is never closed")
-                cells, line = [cell.strip() for cell in written], reader.line_num
-                if any(cells) and (comments or not _is_comment(cells)):
+                cells, line = list(map(str.strip, written)), reader.line_num
+                if any(cells) and (comments or "#" not in cells[0] or not _is_comment(cells)):
                     yield line, cells
         except csv.Error as error:
             raise TableError(self.file, line + 1, f"cannot be read as CSV: {error}") from error
@@ -162,7 +189,10 @@ class TableFile:
         """Return the separator that splits the most rows into equal numbers of cells. A space is the last resort."""
         alike = {}
         for separator in (*_SEPARATORS, " "):
-            widths = Counter(len(cells) for _, cells in islice(self._split(separator), _SAMPLE))
+            rows = [cells for _, cells in islice(self._split(separator), _SAMPLE)]
+            if separator == " " and rows[1:] and rows[1][0] in (*rows[0], "1") and len(rows[1]) == len(rows[0]) + 1:
+                del rows[0]  # R writes no heading over the names or numbers of the rows
+            widths = Counter(map(len, rows))
             alike[separator] = max((count for width, count in widths.items() if width > 1), default=0)
             if separator == " " and len(widths) > 1:
                 alike[separator] = 0
@@ -212,11 +242,54 @@ class TableFile:
         if not headers:
             raise TableError(self.file, 1, "is empty")
         best = max(headers, key=lambda header: len(header.places))
+        self.check_units(best)
         missing = best.missing
         needs = f"a column {missing[0]}" if len(missing) == 1 else f"columns called {', '.join(missing)}"
         # A file with none of the columns is probably the wrong file. Its content may be private, so do not show it.
         there = f"it has {', '.join(filter(None, best.names))}" if best.places else FORMATS
         raise TableError(self.file, best.line, f"needs {needs}; {there}")
+
+    def check_units(self, header: Header) -> None:
+        """Raise TableError if a heading's unit is not understood, or if only a title has a column's unit."""
+        for column in (column for column in header.columns.values() if column.holds != "text"):
+            match = next(iter(header.matches.get(column.name, ())), None)
+            unclear = next(filter(column.has_unclear_unit, header.names), None)
+            if unclear is not None and (match is None or header.names[match.place] == unclear):
+                text = f'has the column "{unclear}", whose unit is not understood'
+                raise TableError(self.file, header.line, f"{text}; write one such as {column.name} has")
+            if match is not None and column.units and not match.unit:
+                self._check_titles(header, column, header.names[match.place])
+
+    def _check_titles(self, header: Header, column: Column, heading: str) -> None:
+        subject = "|".join(map(re.escape, {heading, column.stem, *column.also, *column.in_titles}))
+        for line, cells in self.titles(header):
+            found = re.search(
+                rf"(?i)(?<!trip |ight )(?<!way )\b(?:{subject})s?\b[^\d,;]*?(?:\bin |[(\[])([^\s,;.)\]]+)",
+                " ".join(cells),
+            )
+            if found and not found[1].isupper() and column.units.get(name_key(found[1]), 1) != 1:
+                text = f'gives the unit "{found[1]}" only in a title; call the column "{heading} ({found[1]})"'
+                raise TableError(self.file, line, text)
+
+    def decide_numbers_by(self, columns: Callable[[], Iterable[NumberColumn]]) -> None:
+        """Name the cells that are read as numbers, so that no others decide what 1,234 means. `below` does so too."""
+        self._numbers.decide_by(columns)
+
+    def cells_under(self, header: Header, places: Sequence[int]) -> list[list[str]]:
+        """Return the cells of the columns at `places`, as they are written."""
+        columns: list[list[str]] = [[] for _ in places]
+        for _, cells in islice(self.rows(), header.rows_above, None):
+            for column, place in zip(columns, places, strict=True):
+                column.append(cells[place] if place < len(cells) else "")
+        return columns
+
+    def _number_columns(self, header: Header) -> Iterator[NumberColumn]:
+        read = [(header.columns[name], match) for name, matches in header.matches.items() for match in matches]
+        read = [(column, match) for column, match in read if column.holds != "text"]
+        for (column, match), cells in zip(
+            read, self.cells_under(header, [each.place for _, each in read]), strict=True
+        ):
+            yield NumberColumn(cells, column.holds == "whole numbers" and column.units.get(match.unit, 1) == 1)
 
     def below(self, header: Header, skip: Callable[[list[str]], bool] | None = None) -> Iterator[Row]:
         """Yield (line number, cells) for each data row below `header`, except those for which `skip` is true.
@@ -224,6 +297,8 @@ class TableFile:
         If a heading states a unit other than the default, the cells get that unit: "12" under `altitude_km` becomes "12
         km". Raises TableError if a row has too many cells, or if duplicate columns disagree.
         """
+        self.check_units(header)
+        self.decide_numbers_by(lambda: self._number_columns(header))
         # Ignored columns are recorded in `self.unread`.
         self.unread |= header.unread()
         width = len(header.names)
@@ -306,6 +381,19 @@ class TableFile:
     def is_number(self, cell: str) -> bool:
         return self.is_quantity(cell, {})
 
+    def resembles_quantity(self, cell: str, units: Units) -> bool:
+        """Tell whether a cell holds a quantity, or would if its number were not ambiguous."""
+        try:
+            self.quantity(cell, units)
+        except ValueError as error:
+            return isinstance(error, UnclearNumberError)
+        return True
+
+    def check_name(self, line: int, name: str) -> None:
+        """Raise TableError if a name has lost its letters, so that it may stand for several."""
+        if has_lost_letters(name):
+            raise TableError(self.file, line, f'has the name "{name}", which has lost letters; {SAVE_AS_UTF8}')
+
     def refusal(self, line: int, column: str, cell: str, wanted: str) -> TableError:
         """Build the error for an invalid cell. `wanted` completes the phrase "must be …"."""
         unclear = ""
@@ -323,22 +411,18 @@ class TableFile:
         )
 
 
-SOURCE: Final = Column("source", fallbacks=("from", "src", "origin"), needed=True)
-TARGET: Final = Column("target", fallbacks=("to", "dst", "dest", "destination"), needed=True)
+SOURCE: Final = Column("source", fallbacks=("from", "src", "origin"), needed=True, holds="text")
+TARGET: Final = Column("target", fallbacks=("to", "dst", "dest", "destination"), needed=True, holds="text")
 
 
 def is_error(cell: str) -> bool:
     """Return whether a cell is a spreadsheet error value, such as #N/A."""
-    return _ERROR.fullmatch(cell) is not None
+    return "#" in cell and _ERROR.fullmatch(cell) is not None
 
 
 def _lines(text: str) -> Iterator[str]:
-    """Yield the lines of `text` with their newlines, lazily, because there may be millions."""
-    begin = 0
-    while begin < len(text):
-        end = text.find("\n", begin) + 1 or len(text)
-        yield text[begin:end]
-        begin = end
+    """Return the lines of `text` with their newlines, lazily, because there may be millions."""
+    return map(itemgetter(0), _LINE.finditer(text))
 
 
 def _is_comment(cells: Sequence[str]) -> bool:

@@ -69,8 +69,6 @@ class ConvertedTable:
 
     rows: list[Row] = field(default_factory=list)
     is_json: bool = True
-    is_cloudping: bool = False
-    """True for a matrix in the layout of cloudping.co, which publishes round-trip times without saying so."""
     outer_keys: list[str] = field(default_factory=list)
     """The keys of the JSON objects that enclose the rows."""
     unread_keys: list[str] = field(default_factory=list)
@@ -250,7 +248,6 @@ def _unwrap(document: Any, table: ConvertedTable) -> Any:
         return [document]  # one station, with a list of antennas
     table.outer_keys += inner
     table.unread_keys += [key for key in document if key != inner[0]]
-    table.is_cloudping = inner == ["data"] and isinstance(document["data"], dict)
     return document[inner[0]] if isinstance(document[inner[0]], list) else _unwrap(document[inner[0]], table)
 
 

@@ -1,4 +1,4 @@
-"""Read users' text files in any common encoding, and cache the parsed results.
+"""Read users' text files, and cache the parsed results.
 
 Every input file goes through `read_text`. Parsers are decorated with `cached_by_file`, so that an unchanged file is
 parsed only once.
@@ -7,7 +7,6 @@ parsed only once.
 from __future__ import annotations
 
 import re
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32_LE
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, wraps
@@ -15,15 +14,8 @@ from pathlib import Path
 from typing import Final, TypeAlias, TypeVar, TypeVarTuple
 from unicodedata import normalize
 
-_BOMS: Final = {
-    BOM_UTF32_LE: "utf-32-le",  # must precede UTF-16, whose BOM is a prefix of this one
-    BOM_UTF32_BE: "utf-32-be",
-    BOM_UTF8: "utf-8",
-    BOM_UTF16_LE: "utf-16-le",
-    BOM_UTF16_BE: "utf-16-be",
-}
-_LEGACY: Final = "windows-1252"
-"""Fallback encoding for text that is not valid UTF-8. Most spreadsheets export CSV in it."""
+import webencodings
+
 _NO_TEXT: Final = {
     b"PK\x03\x04": "is a workbook or a ZIP archive, not text; save the sheet as CSV",
     b"\xd0\xcf\x11\xe0": "is a workbook, not text; save the sheet as CSV",
@@ -40,11 +32,9 @@ _PRINTABLE_ASCII: Final = bytes(range(32, 127)) + b"\t\n\r"
 CONTROLS_DROPPED: Final = "has control characters, which are left out"
 _CODE_FENCE: Final = re.compile(r"\s*(```\w*)[ \t]*\n")
 """The first line of a text that was copied from a Markdown page together with its code fence."""
-_LEAST_SHARE: Final = 4
-"""Text without a BOM is taken as UTF-16 only if at least 1 in this many characters is ASCII."""
+_LOST_LETTERS: Final = re.compile("[?\ufffd]{2}")
+SAVE_AS_UTF8: Final = 'save the file as UTF-8, which in Excel is "CSV UTF-8"'
 
-_SHOWN: Final = 60
-"""Number of characters of a line that a warning quotes."""
 _MOST_LINES: Final = 10
 """Number of further line numbers that a warning lists; the rest are counted."""
 _FILES_KEPT: Final = 4
@@ -58,65 +48,55 @@ _More = TypeVarTuple("_More")
 _Found = TypeVar("_Found")
 
 
+class EncodingError(ValueError):
+    """A file is neither UTF-8, nor UTF-16 with a byte-order mark. The message follows the file's name and `line`."""
+
+    def __init__(self, text_before: str) -> None:
+        super().__init__(f"is not UTF-8; {SAVE_AS_UTF8}")
+        self.line = _normalise_line_ends(text_before).count("\n") + 1
+
+
 @dataclass(frozen=True)
 class Text:
     """A file's normalised text: LF line ends, plain spaces, composed accents (NFC), and no byte-order mark."""
 
     text: str
-    warning: str | None = None
-    """A warning, beginning with the file name, if the encoding had to be guessed."""
-    guessed_line: int | None = None
-    """The number of the first line that is not valid UTF-8, if the encoding had to be guessed."""
-    controls_warning: str | None = None
-
-    @property
-    def warnings(self) -> list[str]:
-        return list(filter(None, (self.warning, self.controls_warning)))
+    warnings: tuple[str, ...] = ()
 
 
 def read_text(file: Path, *, keep_blanks: bool = False) -> Text:
-    """Read a text file, detecting its encoding: UTF-8, UTF-16, UTF-32 or Windows-1252.
+    """Read a text file. Raises OSError if it cannot be read, and ValueError, such as EncodingError, if it is not text.
 
     Unless `keep_blanks` is set, special spaces and combining accents are normalised, and control characters are
-    dropped, so that no name has any. Raises OSError if the file cannot be read, and ValueError if it is not text.
+    dropped, so that no name has any.
     """
-    # A byte-order mark is optional. `keep_blanks` is for formats with string literals. The text of a ValueError is
-    # worded to follow the file's name.
+    # `keep_blanks` is for formats with string literals. The text of a ValueError is worded to follow the file's name.
     data = file.read_bytes()
     for start, why in _NO_TEXT.items():
         if data.startswith(start):
             raise ValueError(why)
-    if b"\0" not in data.rstrip(b"\0") and data.endswith(b"\0\0"):
-        data = data.rstrip(b"\0")  # padding after the text
-    mark = next((mark for mark in _BOMS if data.startswith(mark)), b"")
-    encoding = _BOMS[mark] if mark else _guess_encoding(data)
-    warning = line = None
-    try:
-        text = data[len(mark) :].decode(encoding)
-    except UnicodeDecodeError as error:
-        if encoding != "utf-8":
-            raise ValueError("is not text: it begins as UTF-16 or UTF-32 does, but does not go on so") from None
-        text = data[len(mark) :].decode(_LEGACY, errors="replace")
-        line = _normalise_line_ends(text[: error.start]).count("\n") + 1
-        shown = _normalise_line_ends(text).split("\n", line)[line - 1].strip()
-        warning = f'{file}:{line}: is not UTF-8; read as Windows-1252: "{without_controls(shown)[:_SHOWN]}"'
-    text = _normalise_line_ends(text)
+    text = _normalise_line_ends(_decode(data))
     if keep_blanks:
-        return Text(text, warning, line)
+        return Text(text)
     if not text.isascii():
         for blank, seen in _BLANKS.items():
             text = text.replace(blank, seen)
         text = normalize("NFC", text)
-    dropped = None
+    dropped: tuple[str, ...] = ()
     if data.translate(None, _PRINTABLE_ASCII) and _UNPRINTABLE.search(text):  # the first test is much faster
         lines = [number for number, each in enumerate(text.split("\n"), start=1) if _UNPRINTABLE.search(each)]
-        text, dropped = without_controls(text), warning_on_lines(file, lines, CONTROLS_DROPPED)
-    return Text(_without_code_fence(text), warning, line, dropped)
+        text, dropped = without_controls(text), (warning_on_lines(file, lines, CONTROLS_DROPPED),)
+    return Text(_without_code_fence(text), dropped)
 
 
 def without_controls(text: str) -> str:
     """Remove colour codes and control characters, other than tabs and line ends."""
     return _UNPRINTABLE.sub("", text)
+
+
+def has_lost_letters(name: str) -> bool:
+    """Return True for a name such as "??", which is what remains of "東京" in an encoding that lacks its letters."""
+    return _LOST_LETTERS.search(name) is not None
 
 
 def warning_on_lines(file: Path, lines: Sequence[int], text: str) -> str:
@@ -136,17 +116,15 @@ def _without_code_fence(text: str) -> str:
     return text[: fence.start(1)] + text.rstrip()[fence.end(1) : -3]
 
 
-def _guess_encoding(data: bytes) -> str:
-    """Guess the encoding of data without a byte-order mark. Raises ValueError if the data is binary.
-
-    The guess is UTF-16 if the pattern of zero bytes suggests that, and otherwise UTF-8.
-    """
-    if b"\0" not in data:
-        return "utf-8"
-    even, odd = data[::2].count(0), data[1::2].count(0)
-    if len(data) % 2 == 0 and not (even and odd) and max(even, odd) * 2 * _LEAST_SHARE >= len(data):
-        return "utf-16-be" if even else "utf-16-le"
-    raise ValueError("is not text: it has zero bytes")
+def _decode(data: bytes) -> str:
+    try:
+        text: str = webencodings.decode(data, "utf-8", errors="strict")[0]
+    except UnicodeDecodeError as error:
+        raise EncodingError(error.object[: error.start].decode(error.encoding)) from None
+    text = text.rstrip("\0")  # padding after the text
+    if "\0" in text:
+        raise EncodingError(text.partition("\0")[0])
+    return text
 
 
 def _normalise_line_ends(text: str) -> str:

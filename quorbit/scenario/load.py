@@ -20,7 +20,7 @@ from quorbit.escaping import command_line
 from quorbit.example_menu import FOLDER, Example, example_names, shipped_study
 from quorbit.migrations.scenarios import is_stored, upgrade_scenario
 from quorbit.network.tables.json_and_toml import NestingError, parse_toml
-from quorbit.network.tables.text_files import read_text
+from quorbit.network.tables.text_files import EncodingError, read_text
 from quorbit.node.protocol_registry import BUILT_IN, built_in_base
 from quorbit.scenario.access_presets import fill_in_access
 from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES, fill_in_abci_name
@@ -546,18 +546,17 @@ def advise_on_folder(folder: Path) -> str:
 
 def _read_text(path: Path) -> str:
     try:
-        read = read_text(path, keep_blanks=True)  # do not alter quoted strings
+        return read_text(path, keep_blanks=True).text  # do not alter quoted strings
     except FileNotFoundError:
         raise ScenarioError([_missing_file_message(path)]) from None
     except IsADirectoryError:
         raise ScenarioError([f"{path}: must be a TOML file, this is a folder; {advise_on_folder(path)}"]) from None
     except OSError as error:
         raise ScenarioError([f"{path}: cannot be read: {error.strerror}"]) from None
+    except EncodingError as error:
+        raise ScenarioError([f"{path}:{error.line}: not TOML: it is not UTF-8 text; save the file as UTF-8"]) from None
     except ValueError as error:
         raise ScenarioError([f"{path}: not TOML: it {error}"]) from None
-    if read.guessed_line is not None:  # TOML must be UTF-8, so a guessed encoding is refused
-        raise ScenarioError([f"{path}:{read.guessed_line}: not TOML: it is not UTF-8 text; save the file as UTF-8"])
-    return read.text
 
 
 def _syntax_error_message(path: Path, text: str, error: ValueError) -> str:

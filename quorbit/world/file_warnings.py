@@ -36,13 +36,7 @@ def file_warnings(scenario: Scenario) -> Iterator[str]:
     network = scenario.network
     yield from load_warnings(scenario)
     if network.delay_file is not None:
-        matrix = network.matrix_reader(network.delay_file)
-        yield from matrix.warnings
-        if not matrix.kind_stated and "round_trips" not in network.model_fields_set:
-            yield (
-                f"{network.delay_file}: the numbers are read as one-way delays, because nothing says what they are; set"
-                " network.round_trips = true if they are round trips, as in most published tables, and false if not"
-            )
+        yield from network.matrix_reader(network.delay_file).warnings
     if network.contact_file is not None:
         yield from read_contacts(network.contact_file, scenario.start).warnings
         yield from _placement_warning(scenario, network.contact_file)

@@ -49,7 +49,7 @@ def tiny(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "loud.py").write_text(LOUD)
     (tmp_path / "loudness.py").write_text("")
     delays = "\n".join(f"{row}," + ",".join("0" if row == column else "50" for column in range(4)) for row in range(4))
-    (tmp_path / "delays.csv").write_text(f",0,1,2,3\n{delays}\n")
+    (tmp_path / "delays.csv").write_text(f"one way,0,1,2,3\n{delays}\n")
     (tmp_path / "tiny.toml").write_text(TINY)
     return Path("tiny.toml")
 

@@ -281,10 +281,10 @@ def test_mistakes_in_tables_have_a_line(tmp_path):
     assert refusals(tmp_path, wrong.replace("EPOCH,", "WHEN,", 1))[0].startswith("FILE:1: needs a column EPOCH")
 
 
-def test_a_guessed_encoding_is_told(tmp_path):
+def test_another_encoding_is_refused_with_its_line(tmp_path):
     (tmp_path / "old.txt").write_bytes(TLE.replace("VANGUARD 1", "VÉNUS").encode("cp1252"))
-    (said,) = read_elements(tmp_path / "old.txt").warnings
-    assert "not UTF-8" in said
+    with pytest.raises(ValueError, match=r"old\.txt:4: is not UTF-8"):
+        read_elements(tmp_path / "old.txt")
 
 
 def test_the_example_on_the_page_about_files(tmp_path):

@@ -27,6 +27,7 @@ count = 4
 [network]
 model = "matrix"
 file = "delays.csv"
+round_trips = false
 """
 OWN = "from quorbit.consensus.protocols.pbft import Pbft\nclass Own(Pbft): pass\n"
 WITH_CODE = "lab.toml --set consensus.protocol=kept_safe:Own"

@@ -130,7 +130,7 @@ def on_file(file, **group):
         ("1.0,0.0 2.0,0.0", "0.0 1.0 2.0"),
         ("lab/1,lab/0 lab/2,lab/0", "lab/0 lab/1 lab/2"),
         (" ".join(f"{host},0" for host in range(1, 12)), " ".join(map(str, range(12)))),
-        ("2,0 0,1", "2 0 1"),  # the order of their first appearance
+        ("2,0 0,1", "0 1 2"),
         ("2,1 3,1", "2 3 1"),
         ("1,0 3,0", "1 3 0"),
         ("1,0 01,0", "1 01 0"),

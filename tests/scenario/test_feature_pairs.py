@@ -220,7 +220,7 @@ OTHER_LABORATORIES = {
     "fixed": {"network.model": "fixed", "network.delay_ms": 20},
     "normal": {"network.model": "normal", "network.delay_mean_ms": 20, "network.delay_std_ms": 2},
     "pairs": {"network.model": "pairs", "network.delay_low_ms": 15, "network.delay_high_ms": 25},
-    "matrix": {"network.model": "matrix", "network.file": "matrix.csv"},
+    "matrix": {"network.model": "matrix", "network.file": "matrix.csv", "network.round_trips": False},
 }
 MODELS = {keys["network.model"]: (place, keys) for place, keys in NETWORKS.values()} | {
     name: (LABORATORY, keys) for name, keys in OTHER_LABORATORIES.items()

@@ -442,7 +442,7 @@ def test_a_broken_matrix_says_where(tmp_path, text, why):
 
 
 def test_a_laboratory_matrix_has_room_for_its_replicas(tmp_path):
-    write(tmp_path, "m.csv", ",a,b\na,,1\nb,2,\n")
+    write(tmp_path, "m.csv", "one way,a,b\na,,1\nb,2,\n")
     tables = {"committee": [{"on": "laboratory", "count": 2}], "network": {"model": "matrix", "file": "m.csv"}}
     assert make_scenario(tables, folder=tmp_path).network.file == tmp_path / "m.csv"
     with pytest.raises(ScenarioError, match=r"makes 3 replicas, but m\.csv has 2 places"):

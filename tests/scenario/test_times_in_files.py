@@ -189,7 +189,7 @@ def test_a_list_of_delays_that_mixes_seconds_with_later_times_has_a_warning(dela
     assert ":4: has a date or a Unix time among seconds from the start" in matrix.warnings[0]
 
 
-def test_released_roundings_stay_because_digests_depend_on_them(delays, trace_ns):
-    assert changes_ns(delays("1773478800", "1773478800.123")) == [122_999_808]
+def test_unix_times_in_seconds_are_rounded_to_microseconds(delays, trace_ns):
+    assert changes_ns(delays("1773478800", "1773478800.123")) == [123_000_000]
     assert changes_ns(delays("1970-01-01 00:00:05", "1970-01-01 00:00:07")) == [7 * 10**9]
     assert trace_ns("1773478800", "1773478800.1234567") == [0, 123_457_000]

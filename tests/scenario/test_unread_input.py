@@ -285,25 +285,6 @@ def test_a_corner_label_says_what_the_numbers_are(write, corner, cell, one_way_m
     assert (delays_ms(matrix), matrix.warnings) == ([[0, one_way_ms], [one_way_ms, 0]], ())
 
 
-@pytest.mark.parametrize(
-    ("content", "said"),
-    [
-        ("from/to (us),a,b\na,0,69\nb,69,0\n", "from/to (us)"),
-        ("median [s],a,b\na,0,69\nb,69,0\n", "median [s]"),
-        ("Distance in km,a,b\na,0,69\nb,69,0\n", "Distance in km"),
-        ("All values in microseconds\n,a,b\na,0,69\nb,69,0\n", "All values in microseconds"),
-        ("# RTT of May\n,a,b\na,0,69\nb,69,0\n", "# RTT of May"),
-        ({"rtt_ms": {"a": {"b": 69}, "b": {"a": 69}}}, "rtt_ms"),
-        ({"latency_us": [[0, 69], [69, 0]]}, "latency_us"),
-    ],
-)
-def test_a_kind_or_unit_of_delays_that_is_not_used_is_named(write, content, said):
-    matrix = read_delays(write(content))
-    (warning,) = matrix.warnings
-    assert delays_ms(matrix) == [[0, 69], [69, 0]]
-    assert f'says "{said}", but the numbers are read as one-way delays in ms' in warning
-
-
 def test_bits_and_bytes_per_second_are_told_apart(write):
     (station,) = stations(write("name,lat,lon,Upload (MB/s),Download (Gb/s)\nA,1,2,10,2\n"))
     assert station["gsl_rate_mbps"] == {"up": 80, "down": 2000}
@@ -311,15 +292,6 @@ def test_bits_and_bytes_per_second_are_told_apart(write):
 
 def test_delays_that_are_labelled_one_way_are_never_halved(write):
     assert delays_ms(read_rtts(write("One-way (ms),a,b\na,0,69\nb,,0\n"))) == [[0, 69], [69, 0]]
-
-
-@pytest.mark.parametrize(
-    "content", ["Round trips of May,,\n,a,b\na,0,69\nb,69,0\n", {"data": {"a": {"b": 69}, "b": {"a": 69}}}]
-)
-def test_round_trips_that_are_read_as_one_way_delays_are_named(write, content):
-    file = write(content)
-    assert "network.round_trips = true" in read_delays(file).warnings[0]
-    assert (delays_ms(read_rtts(file)), read_rtts(file).warnings) == ([[0, 34.5], [34.5, 0]], ())
 
 
 RTT_MS = {"a": [5, 69, 148, 114], "b": [69, 4, 203, 177], "c": [148, 203, 4, 259], "d": [114, 177, 259, 4]}

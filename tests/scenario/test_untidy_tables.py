@@ -39,10 +39,7 @@ NO_POSITION = "4 of 5 rows are used; left out for lack of a position: 1 row with
 NO_STAKE = (
     "all 5 rows are used; given the default weight for lack of a stake: 1 row with 1.1 % of the table's stake (line 6)"
 )
-UNREAD_STAKE = (
-    "all 5 rows are used; given the default weight for a stake that is no number in the unit of the others:"
-    " 1 row (line 6)"
-)
+UNREAD_STAKE = "all 5 rows are used; given the default weight for a stake that is no positive number: 1 row (line 6)"
 COMMENT = (
     "4 of 5 rows are used; left out as a comment, for the # in front: 1 row with 10 % of the table's stake (line 6)"
 )
@@ -53,7 +50,7 @@ COMMENT = (
     [
         *((f"e,{place},10", (), NO_POSITION) for place in (",", "1,", "N/A,N/A", "-,-", "NaN,NaN", "#DIV/0!,3")),
         *((f"e,1,2,{stake}", (1,), NO_STAKE) for stake in ("", "-", "n/a", "nan")),
-        *((f"e,1,2,{stake}", (1,), UNREAD_STAKE) for stake in ("#N/A", "-5", "<0.01", "5 %")),
+        *((f"e,1,2,{stake}", (1,), UNREAD_STAKE) for stake in ("#N/A", "-5", "<0.01")),
         *((f"{name},1,2,10", (), COMMENT) for name in ("#1 e", "# e", '"#1 e"')),
         ("e,1,2,0", (), "4 of 5 rows are used; left out for a stake of 0: 1 row (line 6)"),
         (

@@ -164,7 +164,7 @@ def test_shells_with_other_link_rates_are_unequal_hosts():
 def test_a_view_that_times_out_without_a_fault_needs_whole_rotations(tmp_path):
     """One host of many is too far away for its views. Nothing in the scenario's keys tells it from the others."""
     names = [f"r{number}" for number in range(10)]
-    rows = [",".join(["", *names])]
+    rows = [",".join(["one way", *names])]
     for one in names:
         delays = [0 if one == other else 900 if "r4" in (one, other) else 10 for other in names]
         rows.append(",".join([one, *map(str, delays)]))

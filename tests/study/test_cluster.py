@@ -53,7 +53,7 @@ def test_a_parcel_has_the_protocol_and_the_files_and_gives_the_same_run(
     (tmp_path / "mine_alone.py").write_text(MINE)
     (tmp_path / "mine_beside.py").write_text('NAME = "Mine"')
     delays = "\n".join(f"{row}," + ",".join("0" if row == other else "5" for other in range(4)) for row in range(4))
-    (tmp_path / "delays.csv").write_text(f",0,1,2,3\n{delays}\n")
+    (tmp_path / "delays.csv").write_text(f"one way,0,1,2,3\n{delays}\n")
     file = tmp_path / "mine.toml"
     file.write_text(
         'duration_s = 0.2\ncommittee = [{ on = "laboratory", count = 4 }]\n'

@@ -216,7 +216,7 @@ def test_copies_of_a_file_are_no_difference(tmp_path: Path) -> None:
         scenarios = {}
         for name, delay_ms in zip("ab", delays_ms, strict=True):
             (tmp_path / f"{name}.csv").write_text(f"0,{delay_ms}\n{delay_ms},0\n")
-            network = {"model": "matrix", "file": f"{name}.csv"}
+            network = {"model": "matrix", "file": f"{name}.csv", "round_trips": False}
             tables = {"committee": [{"on": "laboratory", "count": 2}], "network": network}
             scenarios[name] = make_scenario(tables, folder=tmp_path)
         return list(differences(scenarios))

@@ -146,17 +146,3 @@ def test_mistakes_name_the_file_that_has_them(tmp_path):
     (tmp_path / "empty").mkdir()
     with pytest.raises(ScenarioError, match="has no files"):
         fleet(tmp_path, **{"network.bookings": "empty"})
-
-
-@pytest.mark.parametrize(
-    ("corner", "keys", "warned"), [("", {}, True), ("RTT", {}, False), ("", {"round_trips": False}, False)]
-)
-def test_a_run_says_how_it_read_a_matrix_that_does_not_say_what_it_holds(corner, keys, warned, tmp_path):
-    rows = [f"{name}," + ",".join("0" if name == other else "9" for other in "abcd") for name in "abcd"]
-    (tmp_path / "pings.csv").write_text("\n".join([f"{corner},a,b,c,d", *rows]))
-    tables = {
-        "committee": [{"on": "laboratory", "count": 4}],
-        "network": {"model": "matrix", "file": "pings.csv"} | keys,
-    }
-    world = build_world(make_scenario(tables | {"consensus": {"protocol": "pbft"}}, folder=tmp_path))
-    assert any("read as one-way delays" in warning for warning in world.warnings) == warned

@@ -281,8 +281,17 @@ def check_background_traffic(places: Places) -> Iterator[Mistake]:
 
 def check_delay_matrix(places: Places) -> Iterator[Mistake]:
     network = places.draft.network
-    if network.delay_file is not None:
-        yield from _check_data_file(network.matrix_reader, network.delay_file, ("network", "file"))
+    file = network.delay_file
+    if file is None:
+        return
+    mistakes = list(_check_data_file(network.matrix_reader, file, ("network", "file")))
+    yield from mistakes
+    if not (mistakes or "round_trips" in network.model_fields_set or network.matrix_reader(file).kind_stated):
+        text = (
+            "does not say what its numbers are; set network.round_trips = true if they are round trips, as in most"
+            " published tables, or network.round_trips = false if they are one-way delays"
+        )
+        yield Mistake(("network", "file"), text, file.name)
 
 
 def check_regions(places: Places) -> Iterator[Mistake]:

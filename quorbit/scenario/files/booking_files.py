@@ -30,6 +30,7 @@ _UNUSED: Final = frozenset(
 STATION: Final = Column(
     "station",
     fallbacks=("ground station", "station name", "ground station name", "gs", "gs name", "facility", "site", "place"),
+    holds="text",
 )
 SATELLITE: Final = Column(
     "satellite",
@@ -37,16 +38,20 @@ SATELLITE: Final = Column(
         *("norad", "norad id", "norad cat id", "sc norad id", "catalog number", "satellite name", "spacecraft"),
         *("sat", "sat name", "sc name", "satellite id", "satellite arn"),
     ),
+    holds="text",
 )
-STATUS: Final = Column("status", fallbacks=("contact status", "booking status", "booked"))
+STATUS: Final = Column("status", fallbacks=("contact status", "booking status", "booked"), holds="text")
 PASS_DETAILS: Final = (
-    Column("duration_s", fallbacks=("duration",), units=START.units),
-    Column("max_elevation_deg", fallbacks=("maximum elevation", "max el"), units=DEGREES),
-    *map(Column, ("rise", "set", "access", "tca", "aos az", "los az", "max el az")),
+    Column("duration_s", fallbacks=("duration",), units=START.units, holds="text"),
+    Column("max_elevation_deg", fallbacks=("maximum elevation", "max el"), units=DEGREES, holds="text"),
+    *(Column(name, holds="text") for name in ("rise", "set", "access", "tca", "aos az", "los az", "max el az")),
 )
 """Columns that only describe a pass. They are accepted without a warning, and have no effect."""
-_ENDS: Final = (Column("source", fallbacks=("from", "from object")), Column("target", fallbacks=("to", "to object")))
-_STATION_NAME: Final = Column("station name")
+_ENDS: Final = (
+    Column("source", fallbacks=("from", "from object"), holds="text"),
+    Column("target", fallbacks=("to", "to object"), holds="text"),
+)
+_STATION_NAME: Final = Column("station name", holds="text")
 _COLUMNS: Final = (STATION, _STATION_NAME, SATELLITE, *_ENDS, START, END, STATUS, *PASS_DETAILS)
 
 

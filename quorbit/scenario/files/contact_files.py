@@ -18,6 +18,7 @@ from quorbit.network.tables.table_formats import FORMATS, ION_COMMAND, JSON_STAR
 from quorbit.network.tables.text_files import Text, cached_by_file, read_text, warning_on_lines
 from quorbit.scenario.files.booking_files import PASS_DETAILS, SATELLITE, STATION, STATUS, is_booked, plain_name
 from quorbit.scenario.files.delay_rows import NS_PER_MS, parse_delay_ns
+from quorbit.scenario.files.host_names import check_names
 from quorbit.scenario.files.ion_plans import LOWEST_BYTES_PER_S, ListedContact, MixedTimesError, parse_ion_plan
 from quorbit.scenario.files.time_windows import (
     END,
@@ -32,14 +33,14 @@ from quorbit.scenario.place_names import first_spellings
 MAX_NODES: Final = 5_000
 """Maximum number of nodes in a contact plan. At this size the matrix of waits between nodes takes 200 MB."""
 _TWO_WAY_ENDS: Final = (
-    (Column("node_a", fallbacks=("node 1",)), Column("node_b", fallbacks=("node 2",))),
+    (Column("node_a", fallbacks=("node 1",), holds="text"), Column("node_b", fallbacks=("node 2",), holds="text")),
     (STATION, SATELLITE),
 )
 _RATE: Final = Column(
     "rate_mbps", also=("bandwidth", "data rate", "bit rate"), perhaps=("rate", "bandwidth", "data rate"), units=MEGABITS
 )
 _DELAY: Final = Column("one_way_ms", also=("delay", "latency"), perhaps=("delay", "latency"), units=MILLISECONDS)
-_HDTN_RATE: Final = Column("rateBitsPerSec")
+_HDTN_RATE: Final = Column("rateBitsPerSec", holds="whole numbers")
 _LIGHT_TIME: Final = Column("owlt_s", also=("owlt",), units=SECONDS)
 """The one-way light time, which HDTN gives in seconds."""
 
@@ -86,7 +87,7 @@ def _read_plan(path: Path, start_ns: int | None) -> ContactFile:
     text = read.text
     if (text and path.suffix == ".ionrc") or (not JSON_START.match(text) and ION_COMMAND.search(text)):
         nodes, contacts, absolute, warnings = parse_ion_plan(path, text, start_ns)
-        warnings = (*filter(None, [read.controls_warning]), *warnings)
+        warnings = (*read.warnings, *warnings)
     else:
         table = TableFile(path)
         contacts, absolute = _parse_table(table)
@@ -125,7 +126,7 @@ def _find_header(table: TableFile) -> tuple[Header, int, int, bool]:
     """
     # HDTN's former key "rate" is in Mbit/s. Elsewhere the unit of such a column is unknown.
     rate = replace(_RATE, fallbacks=("rate",), perhaps=()) if _is_hdtn(table) else _RATE
-    others = (START, END, rate, _HDTN_RATE, _DELAY, _LIGHT_TIME, STATUS, Column("contact"), *PASS_DETAILS)
+    others = (START, END, rate, _HDTN_RATE, _DELAY, _LIGHT_TIME, STATUS, Column("contact", holds="text"), *PASS_DETAILS)
     for ends in ((SOURCE, TARGET), *_TWO_WAY_ENDS):
         if header := table.find([*(replace(end, needed=True) for end in ends), *others]):
             break
@@ -151,6 +152,8 @@ def _parse_table(table: TableFile) -> tuple[list[ListedContact], bool]:
     spelled = first_spellings(dict.fromkeys(name for each in contacts for name in each[1:3]))
     if any(name != first for name, first in spelled.items()):
         contacts = [each._replace(source=spelled[each.source], target=spelled[each.target]) for each in contacts]
+    lines = {(each.source, each.target): each.line for each in reversed(contacts)}
+    check_names(table, lines, apart=lines)
     if two_way:
         contacts += [each._replace(source=each.target, target=each.source) for each in contacts]
     return contacts, bool(windows.absolute)

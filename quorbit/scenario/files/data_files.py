@@ -9,6 +9,7 @@ from array import array
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -28,6 +29,8 @@ from quorbit.network.tables.table_columns import (
 )
 from quorbit.network.tables.table_files import Row, TableError, TableFile
 from quorbit.network.tables.text_files import cached_by_file
+from quorbit.network.tables.written_numbers import NumberColumn
+from quorbit.scenario.files.delay_labels import Label, unit_of_titles, with_unit
 from quorbit.scenario.files.delay_matrices import parse_delay_matrix
 from quorbit.scenario.files.delay_rows import MAX_DELAY_MS, TabledDelays, parse_delay_rows
 from quorbit.scenario.files.station_files import RATES, rate_column
@@ -45,12 +48,15 @@ _TRACE_STAMP: Final = Column(
     needed=True,
 )
 """The time as public exports name it. It is read only in a file without `_TRACE_TIME`."""
-_TRACE_SIZE: Final = Column("bytes", also=("size", "byte"), fallbacks=("length",), units=BYTES)
+_TRACE_SIZE: Final = Column("bytes", also=("size", "byte"), fallbacks=("length",), units=BYTES, holds="whole numbers")
 _DAY: Final = re.compile(r"\d+[-/.]\w+[-/.]\d+")
 _DAY_NS: Final = 86_400 * 10**9
 _SPREADSHEET_STEP_NS: Final = 1000 * 10**9
 """A Unix time that was saved as 1.683029E+09, or shorter, is a multiple of this."""
-_REGION_COLUMNS: Final = (Column("region", needed=True), *(rate_column(each, needed=True) for each in RATES.values()))
+_REGION_COLUMNS: Final = (
+    Column("region", needed=True, holds="text"),
+    *(rate_column(each, needed=True) for each in RATES.values()),
+)
 MAX_LABELS: Final = 15_000
 """Maximum number of endpoints in a delay table. At this size its delay and jitter matrices take 3.6 GB."""
 
@@ -126,9 +132,9 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
     table = TableFile(path)
     header = table.header((_TRACE_TIME if table.find([_TRACE_TIME]) else _TRACE_STAMP, _TRACE_SIZE))
     at_ns, size_bytes = array("q"), array("q")
-    times = TimeReader(table)
     has_unit = header.matches["at_s"][0].unit in SECONDS
     at, size_at = header.places["at_s"], header.places.get("bytes", len(header.names))
+    times = TimeReader(table, lambda: table.cells_under(header, [at])[0])
     for line, cells in table.below(header):
         written = cells[at] if at < len(cells) else ""
         time_ns = times.read_time_ns(line, header.names[at], written)
@@ -207,11 +213,22 @@ def read_region_table(path: Path) -> tuple[Regions, tuple[str, ...]]:
     names = [cells[header.places["region"]] for _, cells in rows]
     if len(set(map(place_key, names))) < len(names):
         raise TableError(path, header.line, "needs a different name for each region")
-    to_each = [_latencies_to(name, table, header, rows) for name in names]
+    _decide_numbers_of_regions(table, header, names)
+    remedy = 'write "Latencies in ms" there, or us, ns or s'
+    unit = unit_of_titles(table, [Label.of(row) for row in table.titles(header)], remedy)
+    to_each = [_latencies_to(name, table, header, rows, unit) for name in names]
     up_mbps, down_mbps = (
         tuple(_rate_mbps(table, line, name, cells[header.places[name]]) for line, cells in rows) for name in RATES
     )
     return Regions(tuple(names), tuple(zip(*to_each, strict=True)), up_mbps, down_mbps), table.all_warnings()
+
+
+def _decide_numbers_of_regions(table: TableFile, header: Header, regions: Sequence[str]) -> None:
+    keys = set(map(place_key, regions))
+    places = [place for place, name in enumerate(header.names) if place_key(name) in keys]
+    latencies = NumberColumn(list(chain.from_iterable(table.cells_under(header, places))))
+    rates = table.cells_under(header, [header.places[name] for name in RATES])
+    table.decide_numbers_by(lambda: [latencies, *map(NumberColumn, rates)])
 
 
 def _rate_mbps(table: TableFile, line: int, column: str, cell: str) -> float:
@@ -221,7 +238,7 @@ def _rate_mbps(table: TableFile, line: int, column: str, cell: str) -> float:
     return rate_mbps
 
 
-def _latencies_to(region: str, table: TableFile, header: Header, rows: Sequence[Row]) -> tuple[float, ...]:
+def _latencies_to(region: str, table: TableFile, header: Header, rows: Sequence[Row], unit: str) -> tuple[float, ...]:
     """Read the column for `region` from a table of latencies between regions, and return its values in ms."""
     places = [place for place, name in enumerate(header.names) if place_key(name) == place_key(region)]
     if not places:
@@ -231,8 +248,8 @@ def _latencies_to(region: str, table: TableFile, header: Header, rows: Sequence[
     latencies = []
     for line, cells in rows:
         values = {
-            _parse_in_range(MS_OFF_THE_MEAN, MAX_DELAY_MS, MILLISECONDS, table, line, region, cells[at])
-            for at in places
+            _parse_in_range(MS_OFF_THE_MEAN, MAX_DELAY_MS, MILLISECONDS, table, line, region, cell)
+            for cell in with_unit(table, [cells[at] for at in places], unit)
         }
         if len(values) > 1:
             raise TableError(table.file, line, f"has different values in two columns for {region}; remove one of them")

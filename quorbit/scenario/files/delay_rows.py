@@ -2,10 +2,8 @@
 
 import math
 import re
-from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from difflib import get_close_matches
 from itertools import chain
 from operator import itemgetter
 from typing import Final, TypeAlias
@@ -13,6 +11,8 @@ from typing import Final, TypeAlias
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.tables.table_columns import MILLISECONDS, SECONDS, Column, Header, Layout, name_key
 from quorbit.network.tables.table_files import SOURCE, TARGET, TableError, TableFile, is_error
+from quorbit.scenario.files.delay_labels import Label, unit_of_titles
+from quorbit.scenario.files.host_names import check_names, check_typos
 from quorbit.scenario.files.time_windows import TimeReader
 from quorbit.scenario.place_names import first_spellings
 from quorbit.scenario.quantities import MAX_TIME_S
@@ -46,7 +46,7 @@ _PING_COLUMNS: Final = (
     TARGET,
     Column("rtt_ms", fallbacks=("avg",), units=MILLISECONDS, needed=True),
     Column("mdev", needed=True),
-    Column("timestamp", needed=True),
+    Column("timestamp", needed=True, holds="text"),
 )
 _WINDOW: Final = re.compile(r"(start|begin|end|stop|until)(time)?(m?s)?")
 """Matches the normalised name of a column with the start or end time of a link."""
@@ -61,10 +61,9 @@ _SECOND_DAY_NS: Final = 86_400 * 10**9
 _LATE_STEPS: Final = 10
 """A list that begins after more than so many of its own mean steps probably does not count from the run's start."""
 
-_TYPO_SIMILARITY, _TYPO_MIN_LENGTH = 0.8, 5
-"""Minimum similarity and minimum length at which a location's name is suspected to be a typo of another name."""
-_MAX_TYPOS: Final = 5
-"""Limit on typo warnings: if more names than this occur only once, the table is assumed to be sparse on purpose."""
+_LEAST_FILLED_NS: Final = NS_PER_MS
+"""A round trip of 0 may be a rounded measurement if half of the reverse one is at most this."""
+_PAIRS_OF_TRIANGLE: Final = 3
 
 Pairs: TypeAlias = dict[tuple[str, str], tuple[int, int]]
 """(source, target) -> (minimum delay, mean jitter), both in ns."""
@@ -119,6 +118,7 @@ class _Measured:
 def _parse_rows(table: TableFile, header: Header) -> TabledDelays:
     columns, repeated = _delay_columns(table, header), "timestamp" in header.places
     header = header.only({"source", "target", "at_s", "timestamp", *columns.names})
+    header = _with_unit_of_titles(table, header, columns.names)
     source_at, target_at = header.places["source"], header.places["target"]
     time_at = header.places.get("at_s")
     found: dict[tuple[str, str, str], _Measured] = {}
@@ -144,7 +144,18 @@ def _parse_rows(table: TableFile, header: Header) -> TabledDelays:
     for name in table.unread:
         if _WINDOW.fullmatch(name_key(name)):
             table.unread[name] = "every link exists for the whole run, unless network.model is contacts"
-    return replace(_merge_spellings(table, found, repeated), round_trips=columns.names[0].startswith("rtt"))
+    return _merge_spellings(table, found, repeated=repeated, round_trips=columns.names[0].startswith("rtt"))
+
+
+def _with_unit_of_titles(table: TableFile, header: Header, names: Sequence[str]) -> Header:
+    """Give the delay columns `names` the unit that the titles state, if none has its own."""
+    if any(match.unit for name in names for match in header.matches[name]):
+        return header
+    heading = header.names[header.places[names[0]]]
+    remedy = f'write the unit into the column\'s name, as in "{heading} (ms)"'
+    unit = unit_of_titles(table, [Label.of(row) for row in table.titles(header)], remedy)
+    matches = {name: [match._replace(unit=unit) for match in header.matches[name]] for name in names}
+    return replace(header, matches={**header.matches, **matches})
 
 
 def _duplicate_pair_error(table: TableFile, line: int, pair: tuple[str, str]) -> TableError:
@@ -153,7 +164,9 @@ def _duplicate_pair_error(table: TableFile, line: int, pair: tuple[str, str]) ->
     return TableError(table.file, line, f"gives {pair[0]} to {pair[1]} a second time{why}")
 
 
-def _merge_spellings(table: TableFile, found: dict[tuple[str, str, str], _Measured], repeated: bool) -> TabledDelays:
+def _merge_spellings(
+    table: TableFile, found: dict[tuple[str, str, str], _Measured], *, repeated: bool, round_trips: bool
+) -> TabledDelays:
     """Average a table's delay measurements, treating spellings such as "New York" and "new-york" as one location.
 
     `found` holds the measurements by (time, source, target). A duplicate raises TableError unless `repeated` is true.
@@ -173,44 +186,50 @@ def _merge_spellings(table: TableFile, found: dict[tuple[str, str, str], _Measur
         if before.count and each.count and not repeated:
             raise _duplicate_pair_error(table, each.line, pair)
         before.add(each.count, each.least_ns, each.jitter_ns)
-    pairs = {pair: each.mean() for pair, each in united[0].items() if each.count}
-    changes = {at_ns: {pair: each.mean() for pair, each in same.items()} for at_ns, same in united.items() if at_ns}
+    lines = {pair: each.line for same in reversed(united.values()) for pair, each in same.items()}
+    check_names(table, lines, {pair for same in united.values() for pair, each in same.items() if each.least_ns})
+    check_typos(table, lines)
+    steps: dict[int, Pairs] = {}
+    for at_ns, same in united.items():
+        means = {pair: each.mean() for pair, each in same.items() if at_ns or each.count}
+        steps[at_ns] = without_fillers(table, means, lines.__getitem__, round_trips=round_trips)
     places = _order_places([(spelled[source], spelled[target]) for _, source, target in found])
-    table.warnings += _typo_warnings(
-        table, places, {pair: each for same in united.values() for pair, each in same.items()}
-    )
-    return TabledDelays(places, pairs, changes=changes)
+    return TabledDelays(places, steps.pop(0), round_trips=round_trips, changes=steps)
 
 
 def _order_places(rows: Sequence[tuple[str, str]]) -> list[str]:
     """Order the locations of (source, target) rows as lab/0, lab/1 and so on: the sources, and then the other targets.
 
-    Hosts 0 to n - 1 keep their numbers instead, because stakes and faults refer to them. The exception is a file that
-    also first mentions them in the former order, since scenarios may rely on the order in which a file lists its hosts.
+    Hosts 0 to n - 1 keep their numbers instead, because stakes and faults refer to them.
     """
     sources, targets = zip(*rows, strict=True)
     places = list(dict.fromkeys(sources + targets))
-    by_appearance = list(dict.fromkeys(chain.from_iterable(rows)))
     by_number = {int(found[1]): place for place in places if (found := _HOST_NUMBER.fullmatch(place))}
-    if places == by_appearance or by_number.keys() != set(range(len(places))):
+    if by_number.keys() != set(range(len(places))):
         return places
     return [by_number[number] for number in range(len(places))]
 
 
-def _typo_warnings(table: TableFile, places: list[str], united: Mapping[tuple[str, str], _Measured]) -> Iterator[str]:
-    """Yield a warning for each likely typo among the location names `places`.
+def without_fillers(
+    table: TableFile, pairs: Pairs, line_of: Callable[[tuple[str, str]], int], *, round_trips: bool
+) -> Pairs:
+    """Give the round trips that are 0 only as a filler, as `numpy.triu` writes them, the value of their reverse.
 
-    A name is suspect if it occurs only once and resembles another name. `united` has the table's measurements, keyed by
-    (source, target).
+    Raises TableError for such a triangle of one-way delays, which may differ by direction.
     """
-    times = Counter(chain.from_iterable(united))
-    alone = [place for place in places if times[place] == 1 and len(place) >= _TYPO_MIN_LENGTH]
-    for place in alone if len(alone) <= _MAX_TYPOS else ():
-        (partner,) = (one if other == place else other for one, other in united if place in (one, other))
-        others = [other for other in places if times[other] > 1 and other != partner]
-        for close in get_close_matches(place, others, n=1, cutoff=_TYPO_SIMILARITY):
-            line = next(each.line for pair, each in united.items() if place in pair)
-            yield f'{table.file}:{line}: "{place}" occurs only on this line; did you mean "{close}"?'
+    one_sided = [pair for pair, delay in pairs.items() if delay == (0, 0) and max(pairs.get(pair[::-1], delay)) > 0]
+    if not one_sided:
+        return pairs
+    positive = {pair for pair, delay in pairs.items() if max(delay) > 0 and pair[0] != pair[1]}
+    is_triangle = len(one_sided) >= _PAIRS_OF_TRIANGLE and not any(pair[::-1] in positive for pair in positive)
+    if round_trips:
+        fillers = (pair for pair in one_sided if is_triangle or sum(pairs[pair[::-1]]) > _LEAST_FILLED_NS)
+        return pairs | {pair: pairs[pair[::-1]] for pair in fillers}
+    if is_triangle:
+        source, target = one_sided[0]
+        text = f"has a delay of 0 in one direction of each pair, as from {source} to {target}"
+        raise TableError(table.file, line_of(one_sided[0]), f"{text}; fill in both directions, or give round trips")
+    return pairs
 
 
 @dataclass(frozen=True)
@@ -266,6 +285,7 @@ def _delay_columns(table: TableFile, header: Header) -> _DelayColumns:
                     percentile=None if spread is None else _SPREADS[spread],
                     scale=scale,
                 )
+    table.check_units(header)
     raise TableError(table.file, header.line, "needs a column one_way_ms or rtt_ms beside source and target")
 
 
@@ -289,7 +309,7 @@ def _parse_times_ns(table: TableFile, first_lines: Mapping[str, int]) -> dict[st
     # Dates and Unix times count from the earliest one. Other times, except the earliest, keep their values.
     if len(first_lines) == 1:
         return dict.fromkeys(first_lines, 0)
-    times = TimeReader(table, unix_step_ns=1)  # released lists were not rounded to µs, and digests depend on that
+    times = TimeReader(table, lambda: first_lines)
     times_ns, absolute_lines = {}, []
     for cell, line in sorted(first_lines.items(), key=itemgetter(1)):
         times_ns[cell], is_absolute = times.read_any_time(line, "at_s", cell)

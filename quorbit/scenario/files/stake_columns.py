@@ -3,14 +3,13 @@
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from math import inf
 from typing import Final, NamedTuple
 
 from quorbit.network.tables.table_columns import Column, Header, Match, name_key
 from quorbit.network.tables.table_files import TableFile
-from quorbit.network.tables.written_numbers import WrittenNumbers
+from quorbit.network.tables.written_numbers import UnclearNumberError, WrittenNumbers
 
 STAKE: Final = Column(
     "weight",
@@ -25,6 +24,8 @@ _HEADING_WITH_UNIT: Final = re.compile(
 """Matches a heading such as `Stake (SOL)` or `active_stake_sol`. Any ticker counts if it is in brackets."""
 _AMOUNT: Final = re.compile(r"([$€₳◎]?) *(.*\d) *(?i:([kmbt]|million|billion)(?![a-z]))? *(%|[A-Za-z]*)")
 """Matches a currency sign, a number, a multiplier and a unit, as in `1.2M SOL`."""
+_ANY_AMOUNT: Final = re.compile(r"[^\w\-#<]{0,2}\d[\d.,'’ ]*\D*")
+"""Matches an amount in any unit and notation, but no negative number, error value or bound such as "<0.01"."""
 _MULTIPLIERS: Final = {"k": 1e3, "m": 1e6, "million": 1e6, "b": 1e9, "billion": 1e9, "t": 1e12}
 
 
@@ -73,6 +74,12 @@ def read_stakes(table: TableFile, cells: Sequence[str], other_numbers: Iterable[
     return [number if number == 0 or amount.unit == usual else None for amount, number in pairs]
 
 
+def refuse_amount(table: TableFile, line: int, heading: str, cell: str) -> None:
+    """Raise TableError if a cell that `read_stakes` could not read has an amount, and not a word or an address."""
+    if _ANY_AMOUNT.fullmatch(cell):
+        raise table.refusal(line, heading, cell, "a number, in the same unit in all rows")
+
+
 def _split_amount(table: TableFile, cell: str) -> _Amount:
     if table.is_number(cell) or (found := _AMOUNT.fullmatch(cell)) is None:
         return _Amount(cell)
@@ -81,7 +88,11 @@ def _split_amount(table: TableFile, cell: str) -> _Amount:
 
 def _read_amount(amount: _Amount, table: TableFile, written: WrittenNumbers) -> float | None:
     for read in (table.number, written.read):
-        with suppress(ValueError):
+        try:
             number = read(amount.number) * amount.multiplier
-            return number if 0 <= number < inf else None
+        except UnclearNumberError:
+            break
+        except ValueError:
+            continue
+        return number if 0 <= number < inf else None
     return None

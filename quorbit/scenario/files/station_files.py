@@ -23,7 +23,15 @@ from quorbit.network.tables.table_columns import (
 from quorbit.network.tables.table_files import TableError, TableFile, is_error
 from quorbit.network.tables.written_numbers import UnclearNumberError
 from quorbit.scenario.files.coordinates import COORDINATE_FORMATS, hemisphere_signs, parse_degrees
-from quorbit.scenario.files.stake_columns import STAKE, hint_at_stakes, is_weight, read_stakes, with_stake_column
+from quorbit.scenario.files.hemisphere_columns import is_hemisphere, join_hemispheres, with_hemisphere_columns
+from quorbit.scenario.files.stake_columns import (
+    STAKE,
+    hint_at_stakes,
+    is_weight,
+    read_stakes,
+    refuse_amount,
+    with_stake_column,
+)
 from quorbit.scenario.files.untidy_rows import Flaw, StationRow
 from quorbit.scenario.mistakes import value_text
 from quorbit.scenario.place_names import SUMMARY_LABELS, place_key, without_number
@@ -52,6 +60,7 @@ _STATION_COLUMNS: Final = (
             *("station", "city", "place", "site", "location", "Bodenstation", "Ort", "lieu"),
             *("station name", "site name", "title", "label", "nom", "moniker"),
         ),
+        holds="text",
     ),
     Column("latitude_deg", ("latitude", "lat"), ("Breitengrad", "Breite"), units=DEGREES_NORTH, needed=True),
     Column(
@@ -59,15 +68,15 @@ _STATION_COLUMNS: Final = (
     ),
     ALTITUDE,
     Column("elevation_mask_deg", _MASK_NAMES, ("elevation",), perhaps=("elevation",), units=DEGREES),
-    Column("antennas", fallbacks=("number of antennas", "antenna count")),
+    Column("antennas", fallbacks=("number of antennas", "antenna count"), holds="whole numbers"),
     Column("setup_s", also=("setup time",), units={**SECONDS, "min": 60}),
     Column("access_delay_ms", units=MILLISECONDS),
     Column("access_jitter_ms", units=MILLISECONDS),
     *(rate_column(direction) for direction in RATES.values()),
     STAKE,
-    Column("city"),
-    Column("operator", fallbacks=("Betreiber", "opérateur"), perhaps=("owner", "company", "provider")),
-    Column("id", fallbacks=("uuid",)),
+    Column("city", holds="text"),
+    Column("operator", fallbacks=("Betreiber", "opérateur"), perhaps=("owner", "company", "provider"), holds="text"),
+    Column("id", fallbacks=("uuid",), holds="text"),
 )
 _STATION_LAYOUTS: Final = tuple(
     Layout(("id", "name", "latitude_deg", "longitude_deg", "altitude_m", *place), words=("name",))
@@ -132,7 +141,9 @@ def read_stations(path: Path, use: StationUse = _ANY_USE) -> StationRows:
     """
     table = TableFile(path)
     header = _find_header(table, use)
-    cells = [(line, _filled_cells(header, row, use)) for line, row in table.below(header)]
+    cells = [
+        (line, join_hemispheres(table, line, _filled_cells(header, row, use))) for line, row in table.below(header)
+    ]
     if not cells:
         why = ", but comments; remove the # in front of each" if _commented_stations(table, header) else ""
         raise TableError(path, header.line, f"has no rows under its header{why}")
@@ -140,6 +151,7 @@ def read_stations(path: Path, use: StationUse = _ANY_USE) -> StationRows:
     if _is_total(rows, has_name="name" in cells[-1][1]):
         table.warnings.append(f"{path}:{rows.pop().line}: summarises the rows above it, and is not read as a station")
         cells.pop()
+    _mark_rows_at_zero([row for row in rows if row.is_used])
     placed = [row for row in rows if row.is_used]
     if 2 * len(placed) < len(rows):
         first = next(row for row in rows if not row.is_used)
@@ -150,9 +162,7 @@ def read_stations(path: Path, use: StationUse = _ANY_USE) -> StationRows:
     rows += [StationRow(line, {}, [Flaw.COMMENT]) for line, _ in comments]
     _add_stakes(table, header, rows, [filled for _, filled in (*cells, *comments)], use)
     explains_rates = _add_host_uplinks(table, header, placed, use)
-    for row in placed:
-        if row.is_used and row.keys["latitude_deg"] == row.keys["longitude_deg"] == 0:
-            row.flaws.append(Flaw.AT_ZERO)
+    _check_lost_names(table, [each for each, row in zip(cells, rows, strict=False) if row.is_used])
     table.warnings += _name_stations(path, placed)
     if tuple(header.names) in (layout.names for layout in _STATION_LAYOUTS):
         table.unread.clear()  # Hypatia's x, y and z repeat the position
@@ -160,7 +170,7 @@ def read_stations(path: Path, use: StationUse = _ANY_USE) -> StationRows:
 
 
 def _find_header(table: TableFile, use: StationUse) -> Header:
-    header = with_stake_column(table.header(use.columns, _STATION_LAYOUTS))
+    header = with_hemisphere_columns(table, with_stake_column(table.header(use.columns, _STATION_LAYOUTS)))
     if (place := header.places.get("antennas")) is not None:
         # A station list may describe its antennas under this name instead of counting them.
         cells = ["".join(cells[place : place + 1]) for line, cells in table.rows() if line > header.line]
@@ -220,10 +230,30 @@ def _read_rows(table: TableFile, header: Header, cells: Sequence[tuple[int, _Cel
     return rows
 
 
+def _mark_rows_at_zero(rows: Sequence[StationRow]) -> None:
+    """Take 0, 0 for "unknown" among real positions. Among whole degrees, which are made up, it may be meant."""
+    positions = [[row.keys[name] for name in COORDINATE_FORMATS] for row in rows]
+    others = [degrees for position in positions if position != [0, 0] for degrees in position]
+    are_real = 2 * sum(isinstance(degrees, float) and not degrees.is_integer() for degrees in others) > len(others)
+    for row, position in zip(rows, positions, strict=True):
+        if position == [0, 0]:
+            row.flaws.append(Flaw.NO_POSITION if are_real else Flaw.AT_ZERO)
+
+
+def _check_lost_names(table: TableFile, cells: Sequence[tuple[int, _Cells]]) -> None:
+    """Raise TableError if rows share a name that has lost its letters: they would count as one city or operator."""
+    seen = set[tuple[str, str]]()
+    for line, filled in cells:
+        for named in ((column, filled.get(column, "")) for column in ("name", "city", "operator")):
+            if named in seen:
+                table.check_name(line, named[1])
+            seen.add(named)
+
+
 def _note_empty_cells(table: TableFile, header: Header, cells: Sequence[tuple[int, _Cells]]) -> None:
     for line, filled in cells:
         for name, place in header.places.items():
-            if name not in filled and name != STAKE.name:
+            if name not in filled and name != STAKE.name and not is_hemisphere(name):
                 table.note_empty(line, header.names[place], _default_of(name))
 
 
@@ -251,7 +281,11 @@ def _add_stakes(
     heading = header.names[header.places[STAKE.name]]
     if use.epochs and not is_weight(header):
         table.unread[heading] = "each voter of an epoch has one vote"
-    elif not any(own) and (use.voters or 0 not in own):
+        return
+    for row, cell, stake in zip(rows, written, stakes, strict=True):
+        if row.is_used and stake is None:
+            refuse_amount(table, row.line, heading, cell)
+    if not any(own) and (use.voters or 0 not in own):
         unread = next((cell for cell, stake in zip(written, stakes, strict=True) if cell and stake is None), "")
         table.unread[heading] = f"{value_text(unread)} is no number" if unread else "it has no number above 0"
     else:

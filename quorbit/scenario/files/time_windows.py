@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
-from itertools import islice, pairwise
+from itertools import chain, islice, pairwise
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
@@ -23,7 +23,7 @@ TIME_UNITS: Final = {**SECONDS, "min": 60, "h": 3600, **dict.fromkeys(("utc", "u
 
 def _time_column(name: str, *words: str) -> Column:
     names = tuple(f"{word}{suffix}" for word in words for suffix in ("", " time", " date", " datetime"))
-    return Column(name, fallbacks=names, units=TIME_UNITS, needed=True)
+    return Column(name, fallbacks=names, in_titles=("times",), units=TIME_UNITS, needed=True)
 
 
 START: Final = _time_column("start_s", "start", "begin", "aos", "rise", "contact start")
@@ -59,7 +59,9 @@ _DATES: Final = tuple(
     )
 )
 _SLASHED: Final = re.compile(r"(\d\d?)[-/](\d\d?)[-/](\d{4}|\d\d)(?=[ ,T])")
-"""Matches a date that may have the day or the month first."""
+"""Matches a date that may have the day or the month first, or a year of two digits."""
+_ORDERS: Final = {"day": (2, 1, 0), "month": (2, 0, 1), "year": (0, 1, 2)}
+"""The places of the year, the month and the day in such a date, by what comes first."""
 _ISO: Final = re.compile(r"\d{4}-?\d\d-?\d\d(?:[T ]\d|$)")
 _NAMED_ZONE: Final = re.compile(r".*:\d\d(?:[.,]\d+)? ?(?:[AP]M )?(?![AP]M$|UTCG?$|GMT$)([A-Z]{2,5}|\w+/[\w/]+)")
 """Matches a time that ends with the name of a time zone other than UTC, such as CET or Europe/Berlin."""
@@ -129,17 +131,17 @@ def parse_timestamp_ns(text: str) -> int:
     return unix_ns(datetime.fromisoformat(f"{day.date()}T{hour:02d}{parts['rest']}{offset}"))
 
 
-def _parse_number(table: TableFile, cell: str, step_ns: int) -> tuple[int, bool]:
+def _parse_number(table: TableFile, cell: str) -> tuple[int, bool]:
     """Parse a time that is a number. Return it in nanoseconds, and whether it counts from 1970. Raises ValueError.
 
     A number that is too large for a run is a Unix time, in seconds, ms, µs or ns. One in seconds is rounded to
-    `step_ns`. The sizes between those of the four units are refused, among them that of the date 20260320000413.
+    µs. The sizes between those of the four units are refused, among them that of the date 20260320000413.
     """
     number = table.quantity(cell, TIME_UNITS)
     if 0 <= number < MAX_TIME_S:
         return round(number * 1e9), False
     if 0 <= number < LAST_UNIX_S:
-        return round(number * (1e9 / step_ns)) * step_ns, True
+        return round(number * 1e6) * 1000, True
     if (written := _ALL_DIGITS.fullmatch(cell)) is None:
         raise ValueError(cell)
     if _FIRST_UNIX_MS <= number < LAST_UNIX_S * 1000:
@@ -151,6 +153,16 @@ def _parse_number(table: TableFile, cell: str, step_ns: int) -> tuple[int, bool]
     if not has_fine_unit or time_ns >= LAST_UNIX_S * SECOND_NS:
         raise ValueError(cell)
     return time_ns, True
+
+
+def _readings(parts: Sequence[str]) -> dict[str, str]:
+    """Return the possible readings of a `_SLASHED` date as "2026/3/20", by the part that comes first in them."""
+    readings = {}
+    for first, places in _ORDERS.items():
+        year, month, day = (parts[place] for place in places)
+        if len(year) > 1 and len(day) <= 2 and 0 < int(month) <= len(_MONTHS) and 0 < int(day) <= 31:
+            readings[first] = f"{year if len(year) > 2 else f'20{year}'}/{int(month)}/{int(day)}"
+    return readings
 
 
 def _may_be_day_number(time_ns: int) -> bool:
@@ -177,12 +189,13 @@ class TimeReader:
     """Reads the times of a table, which are seconds, Unix times or dates.
 
     `absolute` says whether the table's times count from 1970 or from the start of the run. A table cannot mix the two.
-    Unix times in seconds are rounded to `unix_step_ns`, because a float of their size resolves only microseconds.
+    `all_times()` returns the cells of the columns with times, which show in which order dates have their parts.
     """
 
-    def __init__(self, table: TableFile, *, unix_step_ns: int = 1000) -> None:
+    def __init__(self, table: TableFile, all_times: Callable[[], Iterable[str]]) -> None:
         self.absolute: bool | None = None
-        self._unix_step_ns = unix_step_ns
+        self._all_times = all_times
+        self._dates: dict[str, str] = {}
         self._table = table
         self._day_numbers_ns: set[int] | None = set()
         """All times so far, or None once one of them cannot be a spreadsheet's day number."""
@@ -224,36 +237,43 @@ class TimeReader:
         if cell.isdecimal() and len(cell) <= 7:  # a shortcut for long plans, whose times are whole seconds
             return int(cell) * SECOND_NS, False
         if cell.isdecimal() or (":" not in cell and not re.match(r"\d{8}T|\d{4}-\d\d-", cell)):
-            return _parse_number(self._table, cell, self._unix_step_ns)
+            return _parse_number(self._table, cell)
         if slashed := _SLASHED.match(cell):
-            one, other, year = slashed.groups()
-            if self._day_first is None and int(one) != int(other):
-                text = f'{name} "{cell}" may have the day or the month first; write dates as 2026-03-20'
-                raise TableError(self._table.file, line, text)
-            day, month = (one, other) if self._day_first else (other, one)
-            cell = f"{year if len(year) > 2 else f'20{year}'}/{month}/{day}{cell[slashed.end() :]}"
+            if slashed[0] not in self._dates:
+                self._dates[slashed[0]] = self._read_date(line, name, slashed)
+            cell = self._dates[slashed[0]] + cell[slashed.end() :]
         time_ns = parse_timestamp_ns(cell)
         if not 0 <= time_ns < LAST_UNIX_S * SECOND_NS:
             raise ValueError(cell)
         return time_ns, True
 
+    def _read_date(self, line: int, name: str, date: re.Match[str]) -> str:
+        """Return a `_SLASHED` date with the year first. Raises TableError if it is ambiguous, and else ValueError."""
+        readings = {first: text for first, text in _readings(date.groups()).items() if first in self._first_parts}
+        if len(set(readings.values())) > 1:
+            parts = " or the ".join(readings)
+            text = f'{name} "{date.string}" may have the {parts} first; write dates as 2026-03-20'
+            raise TableError(self._table.file, line, text)
+        if not readings:
+            raise ValueError(date.string)
+        return readings.popitem()[1]
+
     @cached_property
-    def _day_first(self) -> bool | None:
-        """True if the table's dates are day/month/year, False if month/day/year, and None if that is ambiguous."""
-        for _, cells in self._table.rows():
-            for slashed in filter(None, map(_SLASHED.match, cells)):
-                if max(int(slashed[1]), int(slashed[2])) > len(_MONTHS):
-                    return int(slashed[1]) > len(_MONTHS)
-        return None
+    def _first_parts(self) -> set[str]:
+        """The parts that can come first in the table's dates. A date that contradicts those before it is left out."""
+        possible = set(_ORDERS)
+        for parts in dict.fromkeys(date.groups() for date in map(_SLASHED.match, self._all_times()) if date):
+            possible = possible.intersection(_readings(parts)) or possible
+        return possible
 
 
 class WindowReader(TimeReader):
     """Reads the start and end time from each row of a table, in nanoseconds."""
 
     def __init__(self, table: TableFile, header: Header) -> None:
-        super().__init__(table)
         self._header = header
         self._places = header.places[START.name], header.places[END.name]
+        super().__init__(table, lambda: chain.from_iterable(table.cells_under(header, self._places)))
         self._parsed: dict[str, int] = {}
 
     def read(self, line: int, cells: Sequence[str]) -> tuple[int, int]:

@@ -18,7 +18,7 @@ class Flaw(Enum):
     COMMENT = "left out as a comment, for the # in front"
     ZERO_STAKE = "left out for a stake of 0"
     NO_STAKE = "given the default weight for lack of a stake"
-    UNREAD_STAKE = "given the default weight for a stake that is no number in the unit of the others"
+    UNREAD_STAKE = "given the default weight for a stake that is no positive number"
     AT_ZERO = "placed at latitude 0 and longitude 0, which often means unknown"
 
 

@@ -139,6 +139,6 @@ def unread_warnings(file: Path) -> list[str]:
 def _tables_in(file: Path) -> dict[str, Any]:
     """Parse a TOML file. Returns {} on failure, because loading the file as a scenario reports the error later."""
     with suppress(ValueError):
-        if file.is_file() and (read := read_text(file, keep_blanks=True)).guessed_line is None:
-            return parse_toml(read.text)
+        if file.is_file():
+            return parse_toml(read_text(file, keep_blanks=True).text)
     return {}

@@ -32,7 +32,7 @@ MODELS = [
     *trials(
         LAB,
         {"network.file": "delays.csv", "network.round_trips": True},
-        given={"network": {"model": "matrix", "file": "matrix.csv"}},
+        given={"network": {"model": "matrix", "file": "matrix.csv", "round_trips": False}},
     ),
     *trials(
         INTERNET,

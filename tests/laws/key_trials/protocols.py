@@ -19,7 +19,7 @@ def with_parameters(tables, **values):
 
 
 IDLE = LAB | {"duration_s": 1, "workload": {"transactions_per_s": 0}}
-UNEVEN = LAB | {"network": {"model": "matrix", "file": "matrix.csv"}}
+UNEVEN = LAB | {"network": {"model": "matrix", "file": "matrix.csv", "round_trips": False}}
 PACED = (
     "pbft",
     "hotstuff",

@@ -1,0 +1,109 @@
+"""Finds the columns that give a station's hemispheres apart from its degrees, as in `33.45,S,70.67,W`."""
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from quorbit.network.tables.table_columns import Column, Header, Match, name_key
+from quorbit.network.tables.table_files import TableFile
+
+_LETTERS: Final[Mapping[str, str]] = {"latitude_deg": "NS", "longitude_deg": "EWO"}
+_WORDS: Final = {
+    word: letter
+    for letter, words in {"N": "north nord", "S": "south sud süd", "E": "east est ost", "W": "west ouest"}.items()
+    for word in words.split()
+}
+_HEMISPHERE: Final = "hem|hemi|hemis|hemisphere|halbkugel"
+_HEADINGS: Final = {
+    column: re.compile(rf"({letters})({_HEMISPHERE}|indicator)?|({stems})({letters}|{_HEMISPHERE}|dir|direction|ref)")
+    for column, stems, letters in (
+        ("latitude_deg", "lat|latitude", "ns|sn|nors|northsouth"),
+        ("longitude_deg", "lon|lng|long|longitude", "ew|we|eorw|eastwest"),
+    )
+}
+"""Matches the `name_key` of a heading that belongs to one coordinate, such as "N/S" and "lon_dir"."""
+_NEGATIVE: Final = ("-", "\N{MINUS SIGN}")
+
+
+def with_hemisphere_columns(table: TableFile, header: Header) -> Header:
+    """Return `header` with the columns of hemispheres that the table has."""
+    read = {match.place for matches in header.matches.values() for match in matches}
+    unread = [place for place in range(len(header.names)) if place not in read]
+    if not unread:
+        return header
+    places = [*unread, *(header.places[coordinate] for coordinate in _LETTERS)]
+    cells = dict(zip(places, table.cells_under(header, places), strict=True))
+    found = {coordinate: _find_column(header, coordinate, unread, cells) for coordinate in _LETTERS}
+    if not any(place is not None for place in found.values()):
+        found = _find_unnamed_pair(header, unread, cells)
+    matches = {_column_of(name): [Match(place, "")] for name, place in found.items() if place is not None}
+    columns = {name: Column(name, holds="text") for name in matches}
+    return replace(header, columns={**header.columns, **columns}, matches={**header.matches, **matches})
+
+
+def join_hemispheres(table: TableFile, line: int, cells: Mapping[str, str]) -> dict[str, str]:
+    """Move the hemispheres of a row into its coordinates: "33.45 S". Raises TableError if the two disagree."""
+    joined = dict(cells)
+    for coordinate, letters in _LETTERS.items():
+        written, degrees = joined.pop(_column_of(coordinate), ""), joined.get(coordinate, "")
+        if not (written and degrees):
+            continue
+        letter = _letter(written, coordinate)
+        if letter is None:
+            raise table.refusal(line, "hemisphere", written, f"{letters[0]} or {letters[1]}")
+        if degrees.startswith(_NEGATIVE) or not set(degrees).isdisjoint(letters):
+            if letter not in degrees and not (degrees.startswith(_NEGATIVE) and letter in "SWO"):
+                raise table.refusal(line, coordinate, degrees, f'in the hemisphere "{written}" that its row states')
+        else:
+            joined[coordinate] = f"{degrees.lstrip('+')} {letter}"
+    return joined
+
+
+def is_hemisphere(column: str) -> bool:
+    return column in map(_column_of, _LETTERS)
+
+
+def _column_of(coordinate: str) -> str:
+    return f"hemisphere of {coordinate}"
+
+
+def _letter(cell: str, coordinate: str) -> str | None:
+    """Return the letter that a cell such as "S", "south" or "SW" has for `coordinate`, or None."""
+    key = name_key(cell)
+    letters = _WORDS.get(key.removesuffix("ern"), key.upper())
+    if not re.fullmatch("[NS]?[EWO]?", letters):
+        return None
+    return next((letter for letter in letters if letter in _LETTERS[coordinate]), None)
+
+
+def _find_column(
+    header: Header, coordinate: str, unread: Sequence[int], cells: Mapping[int, Sequence[str]]
+) -> int | None:
+    """Return the place of the column that is named as the hemisphere of `coordinate`, or has its letters beside it."""
+    at = header.places[coordinate]
+    for place in unread:
+        key = name_key(header.names[place])
+        if _HEADINGS[coordinate].fullmatch(key):
+            return place
+        if re.search(f"^({_HEMISPHERE})", key) and any(_letter(cell, coordinate) for cell in cells[place]):
+            return place
+    return at + 1 if at + 1 in unread and _has_letters(coordinate, cells[at + 1], cells[at]) else None
+
+
+def _find_unnamed_pair(
+    header: Header, unread: Sequence[int], cells: Mapping[int, Sequence[str]]
+) -> dict[str, int | None]:
+    """Return the places of two columns with the letters of both coordinates. One alone may name a region."""
+    found: dict[str, int | None] = {}
+    for coordinate in _LETTERS:
+        degrees = cells[header.places[coordinate]]
+        found[coordinate] = next((place for place in unread if _has_letters(coordinate, cells[place], degrees)), None)
+    return {} if None in found.values() else found
+
+
+def _has_letters(coordinate: str, cells: Sequence[str], degrees: Sequence[str]) -> bool:
+    """Return True if a column has only the letters of `coordinate`, whose `degrees` have no sign of their own."""
+    letters = {cell.upper() for cell in cells if cell}
+    is_signed = any(cell.startswith(_NEGATIVE) or re.search("[NSEWO]", cell) for cell in degrees)
+    return bool(letters) and letters <= set(_LETTERS[coordinate]) and not is_signed
