@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
+import os
 import sys
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import lru_cache
 from importlib.machinery import ModuleSpec, SourceFileLoader
-from importlib.util import module_from_spec, spec_from_file_location
+from importlib.util import spec_from_file_location
 from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Final, NamedTuple
-from weakref import WeakKeyDictionary
 
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS, error_text
 from quorbit.node.log_handlers import keeping_loggers_enabled
 from quorbit.node.protocol_source import (
     Source,
-    follow_loaded_modules,
     pinned_copies,
     pinned_sources,
     record_sources,
@@ -33,16 +32,10 @@ class SecondImportError(BaseException):
         self.module, self.why = module, why
 
 
-class _Block(NamedTuple):
-    """An open `with fresh_modules()`."""
-
-    earlier: Mapping[str, ModuleType]
-    failures: list[SecondImportError]
-
-
-_BLOCKS: Final[list[_Block]] = []
-_IMPORTED_ONCE: Final[WeakKeyDictionary[ModuleType, str]] = WeakKeyDictionary()
-"""The first import of each module whose second one has failed, with the error."""
+_FAILURES: Final[list[list[SecondImportError]]] = []
+"""The second imports that have failed, for each open `with fresh_modules()`."""
+_EXECUTED: Final[set[tuple[str, str]]] = set()
+"""The name and the file of each module that this process has imported, and has set aside or dropped since."""
 
 
 class RecordedCode(NamedTuple):
@@ -63,82 +56,39 @@ class RecordedCode(NamedTuple):
         sys.meta_path.insert(0, _RecordedFinder(self.files))
 
 
-def executes_again(name: str) -> bool:
-    """Return True if the top level of a loaded module runs once more, beside the other modules as they are now."""
-    (file, content), spec = repeatable_files()[name], sys.modules[name].__spec__
-    assert spec is not None, "it was imported"
-    try:
-        with keeping_loggers_enabled():
-            exec(_compile(str(file), content), vars(module_from_spec(spec)))
-    except PROTOCOL_EXCEPTIONS:
-        return False
-    return True
-
-
-def keep_first_import(error: SecondImportError) -> None:
-    """Note that the loaded module of that `error` cannot be imported again."""
-    _IMPORTED_ONCE[sys.modules[error.module]] = error.why
-
-
-def imported_once() -> dict[str, str]:
-    """Return the error of each loaded module that cannot be imported again, by its name."""
-    return {each.__name__: why for each, why in _IMPORTED_ONCE.items() if sys.modules.get(each.__name__) is each}
-
-
-def is_shared() -> bool:
-    """Return True if runs must share all of the user's modules. Otherwise some would hold copies that others lack."""
-    return bool(imported_once())
-
-
-def sharing_warnings() -> list[str]:
-    """Return a warning if runs share the user's modules; otherwise none."""
-    return [
-        f"{module} cannot be imported a second time ({why}), so the runs and reruns of a process share the state of all"
-        " your modules, which can falsify their figures; make its top level skip what an earlier import has done"
-        for module, why in imported_once().items()
-    ][:1]
-
-
-def modules_set_aside() -> set[str]:
-    """Return the names of the modules that any open `with fresh_modules()` has unloaded."""
-    return {name for each in _BLOCKS for name in each.earlier}
-
-
 @contextmanager
-def fresh_modules() -> Iterator[Collection[str]]:
+def fresh_modules() -> Iterator[None]:
     """Set the user's loaded modules aside, so that the `with` block imports those that it needs a second time.
 
     Afterwards the earlier modules are back, unchanged. Objects from the block keep their classes and global variables.
-    Only if one of the block's own modules cannot be imported again do they all stay instead.
-
-    Yields the names of the modules that were set aside. Raises `SecondImportError` if one of those fails.
+    Raises `SecondImportError` if a module fails that this process has imported before.
     """
     files = repeatable_files()
     if not files:
-        yield ()
+        yield
         return
     finder = _RecordedFinder(files)
-    with ExitStack() as afterwards, pinned_sources():
-        _BLOCKS.append(block := _Block(_remove_modules(files), []))
+    with pinned_sources():
+        earlier = _remove_modules(files)
+        failures: list[SecondImportError] = []
+        _FAILURES.append(failures)
         sys.meta_path.insert(0, finder)
         try:
-            yield modules_set_aside()
+            yield
         finally:
             sys.meta_path.remove(finder)
-            _BLOCKS.pop()
-            if block.failures or not is_shared():
-                _remove_modules(files.keys() | repeatable_files().keys())  # the block may have loaded further ones
-                _restore_modules(block.earlier)
-            else:
-                afterwards.callback(follow_loaded_modules)
-            if block.failures:
-                raise block.failures[0]  # also if the user's code has caught it
+            _FAILURES.pop()
+            _remove_modules(files.keys() | repeatable_files().keys())  # the block may have loaded further ones
+            _restore_modules(earlier)
+            if failures:
+                raise failures[0]  # also if the user's code has caught it
 
 
 def _remove_modules(names: Iterable[str]) -> dict[str, ModuleType]:
     """Unload those of the modules `names` that are loaded, and return them."""
     removed = {name: sys.modules.pop(name) for name in names if name in sys.modules}
     for name, module in removed.items():
+        _EXECUTED.add((name, os.path.abspath(module.__file__ or "")))
         package, _, attribute = name.rpartition(".")
         # A package without `__init__.py` stays, and `from package import module` would find its attribute.
         if getattr(sys.modules.get(package), attribute, None) is module:
@@ -178,14 +128,14 @@ class _RecordedLoader(SourceFileLoader):
         if hasattr(module, "__path__"):
             _attach_submodules(module)
         code = _compile(self.path, self._content)
-        if not any(self.name in block.earlier for block in _BLOCKS):
+        if not _FAILURES or (self.name, os.path.abspath(self.path)) not in _EXECUTED:
             exec(code, vars(module))
             return
         try:
             with keeping_loggers_enabled():
                 exec(code, vars(module))
         except PROTOCOL_EXCEPTIONS as error:
-            _BLOCKS[-1].failures.append(failure := SecondImportError(self.name, error_text(error)))
+            _FAILURES[-1].append(failure := SecondImportError(self.name, error_text(error)))
             raise failure from error
 
 

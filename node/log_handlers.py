@@ -14,10 +14,10 @@ from threading import get_ident
 
 
 @contextmanager
-def logging_once(is_in_use: Callable[[], bool]) -> Iterator[None]:
+def logging_once() -> Iterator[None]:
     """Let a handler that the `with` block adds again stand in for the earlier one, so that no line is written twice.
 
-    At the end it is removed, or the earlier one if `is_in_use()` says that the block's modules stay.
+    At the end it is removed.
     """
     earlier = _list_handlers()
 
@@ -36,20 +36,19 @@ def logging_once(is_in_use: Callable[[], bool]) -> Iterator[None]:
             yield
         finally:
             for logger, handler in pairs:
-                if handler in logger.handlers and (copies := find_copies(logger, handler)):
-                    for each in [handler] if is_in_use() else copies:
+                if handler in logger.handlers:
+                    for each in find_copies(logger, handler):
                         _drop(logger, each)
 
 
 @contextmanager
-def muting_handlers(is_in_use: Callable[[], bool]) -> Iterator[None]:
+def muting_handlers() -> Iterator[None]:
     """Keep this thread's records from the present handlers during the `with` block, and then restore those.
 
-    The handlers that the block adds are removed, unless `is_in_use()` says that its modules stay. A library that the
-    block is the first to import also keeps its own.
+    The handlers that the block adds are removed, unless they belong to a library that it is the first to import.
     """
     earlier, thread, loaded = _list_handlers(), get_ident(), set(sys.modules)
-    with logging_once(is_in_use), ExitStack() as afterwards:
+    with logging_once(), ExitStack() as afterwards:
         for handler in {each for handlers in earlier.values() for each in handlers}:
             _add_filter(afterwards, handler, lambda record: record.thread != thread)
             if "close" not in vars(handler):  # `basicConfig(force=True)` and `dictConfig` close all handlers
@@ -59,7 +58,7 @@ def muting_handlers(is_in_use: Callable[[], bool]) -> Iterator[None]:
             yield
         finally:
             libraries = sys.modules.keys() - loaded
-            for logger in () if is_in_use() else _list_handlers():
+            for logger in _list_handlers():
                 if logger.name.partition(".")[0] not in libraries:
                     _reset(logger, earlier.get(logger, []))
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import ast
 import os
 import sys
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -19,12 +20,14 @@ from importlib.metadata import packages_distributions
 from importlib.util import find_spec, resolve_name
 from pathlib import Path
 from types import ModuleType
-from typing import Final, NamedTuple
+from typing import Final
+
+from quorbit.node.file_use import watch_files
 
 KEPT: Final = "quorbit_kept-0.dist-info"
 """The name of a marker folder. A folder that contains it is a copy of a protocol that was stored with a run."""
 _IMPORT_SYSTEM: Final = ("importlib", "_frozen_importlib")
-_LIBRARY_FOLDERS: Final = ("site-packages", "dist-packages")
+LIBRARY_FOLDERS: Final = ("site-packages", "dist-packages")
 
 
 @dataclass
@@ -39,6 +42,7 @@ class Source:
     """The `__spec__` of the modules that are loaded. Reloading a module replaces it."""
     is_pinned: bool = False
     """True while its modules are imported from this copy, and not from their files."""
+    loaded_ns: int = field(default_factory=time.time_ns)
 
     def add(self, names: Iterable[str], belongs: Callable[[str], bool]) -> None:
         """Record the source files of the modules `names` and of everything that they import, recursively.
@@ -57,7 +61,7 @@ class Source:
                 self.files[name] = file, file.read_bytes()
                 if name in sys.modules:
                     self.specs[name] = sys.modules[name].__spec__
-                waiting += _imports(name, *self.files[name])
+                waiting += list_imports(name, *self.files[name])
 
     def is_current(self) -> bool:
         """Return True if no module has been reloaded or unloaded since its source was recorded."""
@@ -78,6 +82,10 @@ def is_kept(folder: Path) -> bool:
 
 def is_ours(module: str) -> bool:
     return module.partition(".")[0] == "quorbit"
+
+
+def is_script(module: str) -> bool:
+    return module in _SCRIPT
 
 
 def module_file(folder: Path, module: str) -> Path | None:
@@ -108,6 +116,7 @@ def import_protocol(module: str, folder: Path | None) -> ModuleType:
     """
     if is_ours(module):
         return import_module(module)
+    watch_files()
     if module in _SOURCES and _SOURCES[module].is_pinned:
         if module not in sys.modules:
             with _searching(folder):  # for what has no source to record, such as a package without `__init__.py`
@@ -169,26 +178,7 @@ def pinned_sources() -> Iterator[None]:
         _SOURCES.update(before)
 
 
-def follow_loaded_modules() -> None:
-    """Let the recorded sources stand for the modules that are loaded now, which were imported from them."""
-    for source in _SOURCES.values():
-        if not source.is_pinned:
-            source.specs = {name: sys.modules[name].__spec__ for name in source.files if name in sys.modules}
-
-
-class UnloadedModules(NamedTuple):
-    """Modules that a process has forgotten, with their sources."""
-
-    modules: Mapping[str, ModuleType]
-    sources: Mapping[str, Source]
-
-    def restore(self) -> None:
-        """Load them again, without executing them."""
-        sys.modules.update(self.modules)
-        record_sources(self.sources)
-
-
-def unload_modules(*folders: Path) -> UnloadedModules:
+def unload_modules(*folders: Path) -> None:
     """Forget the modules and packages that were imported from below `folders`, so that their names are free."""
     prefixes = tuple(f"{folder}{os.sep}" for folder in folders)
 
@@ -201,13 +191,12 @@ def unload_modules(*folders: Path) -> UnloadedModules:
             return True
         return any(str(place).startswith(prefixes) for place in places)
 
-    modules = {name: module for name, module in sys.modules.copy().items() if is_inside(module)}
+    modules = [name for name, module in sys.modules.copy().items() if is_inside(module)]
     for name in modules:
         del sys.modules[name]
-    sources = [
-        name for name, source in _SOURCES.items() if name in modules or f"{source.root}{os.sep}".startswith(prefixes)
-    ]
-    return UnloadedModules(modules, {name: _SOURCES.pop(name) for name in sources})
+    for name, source in _SOURCES.copy().items():
+        if name in modules or f"{source.root}{os.sep}".startswith(prefixes):
+            del _SOURCES[name]
 
 
 def any_imported() -> bool:
@@ -304,7 +293,7 @@ def _note_other_folders(imported: Iterable[str], folder: Path | None) -> None:
     folders = {os.path.abspath(folder)} if folder is not None else set()
     with suppress(OSError):  # the working directory may have been deleted
         folders.add(os.getcwd())
-    roots = [root for root in map(Path, folders) if root.name not in _LIBRARY_FOLDERS]
+    roots = [root for root in map(Path, folders) if root.name not in LIBRARY_FOLDERS]
     for name in sorted(imported):
         file = getattr(sys.modules.get(name), "__file__", None)
         if file is None or is_ours(name) or is_recorded(name):
@@ -326,7 +315,7 @@ def _belonging(module: str, root: Path) -> Callable[[str], bool]:
             return True
         if is_ours(package) or package in sys.stdlib_module_names:
             return False
-        if root.name in _LIBRARY_FOLDERS:  # the libraries that it uses are there, too
+        if root.name in LIBRARY_FOLDERS:  # the libraries that it uses are there, too
             owners = owners_of()
             return not set(owners.get(package, ())).isdisjoint(owners.get(own, ()))
         file = getattr(sys.modules.get(package), "__file__", None)
@@ -335,7 +324,7 @@ def _belonging(module: str, root: Path) -> Callable[[str], bool]:
     return belongs
 
 
-def _imports(module: str, file: Path, content: bytes) -> Iterator[str]:
+def list_imports(module: str, file: Path, content: bytes) -> Iterator[str]:
     """List the names that a module imports anywhere in its text, also in functions. Some may not be modules."""
     try:
         nodes = list(ast.walk(ast.parse(content))) if file.suffix == ".py" else []

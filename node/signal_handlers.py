@@ -4,10 +4,11 @@ import signal
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from types import FrameType
 
 
 @contextmanager
-def handling(number: int, handler: Callable[[int, object], object] | signal.Handlers) -> Iterator[bool]:
+def handling(number: int, handler: Callable[[int, FrameType | None], object] | signal.Handlers) -> Iterator[bool]:
     """Install `handler` for the signal `number` inside the `with` block, and yield True.
 
     Only the main thread can handle signals. Any other thread gets False, and nothing is installed.

@@ -6,19 +6,23 @@ import gc
 import multiprocessing
 import signal
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
 from multiprocessing import resource_tracker
 from multiprocessing.context import BaseContext
 from multiprocessing.util import Finalize
 from threading import Thread
-from typing import Final
+from typing import Final, TypeVar
 
 from quorbit.node.capacity import usable_cores
 from quorbit.node.contract import end_process
 from quorbit.node.external.process import stop_programs
+from quorbit.node.fresh_modules import RecordedCode
+from quorbit.node.run_isolation import is_isolating
 from quorbit.node.signal_handlers import handling
 
+_Outcome = TypeVar("_Outcome")
 _MOST_ON_WINDOWS: Final = 61
 """Largest pool that `ProcessPoolExecutor` allows on Windows."""
 _PROBE: Final = "quorbit-probe"
@@ -113,6 +117,45 @@ def begin_worker() -> None:
     gc.freeze()  # the modules stay, and collections that visit them would copy the pages that forked workers share
     Finalize(None, stop_programs, exitpriority=0)  # forked workers skip `atexit`
     Thread(target=_end_with_parent, name="quorbit-orphan", daemon=True).start()
+
+
+@contextmanager
+def worker_pool(
+    workers: int, context: BaseContext, begin: Callable[[], None] | None = None
+) -> Iterator[ProcessPoolExecutor]:
+    """Provide a process pool whose workers call `begin`, and are terminated, even in mid-run, if the block raises."""
+    others = set(multiprocessing.active_children())  # those of the user's script or notebook
+    # A script or a notebook that has edited a file probably means the new text, so its workers say to reload it.
+    code = RecordedCode.of_this_process() if is_isolating() else None
+    with ProcessPoolExecutor(workers, context, _begin_with, (code, begin)) as pool:
+        try:
+            yield pool
+        except BaseException:
+            for process in set(multiprocessing.active_children()) - others:
+                process.terminate()  # the pool treats this as a crash and shuts down
+            raise
+
+
+def _begin_with(code: RecordedCode | None, begin: Callable[[], None] | None) -> None:
+    """Initialise a worker. It may start long after the command, when the user has edited the files of `code`."""
+    begin_worker()
+    if code is not None:
+        code.install()
+    if begin is not None:
+        begin()
+
+
+def call_in_new_process(function: Callable[..., _Outcome], *arguments: object) -> _Outcome:
+    """Return `function(*arguments)` from a process that has not imported the user's modules yet.
+
+    Raises what it raises, or `BrokenProcessPool` if the process dies.
+    """
+    # A Dask worker is a daemon, which may start no process that could outlive it. Ours end with their parent.
+    multiprocessing.current_process().daemon = False
+    with worker_pool(1, start_context(["pyarrow", function.__module__])) as pool:
+        with shield_children_from_ctrl_c():
+            task = pool.submit(function, *arguments)
+        return task.result()
 
 
 def _end_with_parent() -> None:

@@ -22,7 +22,7 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from quorbit.commands.repeated_options import check_repetitions
-from quorbit.commands.terminal import INTERRUPTED, MISTAKE, enable_ascii_fallback, warn
+from quorbit.commands.terminal import INTERRUPTED, MISTAKE, enable_ascii_fallback
 from quorbit.ctrl_c import stopped
 from quorbit.node.run_isolation import isolating_runs
 
@@ -208,8 +208,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         with isolating_runs():
             code = app(args=words, prog_name="quorbit", standalone_mode=False)
-        if "quorbit.node.fresh_modules" in sys.modules:  # only then can a run have imported anything anew
-            warn(sys.modules["quorbit.node.fresh_modules"].sharing_warnings())
         sys.stdout.flush()
     except typer.TyperException as error:
         return _usage_mistake(error)

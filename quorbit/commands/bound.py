@@ -2,14 +2,22 @@
 
 from quorbit.commands.options import AsJson, ScenarioFile, Seed, Sets, settings_of
 from quorbit.commands.progress import ProgressLine
+from quorbit.commands.stored_code import RunProtocol, check_stored_file
 from quorbit.commands.terminal import DONE, print_json, print_table, report_user_errors, warn
 
 
 @report_user_errors
-def bound(scenario: ScenarioFile, seed: Seed = None, sets: Sets = None, as_json: AsJson = False) -> int:
+def bound(
+    scenario: ScenarioFile,
+    seed: Seed = None,
+    sets: Sets = None,
+    as_json: AsJson = False,
+    run_protocol: RunProtocol = False,
+) -> int:
     """Predict minimum finality or fork rate without a run."""
     from quorbit.scenario import load_scenario
 
+    check_stored_file(scenario, run_protocol)
     loaded = load_scenario(scenario, settings_of(seed, sets))
     from quorbit.bounds.prediction import scenario_bound
     from quorbit.report.run_tables import bound_table

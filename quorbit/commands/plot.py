@@ -13,7 +13,6 @@ from quorbit.commands.plot_several import draw_runs, draw_variants
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
     LATEST_RUN,
-    RunProtocol,
     check_output,
     import_matplotlib,
     read_run,
@@ -22,6 +21,7 @@ from quorbit.commands.run_folder import (
     select_in_study,
     tell_newer_study,
 )
+from quorbit.commands.stored_code import RunProtocol
 from quorbit.commands.terminal import DONE, print_line, report_user_errors, report_write_errors, warn
 
 if TYPE_CHECKING:

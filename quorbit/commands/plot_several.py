@@ -10,7 +10,8 @@ import typer
 
 from quorbit.commands.forecasts import name_cost
 from quorbit.commands.progress import ProgressLine, progress_text
-from quorbit.commands.run_folder import load_run_protocol, read_run, resolve_run_folder
+from quorbit.commands.run_folder import read_run, resolve_run_folder
+from quorbit.commands.stored_code import load_run_protocol
 from quorbit.commands.study_run import incomplete_study
 from quorbit.commands.terminal import warn
 from quorbit.escaping import command_line
@@ -150,9 +151,10 @@ def _repeat(
     from quorbit.study.design.names import as_line
     from quorbit.study.design.run_labels import label_variant
     from quorbit.study.runs.first_runs import repeat_run
+    from quorbit.virtual.unasked_runs import reruns_asked
 
     runs, changed = [], []
-    with ProgressLine("repeating") as line:
+    with reruns_asked(True), ProgressLine("repeating") as line:  # the user's code needs --run-protocol
         for number, (row, scenario) in enumerate(zip(rows, scenarios, strict=True), 1):
             doing = f"run {number} / {len(rows)}"
             line.begin(doing)

@@ -10,10 +10,8 @@ from quorbit.commands.options import RunFolder, Show, StudyMetrics
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
     LATEST_RUN,
-    RunProtocol,
     check_output,
     import_matplotlib,
-    load_run_protocol,
     read_emulation_in,
     read_run,
     read_study_in,
@@ -21,6 +19,7 @@ from quorbit.commands.run_folder import (
     select_in_study,
     tell_newer_study,
 )
+from quorbit.commands.stored_code import RunProtocol, load_run_protocol
 from quorbit.commands.study_runner import check_form, print_comparison
 from quorbit.commands.terminal import DONE, print_page, report_user_errors, report_write_errors, warn
 
@@ -30,11 +29,12 @@ if TYPE_CHECKING:
 
 def _run_page(run: Path, run_protocol: bool) -> str:
     from quorbit.report.page.run_page import report_page
+    from quorbit.virtual.unasked_runs import reruns_asked
 
     result = read_run(run)
     if run_protocol:
         load_run_protocol(result.scenario)
-    with ProgressLine("drawing") as line:
+    with reruns_asked(run_protocol), ProgressLine("drawing") as line:
         return report_page(result, resolve_run_folder(run), line)
 
 

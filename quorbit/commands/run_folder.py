@@ -2,14 +2,14 @@
 
 import os
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import chdir, suppress
 from hashlib import blake2b
 from importlib import import_module
 from itertools import chain
 from pathlib import Path
 from tempfile import mkdtemp
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Final
 
 import typer
 
@@ -21,14 +21,6 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
     from quorbit.scenario import Scenario
     from quorbit.study.findings import Findings
-
-RunProtocol = Annotated[
-    bool,
-    typer.Option(
-        "--run-protocol",
-        help="Run the protocol, attacks and application of a stored run or study, for the parts that need a rerun.",
-    ),
-]
 
 RUNS: Final = Path("runs")
 LATEST: Final = "latest"
@@ -141,39 +133,6 @@ def read_run(folder: Path) -> "Result":
         if (place / "scenario.toml").is_file() and not (place / "result.json").exists():
             hint = f"; {command_line('quorbit', 'run', folder / 'scenario.toml')} makes one"
         raise typer.BadParameter(f"{folder}: {why}{hint}", param_hint="RUN") from error
-
-
-def load_run_protocol(scenario: "Scenario") -> None:
-    """Load a stored run's protocol, attacks and application, after naming their files. Raises ScenarioError."""
-    from quorbit.node.applications.registry import application_needs_import, load_application
-    from quorbit.node.attack_registry import attack_needs_import, load_attack
-    from quorbit.node.external.command import command_of
-    from quorbit.node.protocol_registry import file_to_import, needs_import
-    from quorbit.scenario import ScenarioError
-    from quorbit.scenario.checks.protocol import attacks_of, load_scenario_protocol
-
-    name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
-    if (command := command_of(name)) is not None:
-        print(f"running the program of this run: {str(command)!r} in {command.folder!r}", file=sys.stderr, flush=True)
-    elif needs_import(name, folder) and (file := file_to_import(name, folder)) is not None:
-        print(f"running the protocol of this run: {str(file)!r}", file=sys.stderr, flush=True)
-    try:
-        load_scenario_protocol(scenario)
-    except ScenarioError as error:
-        raise ScenarioError([f"repeating this run takes its protocol, and {error.problems[0]}"]) from None
-
-    def load(kind: str, loader: Callable[[str, Path | None], object], name: str, folder: Path | None) -> None:
-        if (file := file_to_import(name, folder)) is not None:
-            print(f"running the {kind} of this run: {str(file)!r}", file=sys.stderr, flush=True)
-        try:
-            loader(name, folder)
-        except LookupError as error:
-            raise ScenarioError([f"repeating this run takes its {kind}, and {error}"]) from None
-
-    for attack in filter(attack_needs_import, attacks_of(scenario)):
-        load("attack", load_attack, attack, folder)
-    if (table := scenario.application) is not None and application_needs_import(table.name):
-        load("application", load_application, table.name, table.folder)
 
 
 def import_matplotlib() -> None:

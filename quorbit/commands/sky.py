@@ -12,6 +12,7 @@ import typer
 from quorbit.commands.options import AsJson, ScenarioFile, Seed, Sets, Show, settings_of
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import check_output
+from quorbit.commands.stored_code import RunProtocol, check_stored_file
 from quorbit.commands.terminal import DONE, print_json, print_line, print_table, report_user_errors, warn
 
 if TYPE_CHECKING:
@@ -99,6 +100,7 @@ def sky(
     sets: Sets = None,
     as_json: AsJson = False,
     passes: PassFile = None,
+    run_protocol: RunProtocol = False,
 ) -> int:
     """Show the network: satellites, links, routes, delays."""
     at_s = _seconds_of(at or ())
@@ -114,6 +116,7 @@ def sky(
         raise typer.BadParameter("goes with --view", param_hint="--out" if out else "--open")
     from quorbit.scenario.load import with_cities
 
+    check_stored_file(scenario, run_protocol)
     loaded, settings, at_s = _load_for_times(scenario, settings_of(seed, sets), at_s, domains=domains)
     for option, file in {"--out": out, "--delays": delays, "--graph": graph, "--passes": passes}.items():
         check_output(file, option, loaded.files())

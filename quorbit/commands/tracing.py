@@ -9,8 +9,9 @@ import typer
 
 from quorbit.commands.options import AsJson, complete_run
 from quorbit.commands.progress import ProgressLine
-from quorbit.commands.run_folder import LATEST_RUN, load_run_protocol, read_run
+from quorbit.commands.run_folder import LATEST_RUN, read_run
 from quorbit.commands.step_scripts import is_script, play_script
+from quorbit.commands.stored_code import RunProtocol, check_own_code, load_without_writing
 from quorbit.commands.terminal import DONE, print_json, print_table, report_user_errors, warn
 from quorbit.time_units import parse_seconds
 
@@ -67,8 +68,11 @@ def trace(
         typer.Option(metavar="failure", help="Show the events before the first violation. [default for a failed run]"),
     ] = None,
     as_json: AsJson = False,
+    run_protocol: RunProtocol = False,
 ) -> int:
     """Print the messages and events of a run."""
+    from quorbit.virtual.unasked_runs import reruns_asked
+
     if around not in (None, "failure"):
         raise typer.BadParameter(f"{around}: must be failure", param_hint="--around")
     if between and (len(between) != 2 or between[0] > between[1]):
@@ -81,9 +85,12 @@ def trace(
         return DONE
     with ProgressLine("reading the run") as line:
         result = _result(run, line)
-    load_run_protocol(result.scenario)
-    with ProgressLine("reading the run") as line:
-        found, race = _excerpt(result, block, replicas, window_s, around is not None, line)
+    if not run_protocol:
+        check_own_code(result.scenario)
+    with reruns_asked(run_protocol):
+        load_without_writing(result.scenario)
+        with ProgressLine("reading the run") as line:
+            found, race = _excerpt(result, block, replicas, window_s, around is not None, line)
     _print_trace(found, race, replicas, as_json)
     if not as_json:
         _point_to_races(result)

@@ -10,14 +10,13 @@ from quorbit.commands.options import RunFolder, Show
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
     LATEST_RUN,
-    RunProtocol,
     check_output,
     import_matplotlib,
-    load_run_protocol,
     read_emulation_in,
     read_run,
     resolve_run_folder,
 )
+from quorbit.commands.stored_code import RunProtocol, load_run_protocol
 from quorbit.commands.terminal import DONE, print_page, report_user_errors, report_write_errors
 
 

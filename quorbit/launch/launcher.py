@@ -36,11 +36,13 @@ from quorbit.network.mqtt.connection import BrokerError, ignore_closed_sockets
 from quorbit.network.mqtt.probe import SizeCheck
 from quorbit.node.applications.abci import CONNECT_TIMEOUT_S as APPLICATION_TIMEOUT_S
 from quorbit.node.contract import BreachError, ProtocolError
+from quorbit.node.file_use import RefusedWriteError
 from quorbit.node.process.frame_types import Heartbeat, run_name
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
 from quorbit.virtual.leader_search import find_leaders
 from quorbit.virtual.reruns.sample_monitor import SampleMonitor
+from quorbit.virtual.unasked_runs import describe_write
 from quorbit.world.resource_estimate import check_processes
 from quorbit.world.run_settings import Setup
 
@@ -126,8 +128,9 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
     setup = setup_of(find_leaders(world), load_protocol(scenario.consensus.protocol))
     grouping = group_for(setup, options)
     if setup.scenario.mqtt.time_scale == "auto":
-        setup = _with_time_scale(setup, _estimate(setup, grouping, options))
-        options.tell(f"time scale {setup.scenario.mqtt.fixed_scale:g}, chosen for this machine and its present load")
+        scale, reason = _estimate(setup, grouping, options)
+        setup = _with_time_scale(setup, scale)
+        options.tell(f"time scale {scale:g}, {reason}")
     options.on_duration(scenario.duration_s * setup.scenario.mqtt.fixed_scale)
     with Interruption() as interruption, scratch_folder() as folder, CleanupProcess.start(folder) as cleanup:
         run = _Run(setup, grouping, broker, options, cleanup, interruption)
@@ -142,7 +145,7 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
         if gathered is None:
             raise KeyboardInterrupt
         if not gathered.partial and run.served is None:
-            gathered = replace(gathered, estimate_scale=partial(_estimate, setup, grouping, options))
+            gathered = replace(gathered, estimate_scale=lambda: _estimate(setup, grouping, options)[0])
         setup = setup if run.served is None else run.served.setup
         if run.served is not None:
             interruption.requested = False  # that was its ordinary end, and only a further one stops its sample blocks
@@ -179,15 +182,19 @@ def group_for(setup: Setup, options: Options) -> Grouping:
     return grouping
 
 
-def _estimate(setup: Setup, grouping: Grouping, options: Options) -> float:
-    """Estimate the factor by which the run must be slowed down for its node processes to keep up.
+def _estimate(setup: Setup, grouping: Grouping, options: Options) -> tuple[float, str]:
+    """Estimate the factor by which the run must be slowed down for its node processes to keep up, and say how.
 
     A cluster's cores are assumed to be as fast as this machine's.
     """
     machine = Machine.measure()
     if options.cluster is not None:
         machine = replace(machine, cores=options.cluster.cores)
-    return estimate_time_scale(setup, grouping, machine, over_amqtt=isinstance(options.broker, Amqtt))
+    try:
+        scale = estimate_time_scale(setup, grouping, machine, over_amqtt=isinstance(options.broker, Amqtt))
+    except RefusedWriteError as error:
+        return 1.0, f"without a trial run to choose it, because {describe_write(error.path)}; --time-scale sets it"
+    return scale, "chosen for this machine and its present load"
 
 
 def _with_time_scale(setup: Setup, scale: float) -> Setup:

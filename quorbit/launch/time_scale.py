@@ -24,7 +24,9 @@ from quorbit.node.signing import SigningKey, is_signed
 from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import patience_s, watched
 from quorbit.node.wire import Envelope
+from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.virtual.assemble import assemble
+from quorbit.virtual.unasked_runs import leaving_no_trace
 from quorbit.world.run_settings import Setup
 
 SEND, RECEIVE, DELIVER = 10.0, 5.0, 1.0
@@ -131,12 +133,14 @@ def _round_scales() -> Iterator[float]:
 def estimate_time_scale(setup: Setup, grouping: Grouping, machine: Machine, *, over_amqtt: bool = False) -> float:
     """Estimate the factor by which a run on real nodes must be slowed down for `machine` to deliver messages on time.
 
-    The factor is at least 1, and is rounded up to a convenient value such as 2.5.
+    The factor is at least 1, and is rounded up to a convenient value such as 2.5. Raises `RefusedWriteError`
+    if the user's code writes files, because the estimate needs a trial run.
     """
     # "On time" means that the predicted 99th percentile of lateness is within `mqtt.lateness_budget_ms`.
     spreading = setup.messaging.spreading
     work = _Workload(grouping, spreading if isinstance(spreading, GossipRules) else None)
-    cpu_ns, wall_ns = _sample(setup, work)
+    with leaving_no_trace(CodeFiles.of(setup.scenario), shares_modules=True):
+        cpu_ns, wall_ns = _sample(setup, work)
     if setup.scenario.consensus.command is not None:
         # A replica program works in its own process, while this one waits.
         cpu_ns = max(cpu_ns, round(wall_ns / machine.slowdown))

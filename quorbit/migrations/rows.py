@@ -22,7 +22,7 @@ def with_cut(found: dict[str, Any]) -> dict[str, Any]:
 
 ROW: Final = StoredFormat(
     "row",
-    9,
+    10,
     {
         1: lambda found: {"warnings": [], **found},
         2: _with_cause,
@@ -32,8 +32,10 @@ ROW: Final = StoredFormat(
         6: with_cut,
         7: unchanged,
         8: unchanged,
+        9: unchanged,
     },
     unnamed=lambda found: 2 if "warnings" in found else 1,
 )
 """The format of a line in `runs.jsonl`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of
-0.2.0 to 1.2.0, 4 that of 1.3.0, 5 that of 1.4.0, 6 that of 1.5.0, 7 that of 1.6.0, and 8 that of 1.7.0 to 1.9.0."""
+0.2.0 to 1.2.0, 4 that of 1.3.0, 5 that of 1.4.0, 6 that of 1.5.0, 7 that of 1.6.0, 8 that of 1.7.0 to 1.9.0, and 9
+that of 1.10.0."""

@@ -6,25 +6,37 @@ next proposal, whose proposer is the leader. This needs no help from the protoco
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import redirect_stdout
+from collections.abc import Callable, Collection
+from concurrent.futures.process import BrokenProcessPool
+from contextlib import redirect_stdout, suppress
 from dataclasses import replace
 from io import StringIO
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
-from quorbit.node.isolated_calls import Purpose, isolated
+from quorbit.node.contract import ProtocolError
+from quorbit.node.file_use import RefusedWriteError, refusing_writes
+from quorbit.node.fresh_modules import SecondImportError
+from quorbit.node.isolated_calls import isolated
+from quorbit.node.log_handlers import muting_handlers
+from quorbit.node.run_isolation import is_isolating
 from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
+from quorbit.node.worker_process import call_in_new_process
 from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
+from quorbit.scenario.files.code_files import CodeFiles
+from quorbit.scenario.mistakes import Mistake, ScenarioError
 from quorbit.scenario.quantities import seconds
 from quorbit.virtual.assemble import assemble
 from quorbit.virtual.event_loop import Progress, run_events
-from quorbit.world.fault_leaders import Leader
+from quorbit.virtual.unasked_runs import are_reruns_asked, describe_write, leaving_no_trace, reruns_asked
+from quorbit.world.build import build_world
+from quorbit.world.fault_leaders import FaultLeaders, Leader
 
 if TYPE_CHECKING:
     from quorbit.consensus.messages import Block, Message
     from quorbit.consensus.replica import Replica
     from quorbit.consensus.types import BlockId, ReplicaId
+    from quorbit.scenario.models import Scenario
     from quorbit.world.build import World
 
 
@@ -60,7 +72,7 @@ def find_leaders(
     """Return `world` with the leader of each fault on the leader. The rest is as in `simulate` and `assemble`.
 
     Faults that begin together hit the same replica. A later one hits the replica that leads after the earlier ones.
-    Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.
+    Raises what `simulate` raises, and ScenarioError if the user's code would write a file in a trial.
     """
     if protocol is not None and world.leaders:  # they are those of the scenario's own protocol
         world = world.with_leaders({})
@@ -69,24 +81,80 @@ def find_leaders(
         number: seconds(fault.begin_s) for number, fault in faults if fault.is_on_leader and number not in world.leaders
     }
 
-    def run_trial(world: World, begin_ns: int) -> Leader:
-        watch = _ProposerWatch(begin_ns)
-        if begin_ns < world.network.duration_ns:
-            with redirect_stdout(StringIO()):  # the run itself shows what a protocol prints
-                if protocol is None:
-                    load_scenario_protocol(world.scenario)
-                    load_scenario_attacks(world.scenario)
-                machine = assemble(_without_external_application(world), protocol, [watch], draw=draw)
-                run_events(machine, progress, watch.has_leader, patience_s, last_resort)
+    for begin_ns in sorted(set(begins_ns.values())):
+        numbers = [number for number, at_ns in begins_ns.items() if at_ns == begin_ns]
+        try:
+            leader = _Trial(begin_ns, draw, patience_s).find_leader(world, protocol, progress, last_resort)
+        except RefusedWriteError as error:
+            raise _ask_for_replica(world.scenario, numbers[0], error.path) from None
+        world = world.with_leaders({**world.leaders, **dict.fromkeys(numbers, leader)})
+    return world
+
+
+class _Trial(NamedTuple):
+    """A run up to the first proposal after `begin_ns`, which must change neither the user's modules nor files."""
+
+    begin_ns: int
+    draw: int
+    patience_s: float
+
+    def find_leader(
+        self,
+        world: World,
+        protocol: type[Replica] | None,
+        progress: Callable[[Progress], None] | None,
+        last_resort: Callable[[str], None] | None,
+    ) -> Leader:
+        if self.begin_ns >= world.network.duration_ns:
+            return Leader(None)
+        code = CodeFiles.of(world.scenario, protocol)
+        if code.is_empty:
+            return self.run(world, protocol, progress, last_resort)
+        if protocol is not None or not is_isolating():  # a given class belongs to the modules that are loaded
+            with leaving_no_trace(code, shares_modules=True), muting_handlers():
+                return self.run(world, protocol, progress, last_resort)
+        if not code.has_unloaded_modules:  # the trial could use up their only import
+            no_trace = leaving_no_trace(code, shares_modules=False)
+            with suppress(SecondImportError), no_trace, muting_handlers(), isolated():
+                return self.run(world, None, progress, last_resort)
+        try:
+            return call_in_new_process(
+                _run_alone, self, world.scenario, world.leaders, code.modules, are_reruns_asked()
+            )
+        except BrokenProcessPool:
+            raise ProtocolError("the process of the trial run that finds the leader has died") from None
+
+    def run(
+        self,
+        world: World,
+        protocol: type[Replica] | None,
+        progress: Callable[[Progress], None] | None,
+        last_resort: Callable[[str], None] | None,
+    ) -> Leader:
+        watch = _ProposerWatch(self.begin_ns)
+        with redirect_stdout(StringIO()):  # the run itself shows what a protocol prints
+            if protocol is None:
+                load_scenario_protocol(world.scenario)
+                load_scenario_attacks(world.scenario)
+            machine = assemble(_without_external_application(world), protocol, [watch], draw=self.draw)
+            run_events(machine, progress, watch.has_leader, self.patience_s, last_resort)
         return watch.leader
 
-    # A trial must not change the user's modules for the run. But a given class belongs to those that are loaded.
-    find_leader = isolated(Purpose.TRIAL)(run_trial) if protocol is None else run_trial
-    for begin_ns in sorted(set(begins_ns.values())):
-        leader = find_leader(world, begin_ns)
-        found = {number: leader for number, at_ns in begins_ns.items() if at_ns == begin_ns}
-        world = world.with_leaders({**world.leaders, **found})
-    return world
+
+def _run_alone(
+    trial: _Trial, scenario: Scenario, leaders: FaultLeaders, modules: Collection[str], may_write: bool
+) -> Leader:
+    """Make a trial as the first run of this process. `modules` are those of the scenario's code."""
+    with reruns_asked(may_write), refusing_writes(() if may_write else modules), redirect_stdout(StringIO()):
+        world = build_world(scenario, warn=False).with_leaders(leaders)
+        with leaving_no_trace(CodeFiles.of(scenario), shares_modules=False), muting_handlers():
+            return trial.run(world, None, None, None)
+
+
+def _ask_for_replica(scenario: Scenario, number: int, written: str) -> ScenarioError:
+    why = f"is found by a trial run, and {describe_write(written)}, which would keep the trial's data"
+    remedy = 'name a replica instead, such as "replica/0", which leads first unless consensus.first_leader differs'
+    return scenario.error([Mistake(("fault", number, "target"), f"{why}; {remedy}", "leader")])
 
 
 def _without_external_application(world: World) -> World:

@@ -2,9 +2,6 @@
 
 Each kind of user's code here keeps state in its module. Every run must equal the one in a process that has just
 imported that code.
-
-The one declared exception: if a module cannot be imported a second time, the runs of a worker share the first import of
-all modules, and the study says so. Earlier releases ran such code, and no run could be made otherwise.
 """
 
 import sys
@@ -192,36 +189,26 @@ def test_the_trial_that_finds_a_leader_leaves_nothing_to_its_run(folder):
     assert_each_as_alone(folder, [PROTOCOL, "fault.0.window_s=[0.1]"], runs)
 
 
-# -- the declared exception -------------------------------------------------------------------------------------------
-
 ONCE = ["consensus.protocol=law_once:Once", "fault.0.behaviour=law_attacks:Knowing"]
 
 
-def assert_shared_with_one_warning(runs, printed):
-    """`Knowing` fails unless it has the protocol's copy of `law_memory`."""
-    assert all(run["ok"] for run in runs)
-    assert " ".join("".join(printed).split()).count("law_once cannot be imported a second time") == 1
-    assert sum("share the state" in each for each in load_study("study").warnings) == 1
-
-
+@pytest.mark.ci_cases("2")
 @pytest.mark.parametrize("workers", [1, 2])
-def test_local_workers_share_all_modules_if_one_cannot_be_imported_again(capfd, workers):
-    runs = sweep(ONCE, f"--workers={workers}", "--metric=law_attacks:seen")
-    assert_shared_with_one_warning(runs, capfd.readouterr())
+def test_each_run_is_as_it_would_be_alone_also_if_a_module_cannot_be_imported_again(folder, workers):
+    assert_each_as_alone(folder, ONCE, sweep(ONCE, f"--workers={workers}"))
+    assert not any("import" in each for each in load_study("study").warnings)
 
 
-def test_a_dask_worker_shares_them_only_among_the_studies_that_need_that_module(folder, capfd):
+def test_so_is_each_on_a_dask_worker_whose_earlier_study_has_used_up_that_import(folder):
     with local_cluster(n_workers=1, threads_per_worker=1) as cluster:
         scheduler = f"--scheduler={cluster.scheduler_address}"
-        assert_shared_with_one_warning(sweep(ONCE, scheduler), capfd.readouterr())
-        start_anew(folder)
-        independent = sweep(CASES["together"], scheduler)
-        assert "share the state" not in "".join(capfd.readouterr())
-        assert_shared_with_one_warning(sweep([*ONCE, "duration_s=0.5"], scheduler), capfd.readouterr())
-    assert_each_as_alone(folder, CASES["together"], independent)
+        first = sweep(ONCE, scheduler)
+        second = sweep([*ONCE, "duration_s=0.5"], scheduler)
+    assert_each_as_alone(folder, ONCE, first)
+    assert_each_as_alone(folder, [*ONCE, "duration_s=0.5"], second)
 
 
-def test_a_module_that_writes_a_file_on_import_is_no_exception(folder, monkeypatch, capfd):
+def test_so_is_each_if_a_module_writes_a_file_on_import(folder, monkeypatch, capfd):
     logged = MODULES["law_memory"] + "open('law.log', 'w').close()"
     monkeypatch.setitem(MODULES, "law_memory", logged)
     start_anew(folder)

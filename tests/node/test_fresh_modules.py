@@ -11,9 +11,10 @@ import pytest
 
 from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.cli import main
-from quorbit.node import isolated_calls, protocol_source
+from quorbit.node import protocol_source
 from quorbit.node.fresh_modules import fresh_modules
 from quorbit.node.protocol_source import import_protocol, loaded_source, unload_modules
+from quorbit.study.runs import job_runner
 from quorbit.study.runs.job_runner import run_jobs, run_jobs_in_worker
 from quorbit.study.runs.sweep import Sweep
 
@@ -24,7 +25,6 @@ def write(tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "dont_write_bytecode", True)
     monkeypatch.setattr(protocol_source, "_SCRIPT_IN_USE", set())
     monkeypatch.setattr(protocol_source, "_SOURCES", {})  # the protocols of other tests must stay loaded
-    monkeypatch.setattr(isolated_calls, "_TRIED", set())
 
     def write(files):
         for name, text in files.items():
@@ -32,6 +32,7 @@ def write(tmp_path, monkeypatch):
             (tmp_path / name).write_text(text)
 
     yield write
+    vars(sys).pop("registered", None)
     unload_modules(tmp_path)
 
 
@@ -56,7 +57,8 @@ def test_a_namespace_package_whose_parent_is_unloaded_is_unloaded_too(write, tmp
     write({"pack/__init__.py": "", "pack/inner/top.py": ""})
     import_protocol("pack.inner.top", tmp_path)
     del sys.modules["pack"]
-    assert set(unload_modules(tmp_path).modules) == {"pack.inner", "pack.inner.top"}
+    unload_modules(tmp_path)
+    assert not {"pack.inner", "pack.inner.top"} & sys.modules.keys()
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
@@ -175,7 +177,7 @@ def test_a_module_that_fails_at_its_first_import_is_a_mistake(write, capsys):
     assert "cannot be loaded: FileExistsError" in capsys.readouterr().err
 
 
-ONCE = "open('once', 'x').close()"
+ONCE = "import sys\nassert vars(sys).setdefault('registered', globals()) is globals()"
 LAZY = """
 class Lazy(Counting):
     def on_start(self, recovered):
@@ -195,29 +197,28 @@ FAILURES = {
 @pytest.mark.cross_check
 @pytest.mark.parametrize("target", ["leader", "replica/0"])
 @pytest.mark.parametrize("failure", FAILURES)
-def test_a_run_keeps_the_first_import_if_the_second_fails(write, capsys, failure, target):
+def test_a_run_gets_no_reruns_if_a_second_import_fails(write, capsys, failure, target):
     protocol, files = FAILURES[failure]
     write(files)
     settings = [f"consensus.protocol=counting:{protocol}", "committee.0.count=4", "duration_s=1"]
     crash = f'fault=[{{kind="crash", target="{target}", window_s=[0.5]}}]'
     assert main(["run", "smoke", "--set", *settings, crash, "--out=run", "--cross-check"]) == 0
-    assert capsys.readouterr().err.count("cannot be imported a second time (FileExistsError") == 1
-    result = Result.read("run")
-    assert sum("share the state" in each for each in result.warnings) == 1
-    assert result.fault_costs[0].figures
+    assert capsys.readouterr().err.count("cannot be imported a second time (AssertionError") == 1
+    assert len(sys.modules["counting"].Counting.started) == 4
+    assert not Result.read("run").fault_costs
 
 
 @pytest.mark.validate
 @pytest.mark.parametrize("failure", FAILURES)
-def test_a_worker_keeps_the_first_import_if_the_second_fails(write, capsys, failure):
+def test_a_worker_starts_a_process_for_each_run_if_a_second_import_fails(write, monkeypatch, failure):
+    monkeypatch.setattr(job_runner, "_IMPORTED_ONCE", set())
     protocol, files = FAILURES[failure]
-    write(files)
+    alone = "        assert len(self.started) <= 4\n        super().on_start(recovered)"
+    write({name: text.replace("        super().on_start(recovered)", alone) for name, text in files.items()})
     settings = [f"consensus.protocol=counting:{protocol}", "committee.0.count=4", "duration_s=0.5"]
-    rows = run_jobs_in_worker(Sweep.of({"one": load_scenario("smoke", settings)}).jobs(1) * 3)
-    assert [(row.ok, sum("share the state" in each for each in row.warnings)) for row in rows] == [(True, 1)] * 3
-    assert take_starts(capsys) == list(range(1, 13))
-    (built_in,) = run_jobs_in_worker(Sweep.of({"one": load_scenario("smoke", ["duration_s=0.5"])}).jobs(1))
-    assert not any("share the state" in each for each in built_in.warnings)
+    rows = run_jobs_in_worker(Sweep.of({"one": load_scenario("smoke", settings)}).jobs(1) * 2)
+    assert [row.error for row in rows] == [""] * 2
+    assert rows[0].digest == rows[1].digest != ""
 
 
 @pytest.mark.validate

@@ -18,7 +18,7 @@ from quorbit.node.protocol_source import KEPT
 from quorbit.report.stored_report_parts import NOTES_FILE, stored_notes
 
 ROOT = Path(__file__).parents[2]
-MARK = "import os\nopen(os.path.join(os.environ['MARKS'], __name__), 'w').close()\n"
+MARK = "import os\nif 'MARKS' in os.environ: open(os.path.join(os.environ['MARKS'], __name__), 'w').close()\n"
 """The start of a module that leaves a file behind when it is executed."""
 PROTOCOL = """
 import kept_settings
@@ -106,7 +106,7 @@ def stored(tmp_path_factory):
     """A failed run of a user's protocol, whose original has been deleted."""
     folder = tmp_path_factory.mktemp("kept")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("MARKS", str(folder))
+        patch.delenv("MARKS", raising=False)  # code that writes would not be rerun for the notes
         result = simulate(load_scenario(write_protocol(folder / "mine")))
         result.write(folder / "run")
     assert result.safety.first_violation is not None
@@ -313,7 +313,7 @@ def test_the_page_from_the_notes_is_the_page_from_the_protocol(run, marks, capsy
 
 def test_trace_names_the_file_before_it_runs(run, capsys):
     (run / "protocol/kept_mine.py").write_text("print('it runs')\nraise SystemExit")
-    assert main(["trace", str(run)]) == 2
+    assert main(["trace", str(run), "--run-protocol"]) == 2
     first, second, *_ = capsys.readouterr().err.splitlines()
     assert first == f"running the protocol of this run: '{run / 'protocol/kept_mine.py'}'"
     assert second == "it runs"

@@ -2,6 +2,7 @@
 
 import multiprocessing
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -11,7 +12,7 @@ from quorbit.node.capacity import ASSUMED_FREE_BYTES, LIMITS_VARIABLE, shared_fr
 from quorbit.study.runs import worker_count, workers
 from quorbit.study.runs.job_claims import JobClaims
 from quorbit.study.runs.job_runner import run_jobs
-from quorbit.study.runs.row import Job, read_row
+from quorbit.study.runs.row import Job, Row, append_rows, read_row
 from quorbit.study.runs.worker_count import count_workers
 from quorbit.world.resource_estimate import needs_of
 
@@ -29,8 +30,9 @@ def groups_of(*keys):
 def in_threads(monkeypatch, tmp_path):
     """A function that calls `run` for each job in threads, and returns the keys that each task has taken."""
 
-    def thread_pool(count, context, claims):
-        monkeypatch.setattr(workers, "_claims", claims)
+    def thread_pool(count, context, begin):
+        monkeypatch.setattr(workers, "_claims", None, raising=False)
+        begin()
         return ThreadPoolExecutor(count)
 
     def execute(groups, count, run):
@@ -43,7 +45,7 @@ def in_threads(monkeypatch, tmp_path):
         list(workers.on_all_cores(groups, tmp_path / "runs.jsonl", count))
         return sorted(filter(None, taken))
 
-    monkeypatch.setattr(workers, "_pool", thread_pool)
+    monkeypatch.setattr(workers, "worker_pool", thread_pool)
     monkeypatch.setattr(workers, "start_context", lambda modules: multiprocessing.get_context())
     return execute
 
@@ -83,11 +85,11 @@ def test_after_a_death_the_runs_in_progress_come_first_and_finished_ones_are_not
         ([[LARGE]] * 8, 0.5, 1),
         ([[SMALL, LARGE]] * 8, 2.5, 2),
         ([[SMALL]] * 8 + [[LARGE]], 1.5, 4),
-        ([[LARGE] * 8], 4.5, 2),
+        ([[LARGE] * 8], 2.5, 2),
         ([[LARGE] * 3], 100, 3),
     ],
 )
-def test_the_largest_runs_fit_side_by_side_and_within_a_repetition_with_a_margin(monkeypatch, groups, room, expected):
+def test_the_largest_runs_fit_side_by_side(monkeypatch, groups, room, expected):
     monkeypatch.delenv(LIMITS_VARIABLE, raising=False)
     monkeypatch.setattr(worker_count, "shared_free_bytes", lambda: room * LARGE_BYTES)
     assert count_workers(groups, 4) == expected
@@ -107,9 +109,37 @@ def test_an_assumed_free_memory_limits_only_the_default_number_of_workers(monkey
 def test_a_pool_has_only_the_workers_that_fit(in_threads, monkeypatch):
     monkeypatch.delenv(LIMITS_VARIABLE, raising=False)
     monkeypatch.setattr(worker_count, "shared_free_bytes", lambda: 1)
-    threads = set()
-    assert in_threads(groups_of("abc"), 3, lambda key: threads.add(threading.get_ident())) == ["abc"]
-    assert len(threads) == 1
+    running, seen = [], []
+
+    def run(key):
+        running.append(key)
+        time.sleep(0.01)
+        seen.append(running.copy())
+        running.remove(key)
+
+    in_threads(groups_of("abc"), 3, run)
+    assert seen == [["a"], ["b"], ["c"]]
+
+
+@pytest.mark.parametrize(("peak", "expected"), [(0.6, [1, 4]), (1, [1, 3]), (3.3, [1, 1]), (None, [1, 1])])
+def test_where_memory_is_scarce_the_first_runs_peak_sizes_the_pool(monkeypatch, tmp_path, peak, expected):
+    """`peak` is a multiple of the estimate, and None is a run that fails."""
+    monkeypatch.delenv(LIMITS_VARIABLE, raising=False)
+    monkeypatch.setattr(worker_count, "shared_free_bytes", lambda: 4.5 * LARGE_BYTES)
+    counts, keys = [], []
+
+    def run_in_pool(groups, file, count, modules):
+        counts.append(count)
+        numbers = {} if peak is None else {"engine.peak_rss_mb": peak * LARGE_BYTES / 1e6}
+        for job in (job for group in groups for job in group):
+            keys.append(job.key)
+            append_rows(file, [Row(key=job.key, variant=job.variant, repetition=1, ok=True, numbers=numbers)])
+        yield
+        return []
+
+    monkeypatch.setattr(workers, "_run_in_pool", run_in_pool)
+    list(workers.on_all_cores([[Job(key, "large", 1, LARGE)] for key in "abcdef"], tmp_path / "runs.jsonl", 4))
+    assert (counts, "".join(keys)) == (expected, "abcdef")
 
 
 def test_workers_do_not_share_a_limit_on_each_process(monkeypatch, tmp_path):

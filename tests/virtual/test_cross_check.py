@@ -438,7 +438,7 @@ def test_a_suspect_variant_that_its_slowest_run_clears_is_checked_in_its_fastest
         check = CrossCheck(full=Rerun(name="TCP", settings=[], blocks=12, block=block))
         return [Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True, cross_check=check)]
 
-    (found,) = check_variants(plan.jobs, rows, run, forced=True).values()
+    (found,) = check_variants(plan.jobs, rows, run, forced=True)[0].values()
     assert (checked, found.repetition, found.full.block.ratio) == ([slowest, fastest], fastest, 3)
 
 

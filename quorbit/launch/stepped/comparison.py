@@ -18,9 +18,11 @@ from quorbit.launch.stepped.prediction import VirtualRun
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.contract import ProtocolError, format_seconds
+from quorbit.node.file_use import RefusedWriteError
 from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
+from quorbit.virtual.unasked_runs import describe_write
 
 NAME: Final = "same as virtual time"
 _BLOCK_BYTES: Final = 1 << 16
@@ -133,6 +135,8 @@ class Comparison(Observer):
         self.difference: str | None = None
         self.is_of_first_attempt = False
         """True unless the latest attempt's actions show the `difference`."""
+        self.written: str | None = None
+        """The file of the user's code that has ruled out the run in virtual time."""
         self._log = log
         self._equal = 0
         self._restarts: list[tuple[int, int]] = []
@@ -154,6 +158,8 @@ class Comparison(Observer):
                 return False
             if virtual.error is not None:
                 raise virtual.error
+            if virtual.written is not None:
+                raise RefusedWriteError(virtual.written)
             if not virtual.running:
                 return False
             if stopping():
@@ -172,7 +178,10 @@ class Comparison(Observer):
             difference = f"the run fails only in virtual time: {error}"
         except InterruptedError:
             complete = False
-        if complete and difference is None and _digest(virtual.machine) != _digest(engine):
+        except RefusedWriteError as error:
+            self.written = error.path
+        is_whole = complete and self.written is None
+        if is_whole and difference is None and _digest(virtual.machine) != _digest(engine):
             difference = "the replicas act alike, but the digests differ; is the application deterministic?"
         if difference is not None or self.difference is None:
             self._equal, self.difference = equal, difference
@@ -190,6 +199,8 @@ class Comparison(Observer):
             detail = f"the runs differ after {self._equal:,} events" if self._equal else "the runs differ"
             when = "in the first attempt on nodes, " if self.is_of_first_attempt else ""
             return Verdict(NAME, "model", False, detail, (when + self.difference,))
+        if self.written is not None:
+            return not_applicable(NAME, "model", describe_write(self.written))
         if not complete:
             return not_applicable(NAME, "model", "the run was stopped before the comparison ended")
         if not self._equal:

@@ -73,10 +73,8 @@ class Dispatcher:
         Raises `MispredictedError`, and the errors of `NodePool`.
         """
         pipeline = self._pipelines[order.node]
-        if self._virtual is None:
+        if not self._confirm(order.order):
             pipeline.unsent.append(order)
-        else:
-            self._confirm(order.order)
         while isinstance(reply := self._next_reply(pipeline, timeout_s), Question):
             pipeline.node.send(answer(reply))
         if order.is_last:
@@ -94,14 +92,18 @@ class Dispatcher:
         self._pool.poll()
         self._update()
 
-    def _confirm(self, order: bytes | None) -> None:
+    def _confirm(self, order: bytes | None) -> bool:
+        """Compare `order` with its prediction. Return False if there are no predictions, or none any more."""
         while not self._predicted and self._may_predict():
             self._predict()
+        if self._virtual is None or (self._virtual.written is not None and not self._predicted):
+            return False
         predicted = self._predicted.popleft() if self._predicted else None
         if predicted != order:
             found, expected = ("no further event" if each is None else describe(each) for each in (order, predicted))
             raise MispredictedError(f"the nodes get {found}, but virtual time has {expected}")
         self._predicted_bytes -= len(order or b"")
+        return True
 
     def _may_predict(self) -> bool:
         virtual = self._virtual

@@ -12,11 +12,14 @@ from quorbit.consensus.effects import Effect
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Recovered, StateMachine
 from quorbit.consensus.types import ReplicaId
+from quorbit.node.file_use import RefusedWriteError
 from quorbit.node.host import Host
 from quorbit.node.stepped.orders import Fire, Order, Receive, Start, Step, encode
 from quorbit.node.watchdog import watched
+from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.event_loop import gc_disabled
+from quorbit.virtual.unasked_runs import only_reading
 
 _SLICE_EVENTS: Final = 250
 
@@ -43,6 +46,9 @@ class VirtualRun:
         self.running = True
         self.error: Exception | None = None
         """What has ended the run. It waits, because the engine should meet it at the same event."""
+        self.written: str | None = None
+        """The file that has ended the run, because the user's code would write it here as well as on the nodes."""
+        self._code = CodeFiles.of(machine.setup.scenario)
         self.writes = Counter[int]()
         """The value of `Order.writes` in each node's next order."""
         self._limits = patience_s, last_resort
@@ -56,10 +62,12 @@ class VirtualRun:
         machine, self._new = self.machine, []
         events = _SLICE_EVENTS if len(machine.hosts) > 1 else 1  # a replica alone may make many blocks at one event
         try:
-            with gc_disabled(), watched(machine.hosts, *self._limits):
+            with only_reading(self._code), gc_disabled(), watched(machine.hosts, *self._limits):
                 self.running = machine.clock.run(machine.setup.config.duration_ns, events)
                 for host in () if self.running else machine.hosts:
                     host.close()
+        except RefusedWriteError as error:
+            self.running, self.written = False, error.path
         except Exception as error:
             self.running, self.error = False, error
         return self._new

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import stat
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
@@ -14,6 +15,7 @@ from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import ENTRY_POINT_GROUP, entry_point_of, files_of, is_kept_in, source_of
 from quorbit.node.protocol_source import KEPT, Source
 from quorbit.scenario.checks.protocol import attacks_of
+from quorbit.scenario.files.code_files import CodeFiles, sources_beside_protocol
 from quorbit.scenario.models import Scenario
 
 SCENARIO_FILE: Final = "scenario.toml"
@@ -129,21 +131,17 @@ def _kept_files(folder: Path) -> dict[str, bytes]:
 
 
 def _modules(source: Source) -> dict[str, bytes]:
-    return {file.relative_to(source.root).as_posix(): content for file, content in source.files.values()}
-
-
-def sources_beside_protocol(scenario: Scenario) -> list[Source]:
-    """Return the recorded source of the user's application and attacks, as far as they are loaded."""
-    table, folder = scenario.application, scenario.consensus.protocol_folder
-    sources = [] if table is None else [application_source(table.name, table.folder)]
-    sources += [attack_source(name, folder) for name in attacks_of(scenario)]
-    return [source for source in sources if source is not None]
+    """Return the modules of `source` and the data files that they read, as {relative path: content}."""
+    root = os.path.abspath(source.root)
+    data = {file.relative_to(root).as_posix(): file.read_bytes() for file in CodeFiles([source]).list_shareable()}
+    return data | {file.relative_to(source.root).as_posix(): content for file, content in source.files.values()}
 
 
 def input_files(scenario: Scenario) -> list[Path]:
-    """List the files that a scenario's outcome depends on: its data, its protocol, and the user's other code."""
+    """List the files that a scenario's outcome depends on: its data, its code, and what that has read so far."""
     others = sorted(file for source in sources_beside_protocol(scenario) for file, _ in source.files.values())
-    return [*scenario.files(), *files_of(scenario.consensus.protocol), *others]
+    read = sorted(filter(os.path.isfile, CodeFiles.of(scenario).list_read()))
+    return [*scenario.files(), *files_of(scenario.consensus.protocol), *others, *map(Path, read)]
 
 
 def _as_package(name: str) -> dict[str, bytes]:

@@ -13,6 +13,7 @@ from quorbit.consensus.float_sums import sum_in_order
 from quorbit.diagnosis.caveats import NETWORK_KINDS
 from quorbit.diagnosis.cross_check import CrossCheck, Rerun
 from quorbit.diagnosis.timeout_advice import has_short_timeouts
+from quorbit.node.file_use import RefusedWriteError
 from quorbit.result.outcome import HEALTHY, UNEVEN
 from quorbit.scenario.assumptions.alternatives import has_hosts_on_stations
 from quorbit.scenario.mistakes import key_text
@@ -29,6 +30,7 @@ from quorbit.virtual.reruns.cross_check_plan import (
     spent_events,
     too_costly,
 )
+from quorbit.virtual.unasked_runs import explain_skipped_reruns
 
 CrossChecks = Mapping[str, CrossCheck]
 """The cross-check of each variant that has one."""
@@ -48,8 +50,10 @@ def check_variants(
     run: Callable[[Sequence[Job]], Sequence[Row]],
     *,
     forced: bool,
-) -> dict[str, CrossCheck]:
+) -> tuple[dict[str, CrossCheck], list[str]]:
     """Cross-check each variant among `rows`. `jobs_of` returns a repetition's jobs, and `run` executes jobs.
+
+    Also returns a warning if the user's code has ruled out the reruns of some variants, which then have no check.
 
     The slowest run has the longest routes, over which a transport costs most. If that clears a suspect variant, its
     fastest run is checked too: a connection with a short round trip is the first to restart after idling.
@@ -70,7 +74,7 @@ def check_variants(
             found[job.variant] = plan.without_reruns()
     checked = [job for job in firsts if job.variant in found]
     varied = {key_text(path) for path in differing_values(job.scenario for job in checked)} if checked else set()
-    return {job.variant: _for_all(found[job.variant], varied) for job in checked}
+    return {job.variant: _for_all(found[job.variant], varied) for job in checked}, checker.refusals[:1]
 
 
 def is_sound(row: Row) -> bool:
@@ -93,6 +97,9 @@ class _Checker:
         spent = sum_in_order(spent_events(row.numbers.get("engine.deliveries", 0), batched=row.batched) for row in rows)
         self._allowed = {each: math.inf if forced else allowed_events(spent, suspect=each) for each in (False, True)}
         self._left = dict(self._allowed)
+        self._forced = forced
+        self._outputs = {row.variant: row.files.output for row in rows if row.files.output and not forced}
+        self.refusals: list[str] = []
         self._has_tuned_variant = not all(job.scenario.network.transport.restart_after_idle for job in self.jobs_of(1))
 
     def check(self, rows: Iterable[Row]) -> dict[str, CrossCheck]:
@@ -104,12 +111,19 @@ class _Checker:
             if not plan.parts or plan.events > self._left[rules > 0]:
                 skipped[job.variant] = plan
                 continue
+            if (output := self._outputs.get(job.variant)) is not None:
+                self.refusals.append(explain_skipped_reruns(RefusedWriteError(output)))
+                continue
             self._left[rules > 0] -= plan.events
-            key = digest_of([job.key, "cross-check", plan.parts, plan.blocks, str(plan.most_events)])
+            key = digest_of([job.key, "cross-check", plan.parts, plan.blocks, str(plan.most_events), self._forced])
+            plan = msgspec.structs.replace(plan, is_forced=self._forced)
             jobs.append(msgspec.structs.replace(job, key=key, cross_check=plan))
         rest = too_costly(sum_in_order(plan.events for plan in skipped.values()))
         found = {name: (rest if plan.events else plan).without_reruns() for name, plan in skipped.items()}
         for job, row in zip(jobs, self._run(jobs) if jobs else (), strict=True):
+            if row.ok and row.cross_check is None:
+                self.refusals.append(row.error)
+                continue
             check = row.cross_check or CrossCheck(skipped=row.error)
             found[job.variant] = msgspec.structs.replace(check, repetition=job.repetition)
         often = {each.job.variant: each.restarts_often for each in candidates}

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from quorbit.node.handler_timeout import patience_s
-from quorbit.node.isolated_calls import Purpose, isolated
+from quorbit.node.isolated_calls import call_isolated_if_possible
 from quorbit.report.replay import check_other_code_loaded, loaded_protocol
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.bundle_files import SCENARIO_FILE, Portable
@@ -92,9 +92,8 @@ def check_repeatable(scenario: Scenario) -> None:
     check_needs(scenario)
 
 
-@isolated(Purpose.RUN)
 def repeat_run(scenario: Scenario, row: Row, progress: Callable[[Progress], None] | None = None) -> Result:
     """Repeat the run of `row`, once `check_repeatable` has passed. Raises KeyboardInterrupt if Ctrl-C stops it."""
-    result = simulate(scenario, progress=progress, patience_s=patience_s(os.environ))
+    result = call_isolated_if_possible(lambda: simulate(scenario, progress=progress, patience_s=patience_s(os.environ)))
     # Some caveats depend on which keys the user wrote, and a stored scenario has them all.
     return msgspec.structs.replace(result, caveats=row.caveats) if result.digest == row.digest else result

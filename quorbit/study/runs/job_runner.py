@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Iterable
+from concurrent.futures.process import BrokenProcessPool
+from contextlib import nullcontext, suppress
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
@@ -13,21 +15,40 @@ from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.applications.registry import load_application
 from quorbit.node.contract import ProtocolError
-from quorbit.node.fresh_modules import sharing_warnings
+from quorbit.node.file_use import RefusedWriteError, use_of
+from quorbit.node.fresh_modules import SecondImportError
 from quorbit.node.handler_timeout import patience_s
-from quorbit.node.isolated_calls import Purpose, isolated, overwrite_warnings
+from quorbit.node.isolated_calls import flush_logs, isolated
+from quorbit.node.protocol_source import loaded_source
 from quorbit.node.run_isolation import is_isolating, isolating_runs
+from quorbit.node.worker_process import call_in_new_process
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
+from quorbit.scenario.files.code_files import CodeFiles, named_code
 from quorbit.study.metrics.functions import MetricFunction
-from quorbit.study.runs.failure_causes import is_outside, runs_only_our_code
-from quorbit.study.runs.row import OUT_OF_MEMORY, Job, Row, append_rows, error_row, row_of, with_functions
+from quorbit.study.runs.failure_causes import is_outside
+from quorbit.study.runs.row import (
+    OUT_OF_MEMORY,
+    PROCESS_DIED,
+    Job,
+    Row,
+    append_rows,
+    error_row,
+    row_of,
+    with_functions,
+    with_warnings,
+)
 from quorbit.study.runs.run_costs import CostReporter
 from quorbit.study.runs.run_key import user_code
+from quorbit.study.runs.used_files import FileWatch
 from quorbit.virtual.reruns.cross_check import run_cross_check
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 from quorbit.virtual.simulation import simulate
+from quorbit.virtual.unasked_runs import explain_skipped_reruns, reruns_asked, short_path
 from quorbit.world.build import World, build_world, world_for
+
+_IMPORTED_ONCE: Final[set[frozenset[str]]] = set()
+"""The code of the jobs that need a new process. Another attempt here would only write a part of a run's logs."""
 
 
 def run_jobs(jobs: Iterable[Job], file: Path | None = None) -> list[Row]:
@@ -35,27 +56,11 @@ def run_jobs(jobs: Iterable[Job], file: Path | None = None) -> list[Row]:
 
     If `file` is given, each row is appended to the file as soon as its run ends. A run that Ctrl-C stops has no row.
     """
-    world: World | None = None
-    rows = []
+    runner, rows = _Runner(file), []
     for job in jobs:
-        try:
-            _load_code(job)
-            if (module := _edited_module(job)) is not None:
-                why = f"{module} was edited after it was loaded; reload it, or start again"
-                row = error_row(job, why, outside=True)
-            elif job.cross_check is None:
-                world = _world(job.scenario, world)
-                row = _run(job, world, None if file is None else CostReporter(file, job.variant))
-            else:
-                row = _cross_check(job, job.cross_check)
-        except (ScenarioError, ProtocolError, TimeStandsStillError, MemoryError, OSError) as error:
-            why = " ".join(str(error).split()) or type(error).__name__
-            row = error_row(job, why, outside=is_outside(error, job.scenario))
-        if is_isolating() and (job.functions or not runs_only_our_code(job.scenario)):
-            row = _with_warnings(row, sharing_warnings())
-        rows.append(row)
+        rows.append(runner.run(job))
         if file is not None:
-            append_rows(file, [row])
+            append_rows(file, rows[-1:])
     return rows
 
 
@@ -63,6 +68,59 @@ def run_jobs(jobs: Iterable[Job], file: Path | None = None) -> list[Row]:
 def run_jobs_in_worker(jobs: Iterable[Job], file: Path | None = None) -> list[Row]:
     """Run jobs as `run_jobs` does, each with its own import of the user's modules."""
     return run_jobs(jobs, file)
+
+
+@isolating_runs()
+def run_first_job(job: Job, file: Path | None = None) -> Row:
+    """Run a job with the first import of the user's modules, in a process that will make no other run."""
+    try:
+        return _Runner(file, uses_first_import=True).run(job)
+    finally:
+        flush_logs()
+
+
+class _Runner:
+    def __init__(self, file: Path | None, *, uses_first_import: bool = False) -> None:
+        self._file, self._uses_first_import = file, uses_first_import
+        self._world: World | None = None
+        self._reported: set[str] = set()
+        """The written files that its rows list already. Each run may write one more."""
+
+    def run(self, job: Job) -> Row:
+        """Return a job's row, from a new process if its modules allow only one import."""
+        code = frozenset([*named_code(job.scenario), *(each.name for each in job.functions)])
+        if not (code in _IMPORTED_ONCE and is_isolating() and job.cross_check is None):
+            with suppress(SecondImportError):
+                return self._run_here(job)
+        _IMPORTED_ONCE.add(code)
+        try:
+            return call_in_new_process(run_first_job, job, self._file)
+        except BrokenProcessPool:
+            return error_row(job, PROCESS_DIED, outside=True)
+
+    def _run_here(self, job: Job) -> Row:
+        watch = None
+        try:
+            _load_code(job)
+            if (module := _edited_module(job)) is not None:
+                why = f"{module} was edited after it was loaded; reload it, or start again"
+                return error_row(job, why, outside=True)
+            watch = FileWatch(code_of(job))
+            row = self._simulate(job) if job.cross_check is None else _cross_check(job, job.cross_check)
+        except (ScenarioError, ProtocolError, TimeStandsStillError, MemoryError, OSError) as error:
+            why = " ".join(str(error).split()) or type(error).__name__
+            row = error_row(job, why, outside=is_outside(error, job.scenario))
+        if watch is None or (code := code_of(job)).is_empty:
+            return row
+        files = watch.finish(code, self._reported)
+        self._reported.update(files.written)
+        return with_warnings(msgspec.structs.replace(row, files=files), _overwrite_warnings(code))
+
+    def _simulate(self, job: Job) -> Row:
+        self._world = _world(job.scenario, self._world)
+        progress = None if self._file is None else CostReporter(self._file, job.variant)
+        with nullcontext() if self._uses_first_import else isolated():
+            return _run(job, self._world, progress)
 
 
 def _load_code(job: Job) -> None:
@@ -78,11 +136,30 @@ def _load_code(job: Job) -> None:
                 MetricFunction.load(function.name, function.folder)
 
 
+def code_of(job: Job) -> CodeFiles:
+    sources = (loaded_source(function.name.partition(":")[0]) for function in job.functions)
+    return CodeFiles.of(job.scenario, more=list(filter(None, sources)))
+
+
+def _overwrite_warnings(code: CodeFiles) -> list[str]:
+    """Return a warning if importing the modules for each run discards the content of files; otherwise none."""
+    overwritten = sorted(filter(os.path.isfile, use_of(code.modules).discarded_on_import))
+    if not overwritten or not is_isolating():
+        return []
+    found = f"each run imports your modules anew, and so overwrites {', '.join(map(short_path, overwritten))}"
+    return [f'{found}; to keep a log of all runs, only append, with mode "a"']
+
+
 def _cross_check(job: Job, plan: CrossCheckPlan) -> Row:
     errors: list[Exception] = []
-    check = run_cross_check(job.scenario, plan, errors.append)
+    row = Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True)
+    try:
+        with reruns_asked(plan.is_forced):
+            check = run_cross_check(job.scenario, plan, errors.append)
+    except (RefusedWriteError, SecondImportError) as error:
+        return msgspec.structs.replace(row, error=explain_skipped_reruns(error))
     outside = any(is_outside(error, job.scenario) for error in errors)
-    return Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True, outside=outside, cross_check=check)
+    return msgspec.structs.replace(row, outside=outside, cross_check=check)
 
 
 def _world(scenario: Scenario, before: World | None) -> World:
@@ -100,7 +177,6 @@ def _edited_module(job: Job) -> str | None:
     return next((module for module, digest in job.code.items() if loaded.get(module, digest) != digest), None)
 
 
-@isolated(Purpose.RUN)
 def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
     if job.probe is None:
         result, probed = simulate(job.scenario, sky=world, progress=progress, patience_s=patience_s(os.environ)), {}
@@ -110,9 +186,4 @@ def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
     if result.engine.out_of_memory:
         return error_row(job, OUT_OF_MEMORY, outside=True)
     row = row_of(result, job.key, job.variant, job.repetition)
-    row = with_functions(msgspec.structs.replace(row, numbers={**row.numbers, **probed}), result, job.functions)
-    return _with_warnings(row, overwrite_warnings())
-
-
-def _with_warnings(row: Row, warnings: Sequence[str]) -> Row:
-    return msgspec.structs.replace(row, warnings=[*row.warnings, *warnings]) if warnings else row
+    return with_functions(msgspec.structs.replace(row, numbers={**row.numbers, **probed}), result, job.functions)

@@ -8,12 +8,10 @@ from __future__ import annotations
 import os
 import re
 import threading
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
-from functools import reduce
-from multiprocessing.util import Finalize
+from collections.abc import Mapping, Sequence
+from concurrent.futures.process import BrokenProcessPool
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 
@@ -22,12 +20,13 @@ from quorbit.launch.dask_client import check_same_code
 from quorbit.launch.source_digest import source_digest
 from quorbit.node.contract import error_text
 from quorbit.node.external.process import stop_programs
-from quorbit.node.fresh_modules import imported_once
-from quorbit.node.protocol_source import UnloadedModules, unload_modules
+from quorbit.node.protocol_source import unload_modules
+from quorbit.node.worker_process import call_in_new_process
 from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, Portable
-from quorbit.study.runs.job_runner import run_jobs_in_worker
-from quorbit.study.runs.row import Job, Row
+from quorbit.study.runs.job_runner import code_of, run_first_job, run_jobs_in_worker
+from quorbit.study.runs.row import PROCESS_DIED, Job, Row
+from quorbit.study.runs.used_files import UsedFiles
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 
 _ONE_AT_A_TIME: Final = threading.Lock()
@@ -50,80 +49,57 @@ class PortableJob(msgspec.Struct, frozen=True):
     source: Mapping[str, str]
     """The `source_digest` of the machine that made `key`."""
     cross_check: CrossCheckPlan | None = None
-
-
-class _FirstImport(NamedTuple):
-    """Modules of which one cannot be imported again, so that a worker keeps them all for later jobs with their code."""
-
-    code: UnloadedModules
-    once: Collection[str]
-    """The names of those that cannot."""
-    folders: Sequence[Path]
-    """Where their files are. These stay until the worker ends, because a function may import further modules."""
-
-    def serves(self, parcels: Sequence[PortableJob]) -> bool:
-        """Return True if the jobs need a module that cannot be imported again, and have no other text for any."""
-        sent = {
-            name: parcel.files[path] == content
-            for source in self.code.sources.values()
-            for name, (file, content) in source.files.items()
-            for parcel in parcels
-            if (path := f"{PROTOCOL_FOLDER}/{file.relative_to(source.root).as_posix()}") in parcel.files
-        }
-        return all(sent.values()) and any(name in sent for name in self.once)
-
-
-_FIRST_IMPORTS: Final[list[_FirstImport]] = []
+    inputs: Mapping[str, str] = {}
+    """The stamps of the files on which its code may depend, on the machine that made `key`."""
 
 
 def pack(job: Job) -> PortableJob:
     """Bundle a job with the files that its scenario refers to."""
+    inputs = code_of(job).list_inputs()
     text, files = Portable.of(job.scenario)
     provenance = {name: getattr(job.scenario, name) for name in _PROVENANCE}
-    return PortableJob(job.key, job.variant, job.repetition, text, files, provenance, source_digest(), job.cross_check)
+    names = job.key, job.variant, job.repetition
+    return PortableJob(*names, text, files, provenance, source_digest(), job.cross_check, inputs)
 
 
 def run_portable_jobs(parcels: Sequence[PortableJob]) -> list[Row]:
     """Unpack jobs and their bundled files on a cluster worker, run the jobs, and return a result row for each."""
     check_same_code("a worker that joined later", source_digest(), parcels[0].source)
+    inputs = {parcel.key: parcel.inputs for parcel in parcels}
     try:
-        with _ONE_AT_A_TIME, _workplace(parcels) as folders:
-            return [reduce(_without_folder, folders, row) for row in _run_in(folders[0], parcels)]
+        with _ONE_AT_A_TIME, scratch_folder() as folder:
+            return [_without_folder(row, folder, inputs[row.key]) for row in _run_in(folder, parcels)]
     except (OSError, MemoryError) as error:  # such as a full disk
         return [_refused(parcel, error_text(error)) for parcel in parcels]
 
 
-@contextmanager
-def _workplace(parcels: Sequence[PortableJob]) -> Iterator[list[Path]]:
-    """Yield a temporary folder for the jobs' files, followed by those of the modules that were kept for these jobs."""
-    with ExitStack() as cleanup:
-        folders = [cleanup.enter_context(scratch_folder())]
-        if (kept := next((each for each in _FIRST_IMPORTS if each.serves(parcels)), None)) is not None:
-            _FIRST_IMPORTS.remove(kept)
-            kept.code.restore()
-            folders += kept.folders
-        try:
-            yield folders
-        finally:
-            once = imported_once()
-            code = unload_modules(*folders)  # the worker is reused, and the next protocol may have the same name
-            if once:
-                if is_new := any(each.root.is_relative_to(folders[0]) for each in code.sources.values()):
-                    Finalize(None, cleanup.pop_all().close, exitpriority=0)  # forked workers skip `atexit`
-                _FIRST_IMPORTS.append(_FirstImport(code, once, folders if is_new else folders[1:]))
-
-
 def _run_in(folder: Path, parcels: Sequence[PortableJob]) -> list[Row]:
-    jobs, refused = [], []
+    jobs, unloadable = [], []
     try:
         for parcel in parcels:
             try:
                 jobs.append(_unpack(parcel, folder / parcel.key))
-            except ScenarioError as error:  # this machine lacks something, such as the program's interpreter
-                refused.append(_refused(parcel, " ".join(str(error).split())))
-        return [*run_jobs_in_worker(jobs), *refused]
+            except ScenarioError:  # an earlier task may have used up the only import of a module
+                unloadable.append(parcel)
+        rows = run_jobs_in_worker(jobs)
     finally:
         stop_programs()
+        unload_modules(folder)  # the worker is reused, and the next protocol may have the same name
+    return [*rows, *(_run_in_new_process(parcel, folder / parcel.key) for parcel in unloadable)]
+
+
+def _run_in_new_process(parcel: PortableJob, folder: Path) -> Row:
+    try:
+        return call_in_new_process(_run_first, parcel, folder)
+    except BrokenProcessPool:
+        return _refused(parcel, PROCESS_DIED)
+
+
+def _run_first(parcel: PortableJob, folder: Path) -> Row:
+    try:
+        return run_first_job(_unpack(parcel, folder))
+    except ScenarioError as error:  # this machine lacks something, such as the program's interpreter
+        return _refused(parcel, " ".join(str(error).split()))
 
 
 def _unpack(parcel: PortableJob, folder: Path) -> Job:
@@ -141,9 +117,16 @@ def _refused(parcel: PortableJob, why: str) -> Row:
     )
 
 
-def _without_folder(row: Row, folder: Path) -> Row:
-    """Remove the temporary folder from the names of files in a row's texts. It is gone when the user reads them."""
+def _without_folder(row: Row, folder: Path, inputs: Mapping[str, str]) -> Row:
+    """Remove the temporary folder from the names of files in a row. It is gone when the user reads them.
+
+    The `inputs` are the originals of the files in it.
+    """
     separator = re.escape(os.sep)
     prefix = re.compile(rf"[^\s(']*{re.escape(folder.name)}{separator}\w+{separator}({PROTOCOL_FOLDER}{separator})?")
     warnings = [prefix.sub("", warning) for warning in row.warnings]
-    return msgspec.structs.replace(row, error=prefix.sub("", row.error), warnings=warnings)
+    used = {**row.files.read, **row.files.unseen}
+    outside = {path: stamp for path, stamp in used.items() if folder.name not in Path(path).parts}
+    output = row.files.output and prefix.sub("", row.files.output)
+    files = UsedFiles(unseen={**outside, **inputs}, written=row.files.written, output=output)
+    return msgspec.structs.replace(row, error=prefix.sub("", row.error), warnings=warnings, files=files)

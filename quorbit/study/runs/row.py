@@ -30,6 +30,7 @@ from quorbit.study.metrics.success import judge_success
 from quorbit.study.published_statistics import Probe
 from quorbit.study.runs.run_key import digest_of
 from quorbit.study.runs.unserved_load import find_unserved_load
+from quorbit.study.runs.used_files import UsedFiles
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 
 PROCESS_DIED: Final = "the process that ran it has ended, or was out of memory"
@@ -87,8 +88,9 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     cpu_s: float = 0.0
     batched: bool = False
     """True if one of the faster engines made the run."""
+    files: UsedFiles = UsedFiles()
     cross_check: CrossCheck | None = None
-    """The only content of the row of a job that makes a cross-check."""
+    """The only content of the row of a job that makes a cross-check. If its code allows none, `error` says so."""
     numbers: Mapping[str, float] = {}
     """Every number of `result.json` by dotted key, such as `consensus.finality_ms.p50`, and `success_rate`."""
 
@@ -167,6 +169,10 @@ def read_row(line: bytes, file: Path) -> Row | None:
 def error_row(job: Job, why: str, *, outside: bool) -> Row:
     """Return the row of a run that failed with the message `why`. Set `outside` if the machine caused it."""
     return Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=False, error=why, outside=outside)
+
+
+def with_warnings(row: Row, warnings: Sequence[str]) -> Row:
+    return msgspec.structs.replace(row, warnings=[*row.warnings, *warnings]) if warnings else row
 
 
 def with_functions(row: Row, result: Result, functions: Sequence[MetricFunction]) -> Row:

@@ -13,11 +13,11 @@ from typing import Final
 from quorbit.launch.source_digest import source_digest
 from quorbit.network.tables.text_files import cached_by_file
 from quorbit.node.external.command import CommandName
-from quorbit.node.protocol_registry import load_protocol, source_of
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.protocol_source import is_ours
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.protocol import load_scenario_attacks
-from quorbit.scenario.files.bundle_files import sources_beside_protocol
+from quorbit.scenario.files.code_files import own_sources
 from quorbit.scenario.load import load_warnings
 from quorbit.scenario.unused.keys import unused_key_warnings
 
@@ -53,12 +53,8 @@ def digest_of(value: object) -> str:
 
 def user_code(scenario: Scenario) -> dict[str, str]:
     """Return a hash for each module of the user's protocol, attacks and application, as this process has loaded it."""
-    consensus = scenario.consensus
-    sources = [
-        source_of(consensus.protocol, consensus.protocol_folder) if _protocol_classes(scenario) else None,
-        *sources_beside_protocol(scenario),
-    ]
-    files = (entry for source in sources if source is not None for entry in source.files.items())
+    _protocol_classes(scenario)  # this loads the protocol
+    files = (entry for source in own_sources(scenario) for entry in source.files.items())
     return {module: blake2b(content, digest_size=16).hexdigest() for module, (_, content) in files}
 
 

@@ -14,11 +14,14 @@ import msgspec
 
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import Scenario
+from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.scenario.name_lookup import DRAWN, LABORATORY
 from quorbit.scenario.unused.keys import excuse_among, without_nodes
 from quorbit.study.design.repetition import OVER, repetition, with_epochs
-from quorbit.study.runs.row import Job, Row, read_row
+from quorbit.study.runs.row import Job, Row, read_row, with_warnings
 from quorbit.study.runs.run_key import run_key, user_code
+from quorbit.study.runs.used_files import EditFinder
+from quorbit.virtual.unasked_runs import short_path
 from quorbit.world.build import start_of
 
 Execute = Callable[[Sequence[Sequence[Job]], Path], Iterator[None]]
@@ -97,13 +100,26 @@ class Rows:
     """
 
     # Results are indexed by cache key, and truncated lines are skipped. Earlier runs that failed for an external
-    # reason, such as a killed process, are ignored so that they are retried.
+    # reason, such as a killed process, are ignored so that they are retried. So are those whose files have changed.
     def __init__(self, file: Path) -> None:
         self.file = file
         self._rows: dict[str, Row] = {}
         self._read_bytes = 0
         self.read_new_rows()
-        self._rows = {key: row for key, row in self._rows.items() if not row.outside}
+        finder = EditFinder(row.files for row in self._rows.values())
+        edits = {key: finder.find_edit({**row.files.read, **row.files.unseen}) for key, row in self._rows.items()}
+        self._edits = {key: file for key, file in edits.items() if file is not None}
+        self._rows = {key: row for key, row in self._rows.items() if not row.outside and key not in self._edits}
+        self._reusable = set(self._rows)
+
+    def describe_reuse(self, jobs: Sequence[Job]) -> str:
+        """Say how many runs of `jobs` were stored before this study began, and what made others outdated; or ""."""
+        reused = sum(job.key in self._reusable for job in jobs)
+        edits = [self._edits[job.key] for job in jobs if job.key in self._edits]
+        if not reused and not edits:
+            return ""
+        outdated = f"; {len(edits):,} ran again, because {short_path(edits[0])} has changed" if edits else ""
+        return f"reused {reused:,} of {len(jobs):,} runs from {self.file}{outdated}"
 
     def read_new_rows(self) -> None:
         """Read the complete lines that were appended since the last call."""
@@ -148,6 +164,23 @@ def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execu
     for _ in execute([part for group in distinct for part in _by_window(group)], rows.file):
         rows.read_new_rows()
         yield total - sum(map(len, missing()))
+    for job in (job for group in groups for job in group):
+        for row in rows.of([job]):
+            if row.files.read or row.files.written:
+                CodeFiles.of(job.scenario).adopt(row.files.read, row.files.written)
+
+
+def with_edit_warnings(rows: Sequence[Row]) -> list[Row]:
+    """Add a warning to each run that has read an earlier version of a file, as after an edit during the study."""
+    finder = EditFinder(row.files for row in rows)
+
+    def warned(row: Row) -> Row:
+        if (file := finder.find_edit(row.files.read)) is None:
+            return row
+        warning = f"{short_path(file)} has changed since your code read it; run the study again, in a new process"
+        return with_warnings(row, [warning])
+
+    return list(map(warned, rows))
 
 
 def _by_window(jobs: Sequence[Job]) -> Iterable[list[Job]]:

@@ -5,26 +5,24 @@ A worker takes a whole group of jobs, which can then share a network. Once no gr
 
 from __future__ import annotations
 
-import multiprocessing
 import os
 import time
 from collections.abc import Generator, Iterator, Sequence
 from concurrent.futures import Future, ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
-from contextlib import contextmanager, suppress
-from multiprocessing.context import BaseContext
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from queue import Empty, SimpleQueue
 from typing import Final
 
-from quorbit.node.fresh_modules import RecordedCode
-from quorbit.node.run_isolation import is_isolating
-from quorbit.node.worker_process import begin_worker, shield_children_from_ctrl_c, start_context
+from quorbit.node.worker_process import shield_children_from_ctrl_c, start_context, worker_pool
 from quorbit.scenario import Walker
 from quorbit.study.runs.job_claims import JobClaims
 from quorbit.study.runs.job_runner import run_jobs_in_worker
 from quorbit.study.runs.row import PROCESS_DIED, Job, append_rows, error_row
-from quorbit.study.runs.worker_count import count_workers
+from quorbit.study.runs.sweep import Rows
+from quorbit.study.runs.worker_count import PoolSizer
 
 _LARGE: Final = 500
 """Number of satellites above which a few short runs search enough routes to repay the import of scipy."""
@@ -39,10 +37,21 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
 
     This generator yields when a worker has started, and then about once per second.
     """
+    sizer, modules = PoolSizer(groups, workers), _modules_for(groups)
+    while firsts := sizer.choose_first_runs(groups):
+        rows = Rows(file)
+        yield from _run_with_retries([[job] for job in firsts], file, len(firsts), modules)
+        rows.read_new_rows()
+        sizer.measure(firsts, rows.of(firsts))
+        done = {job.key for job in firsts}
+        rests = ([job for job in group if job.key not in done] for group in groups)
+        groups = list(filter(None, rests))
+    yield from _run_with_retries(groups, file, sizer.count(groups), modules)
+
+
+def _run_with_retries(groups: Sequence[Sequence[Job]], file: Path, count: int, modules: list[str]) -> Iterator[None]:
     # Killing the study loses only the runs in progress. If a worker dies, for example from lack of memory, the pool
     # ends. The jobs that were in progress are retried one by one, and a new pool goes on with the others.
-    count = count_workers([[job.scenario for job in group] for group in groups], workers)
-    modules = _modules_for(groups)
     while groups:
         unfinished = yield from _run_in_pool(groups, file, count, modules)
         suspects, groups = unfinished[:count], unfinished[count:]
@@ -58,7 +67,7 @@ def _run_in_pool(
     """Run groups of jobs in a new pool. If a worker dies, return the unfinished jobs, those in progress first."""
     context, workers = start_context(modules), min(workers, sum(map(len, groups)))
     claims = JobClaims(groups, context)
-    with _pool(workers, context, claims) as pool, suppress(BrokenProcessPool):
+    with worker_pool(workers, context, partial(_keep_claims, claims)) as pool, suppress(BrokenProcessPool):
         tasks = _Tasks(pool, workers, groups, file, claims)
         tasks.begin()
         yield
@@ -125,28 +134,9 @@ def _modules_for(groups: Sequence[Sequence[Job]]) -> list[str]:
     return [*modules, "pyarrow", "quorbit.study.runs.job_runner"]
 
 
-@contextmanager
-def _pool(workers: int, context: BaseContext, claims: JobClaims) -> Iterator[ProcessPoolExecutor]:
-    """Provide a process pool whose workers are terminated, even in mid-run, if the `with` block raises."""
-    others = set(multiprocessing.active_children())  # those of the user's script or notebook
-    # A script or a notebook that has edited a file probably means the new text, so its workers say to reload it.
-    code = RecordedCode.of_this_process() if is_isolating() else None
-    with ProcessPoolExecutor(workers, context, _begin_with, (code, claims)) as pool:
-        try:
-            yield pool
-        except BaseException:
-            for process in set(multiprocessing.active_children()) - others:
-                process.terminate()  # the pool treats this as a crash and shuts down
-            raise
-
-
-def _begin_with(code: RecordedCode | None, claims: JobClaims) -> None:
-    """Initialise a worker. It may start long after the study, when the user has edited the files of `code`."""
+def _keep_claims(claims: JobClaims) -> None:
     global _claims
     _claims = claims
-    begin_worker()
-    if code is not None:
-        code.install()
 
 
 def _run_group(number: int, group: Sequence[Job], file: Path, *, backwards: bool) -> None:

@@ -26,6 +26,8 @@ from quorbit.diagnosis.timeout_advice import BlockTimes, has_short_timeouts
 from quorbit.measure.block_log import BlockLog
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.arrays import SECOND_NS, FloatArray
+from quorbit.node.file_use import RefusedWriteError
+from quorbit.node.fresh_modules import SecondImportError
 from quorbit.result.build_result import block_metrics
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions.network import NO_RESTART, ONE_ANTENNA, TCP_AND_QUEUES, TUNED_TCP, full_model_settings
@@ -50,6 +52,7 @@ from quorbit.virtual.reruns.first_blocks import FirstBlocks, block_times_ns, fin
 from quorbit.virtual.reruns.limit_search import search_limit
 from quorbit.virtual.reruns.sample_blocks import sample_stale_rates
 from quorbit.virtual.reruns.shared_reruns import SharedReruns, gains_without_slow_start, with_estimate_of
+from quorbit.virtual.unasked_runs import NO_RERUNS, explain_skipped_reruns, reruns_asked
 from quorbit.world.build import World, build_world
 
 if TYPE_CHECKING:
@@ -98,9 +101,18 @@ class _Sample(NamedTuple):
 
 
 def with_cross_check(result: Result, *, forced: bool) -> Result:
-    """Return `result` with the effects of its simplifications and faults, and its limit. `forced` ignores the cost."""
-    checked = _with_limit_and_models(result, forced=forced)
-    costs = measure_fault_costs(checked, forced=forced)
+    """Return `result` with the effects of its simplifications and faults, and its limit.
+
+    `forced` ignores the cost, and lets the user's code write its files again.
+    """
+    try:
+        with reruns_asked(forced):
+            checked = _with_limit_and_models(result, forced=forced)
+            costs = measure_fault_costs(checked, forced=forced)
+    except (RefusedWriteError, SecondImportError) as error:
+        if any(warning.startswith(NO_RERUNS) for warning in result.warnings):  # as after a run on stepped nodes
+            return result
+        return msgspec.structs.replace(result, warnings=[*result.warnings, explain_skipped_reruns(error)])
     return checked if costs is None else msgspec.structs.replace(checked, fault_costs=costs)
 
 

@@ -108,6 +108,8 @@ class CrossCheckPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The estimated cost."""
     most_events: float = 0.0
     """The number of events in the clock at which the reruns are given up."""
+    is_forced: bool = False
+    """True if the user has asked for the reruns, so that they may write the files of the user's code."""
 
     def without_reruns(self) -> CrossCheck:
         return CrossCheck(skipped=self.skipped, too_costly=self.too_costly)

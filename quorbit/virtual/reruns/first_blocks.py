@@ -11,12 +11,15 @@ import numpy as np
 
 from quorbit.measure.block_log import NOT_YET
 from quorbit.network.arrays import FloatArray
-from quorbit.node.isolated_calls import Purpose, isolated
+from quorbit.node.isolated_calls import isolated
+from quorbit.node.log_handlers import muting_handlers
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
+from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.event_loop import free_earlier_runs, result_of, run_events
 from quorbit.virtual.leader_search import find_leaders
 from quorbit.virtual.reruns.cross_check_plan import REPLICA_SHARES
+from quorbit.virtual.unasked_runs import only_reading
 
 if TYPE_CHECKING:
     from quorbit.measure.block_log import BlockLog
@@ -58,15 +61,15 @@ def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: 
     return FirstBlocks(*rerun_until(world, is_over))
 
 
-@isolated(Purpose.RERUN)
 def rerun_until(world: World, is_over: Callable[[Machine], bool], draw: int = 0) -> tuple[Machine, EngineReport]:
     """Run a world's scenario until `is_over(machine)`, or to its end. `draw` is that of `assemble`.
 
-    Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.
+    Raises what `simulate` raises, and `RefusedWriteError` or `SecondImportError` if the user's code allows no rerun.
     """
     free_earlier_runs(len(world.hosts))
-    machine = assemble(find_leaders(world, draw=draw), draw=draw)
-    return machine, run_events(machine, None, lambda: is_over(machine), HANDLER_TIMEOUT_S, None, EVENTS_PER_CHECK)
+    with only_reading(CodeFiles.of(world.scenario)), muting_handlers(), isolated():
+        machine = assemble(find_leaders(world, draw=draw), draw=draw)
+        return machine, run_events(machine, None, lambda: is_over(machine), HANDLER_TIMEOUT_S, None, EVENTS_PER_CHECK)
 
 
 def held_steady(scenario: Scenario, duration_s: float, lasting: Collection[int]) -> Scenario:

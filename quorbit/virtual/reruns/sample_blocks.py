@@ -27,7 +27,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.throughput import FULL
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
-from quorbit.node.isolated_calls import Purpose, isolated
+from quorbit.node.applications.registry import APPLICATIONS
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import Fault, ScenarioError
 from quorbit.scenario.fault_kinds import FAULTS
@@ -404,7 +404,6 @@ def _in_slots(planned: Sequence[_Planned], rules: MiningRules) -> Iterator[_Plan
         yield each._replace(at_ns=round(at_s * SECOND_NS) + number)
 
 
-@isolated(Purpose.RERUN)
 def _send_samples(
     world: World,
     setup: Setup,
@@ -415,7 +414,7 @@ def _send_samples(
     monitor: SampleMonitor,
 ) -> Samples:
     """Simulate the spread of the sample blocks. One that never arrives takes `NEVER_S`."""
-    world, end_ns = _with_warm_connections(world), world.network.duration_ns
+    world, end_ns = _with_warm_connections(_without_own_application(world)), world.network.duration_ns
     at_ns, miner, power, simulation = map(np.array, zip(*planned, strict=True))
     delay_s = np.empty((len(planned), setup.hosts))
     advance = monitor.begin("sent", len(planned))
@@ -432,6 +431,14 @@ def _send_samples(
                 delay_s[sample] = np.minimum(delay_s[sample], wait_s + usual_s)
     delay_s = np.minimum(NEVER_S, delay_s + _execution_s(setup, payload, miner))
     return Samples(miner, at_ns / SECOND_NS, delay_s, power)
+
+
+def _without_own_application(world: World) -> World:
+    """Leave out the only code of the user's that samples would run. They are never committed, so it has no effect."""
+    application = world.scenario.application
+    if application is None or application.name in APPLICATIONS:
+        return world
+    return replace(world, scenario=world.scenario.model_copy(update={"application": None}))
 
 
 def _with_warm_connections(world: World) -> World:

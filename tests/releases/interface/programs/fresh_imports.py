@@ -12,7 +12,7 @@ consensus = { protocol = "stateful:Stateful", delta_ms = 50 }
 network = { model = "fixed", delay_ms = 25 }
 workload.transactions_per_s = 0
 committee = [{ on = "laboratory", count = 4 }]
-fault = [{ kind = "crash", target = "leader", window_s = [0.5] }]
+fault = [{ kind = "crash", target = "replica/0", window_s = [0.5] }]
 """)
 Path("stateful.py").write_text("""
 from quorbit.consensus.protocols.pbft import Pbft
@@ -33,7 +33,7 @@ def quorbit(command):
     subprocess.run([sys.executable, "-m", "quorbit", *command.split()], check=True)
 
 
-quorbit("run fresh.toml --out fresh")
+quorbit("run fresh.toml --cross-check --out fresh")
 quorbit("run fresh.toml --set consensus.protocol=pbft --out built_in")
 costs = Result.read("fresh").fault_costs
 assert costs[0].figures

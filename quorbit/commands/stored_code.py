@@ -1,0 +1,139 @@
+"""Decides whether a command may execute the code that is stored with a run, and loads that code."""
+
+import os
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+if TYPE_CHECKING:
+    from quorbit.node.external.command import Command
+    from quorbit.scenario import Scenario
+
+RunProtocol = Annotated[
+    bool,
+    typer.Option(
+        "--run-protocol",
+        help="Run the protocol, attacks and application of a stored run or study, for the parts that need them.",
+    ),
+]
+
+
+def check_stored_file(file: Path, run_protocol: bool) -> None:
+    """Do what `check_own_code` does if `file` is the scenario of a stored run, since loading it imports that code."""
+    from quorbit.node.protocol_source import is_kept
+    from quorbit.scenario import stored_scenario
+    from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, SCENARIO_FILE
+    from quorbit.study.runs.first_runs import FIRST_RUNS
+
+    file = file if file.is_file() else Path(f"{file}.toml")
+    is_stored = file.name == SCENARIO_FILE or file.absolute().parent.parent.name == FIRST_RUNS
+    if not run_protocol and is_stored and file.is_file() and is_kept(file.parent / PROTOCOL_FOLDER):
+        check_own_code(stored_scenario(file))
+
+
+def check_own_code(scenario: "Scenario") -> None:
+    """Raise ScenarioError unless all code that a stored scenario would load equals the user's own files."""
+    from quorbit.node.applications.registry import application_needs_import
+    from quorbit.node.attack_registry import attack_needs_import
+    from quorbit.node.protocol_registry import needs_import
+    from quorbit.report.replay import not_executed
+    from quorbit.scenario.checks.protocol import attacks_of
+
+    name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
+    code = [("protocol", name, folder)] if needs_import(name, folder) else []
+    code += [("attack", attack, folder) for attack in attacks_of(scenario) if attack_needs_import(attack)]
+    if (table := scenario.application) is not None and application_needs_import(table.name):
+        code.append(("application", table.name, table.folder))
+    for kind, name, folder in code:
+        if folder is None or not _is_own_copy(name, folder):
+            raise not_executed(f"{kind} {name!r}")
+
+
+def _is_own_copy(name: str, folder: Path) -> bool:
+    """Return True if `folder` has the stored code `name`, and only files that the user has too."""
+    from quorbit.node.external.command import command_of
+    from quorbit.node.protocol_registry import is_kept_in
+    from quorbit.node.protocol_source import KEPT
+
+    if not is_kept_in(name, folder):
+        return False
+    run = folder.resolve().parent
+    places = (Path(each).resolve() for each in (os.curdir, *sys.path))
+    roots = [root for root in places if not root.is_relative_to(run)]
+    if (command := command_of(name)) is not None and not _is_own_command(command, roots[:1]):
+        return False
+    for file in folder.rglob("*"):
+        relative = file.relative_to(folder)
+        is_code = file.is_file() and relative.parts[0] != KEPT
+        if file.is_symlink() or (is_code and not any(_is_original(root / relative, file, run) for root in roots)):
+            return False
+    return True
+
+
+def _is_original(own: Path, stored: Path, run: Path) -> bool:
+    with suppress(OSError):
+        return not own.resolve().is_relative_to(run) and own.read_bytes() == stored.read_bytes()
+    return False
+
+
+def _is_own_command(command: "Command", folders: list[Path]) -> bool:
+    """Return True if a scenario in `folders` has this command line, which is code too."""
+    import tomllib
+
+    for file in (file for folder in folders for file in folder.glob("*.toml")):
+        with suppress(OSError, ValueError, LookupError, TypeError):  # it may be any other file
+            if tomllib.loads(file.read_text(encoding="utf-8-sig"))["consensus"]["command"] == list(command.words):
+                return True
+    return False
+
+
+def load_without_writing(scenario: "Scenario") -> None:
+    """Do what `load_run_protocol` does, but raise ScenarioError before an import overwrites the run's own logs."""
+    from quorbit.node.file_use import RefusedWriteError, refusing_writes
+    from quorbit.report.replay import would_write
+    from quorbit.virtual.unasked_runs import are_reruns_asked
+
+    folders = scenario.consensus.protocol_folder, scenario.application and scenario.application.folder
+    modules = {os.path.abspath(file) for folder in folders if folder for file in folder.rglob("*.py")}
+    try:
+        with refusing_writes(() if are_reruns_asked() else modules):
+            load_run_protocol(scenario)
+    except RefusedWriteError as error:
+        raise would_write(error.path) from None
+
+
+def load_run_protocol(scenario: "Scenario") -> None:
+    """Load a stored run's protocol, attacks and application, after naming their files. Raises ScenarioError."""
+    from quorbit.node.applications.registry import application_needs_import, load_application
+    from quorbit.node.attack_registry import attack_needs_import, load_attack
+    from quorbit.node.external.command import command_of
+    from quorbit.node.protocol_registry import file_to_import, needs_import
+    from quorbit.scenario import ScenarioError
+    from quorbit.scenario.checks.protocol import attacks_of, load_scenario_protocol
+
+    name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
+    if (command := command_of(name)) is not None:
+        print(f"running the program of this run: {str(command)!r} in {command.folder!r}", file=sys.stderr, flush=True)
+    elif needs_import(name, folder) and (file := file_to_import(name, folder)) is not None:
+        print(f"running the protocol of this run: {str(file)!r}", file=sys.stderr, flush=True)
+    try:
+        load_scenario_protocol(scenario)
+    except ScenarioError as error:
+        raise ScenarioError([f"repeating this run takes its protocol, and {error.problems[0]}"]) from None
+
+    def load(kind: str, loader: Callable[[str, Path | None], object], name: str, folder: Path | None) -> None:
+        if (file := file_to_import(name, folder)) is not None:
+            print(f"running the {kind} of this run: {str(file)!r}", file=sys.stderr, flush=True)
+        try:
+            loader(name, folder)
+        except LookupError as error:
+            raise ScenarioError([f"repeating this run takes its {kind}, and {error}"]) from None
+
+    for attack in filter(attack_needs_import, attacks_of(scenario)):
+        load("attack", load_attack, attack, folder)
+    if (table := scenario.application) is not None and application_needs_import(table.name):
+        load("application", load_application, table.name, table.folder)

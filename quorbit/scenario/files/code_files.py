@@ -1,0 +1,180 @@
+"""The files that a scenario's own code reads and writes: its protocol, its attacks and its application."""
+
+from __future__ import annotations
+
+import io
+import os
+import sys
+import time
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from quorbit.node.applications.registry import application_source
+from quorbit.node.attack_registry import attack_source
+from quorbit.node.external.command import CommandName
+from quorbit.node.file_use import add_use, is_own_output, module_key, stamp, use_of
+from quorbit.node.protocol_registry import BUILT_IN, source_of
+from quorbit.node.protocol_source import LIBRARY_FOLDERS, Source, is_ours, is_script
+from quorbit.node.unseen_files import has_compiled_code, list_data_files, list_named_paths, list_possible_outputs
+from quorbit.scenario.checks.protocol import attacks_of
+from quorbit.scenario.models import Scenario
+
+_STARTED_NS: Final = time.time_ns()
+
+
+def named_code(scenario: Scenario) -> list[str]:
+    """List the names of a scenario's protocol, attacks and application."""
+    table = scenario.application
+    return [scenario.consensus.protocol, *attacks_of(scenario), *(() if table is None else (table.name,))]
+
+
+def sources_beside_protocol(scenario: Scenario) -> list[Source]:
+    """Return the recorded source of the user's application and attacks, as far as they are loaded."""
+    table, folder = scenario.application, scenario.consensus.protocol_folder
+    sources = [] if table is None else [application_source(table.name, table.folder)]
+    sources += [attack_source(name, folder) for name in attacks_of(scenario)]
+    return [source for source in sources if source is not None]
+
+
+def own_sources(scenario: Scenario) -> list[Source]:
+    """Return the recorded source of all of the user's modules that a scenario names, as far as they are loaded."""
+    name, sources = scenario.consensus.protocol, sources_beside_protocol(scenario)
+    is_module = name not in BUILT_IN and not isinstance(name, CommandName)
+    protocol = source_of(name, scenario.consensus.protocol_folder) if is_module else None
+    return sources if protocol is None else [protocol, *sources]
+
+
+class CodeFiles:
+    """The files of some of the user's code. `unrecorded` names modules without a source, such as the script."""
+
+    def __init__(
+        self, sources: Sequence[Source], unrecorded: Iterable[str] = (), program: CommandName | None = None
+    ) -> None:
+        self._modules = {name: entry for source in sources for name, entry in source.files.items()}
+        self._texts = dict(self._modules.values())
+        self._program = program
+        self.loaded_ns = min((source.loaded_ns for source in sources), default=_STARTED_NS)
+        self._loaded = [name for name in (*self._modules, *unrecorded) if name in sys.modules and not is_ours(name)]
+        self.modules = {*map(os.path.abspath, self._texts)}
+        """The names under which `file_use` records these modules."""
+        self.modules.update(module_key(vars(sys.modules[name])) for name in self._loaded)
+
+    @classmethod
+    def of(cls, scenario: Scenario, protocol: type | None = None, more: Sequence[Source] = ()) -> CodeFiles:
+        """`protocol` is a class that runs instead of the scenario's, and `more` has further code, such as metrics."""
+        name = scenario.consensus.protocol
+        unrecorded = [each.partition(":")[0] for each in named_code(scenario) if ":" in each]
+        if protocol is not None:
+            bases = (each.__module__ for each in protocol.__mro__)
+            unrecorded += (each for each in bases if each.partition(".")[0] not in sys.stdlib_module_names)
+        program = name if isinstance(name, CommandName) and protocol is None else None
+        return cls([*own_sources(scenario), *more], unrecorded, program)
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.modules and self._program is None
+
+    @property
+    def has_unloaded_modules(self) -> bool:
+        """True if a function may still import one of the modules."""
+        return any(name not in sys.modules for name in self._modules)
+
+    def adopt(self, read: Mapping[str, str], written: Collection[str]) -> None:
+        """Record what the code has done in a worker, so that this process stores the same files with it."""
+        for module in self.modules:
+            add_use(module, read, written)
+
+    def find_written(self, since_ns: int) -> str | None:
+        """Return a file that the code has written: at any time if Python did it, and else after `since_ns`."""
+        return min(use_of(self.modules).written, default=None) or self.find_unseen_write(since_ns)
+
+    def find_unseen_write(self, since_ns: int) -> str | None:
+        """Return a file that has changed after `since_ns`, and that a library or a program may have written."""
+        files: set[Path] = set()
+        if self._acts_unseen():
+            files |= list_possible_outputs(self._texts, _working_directory())
+        if self._program is not None:
+            folder = Path(self._program.command.folder)
+            texts = {folder / name: content for name, content in self._program.command.snapshot().items()}
+            files |= list_possible_outputs(texts, folder) - texts.keys()
+        changed = {str(file) for file in files if _has_changed(file, since_ns)}
+        return min(changed | self.list_written_databases(since_ns), default=None)
+
+    def list_written_databases(self, since_ns: int) -> set[str]:
+        databases = use_of(self.modules).databases
+        changed = {path for path in databases if _has_changed(Path(path), since_ns)}
+        logged = {path for path in databases if _has_changed(Path(f"{path}-wal"), since_ns)}
+        return changed | logged
+
+    def find_open_log(self) -> str | None:
+        """Return a file that the loaded modules may have open for writing, which no further audit event would show."""
+        # A script's own files are more likely its results than its protocol's logs.
+        modules = (vars(sys.modules[name]) for name in self._loaded if not is_script(name))
+        held = (value.name for variables in modules for value in variables.values() if _is_log(value))
+        return min((*use_of(self.modules).written_on_import, *map(os.path.abspath, held)), default=None)
+
+    def list_inputs(self) -> dict[str, str]:
+        """Return the stamp of each file on which a run may depend, also of a missing one that the code looks for."""
+        use = use_of(self.modules)
+        files = {path for path in self._list_named() if path.suffix and not path.is_dir()}
+        if self._acts_unseen():
+            files.update(list_data_files({file.parent for file in self._texts}))
+        stamps = {str(file): stamp(file) for file in files} | use.read
+        return {path: each for path, each in stamps.items() if path not in use.written and path not in self.modules}
+
+    def list_read(self) -> dict[str, str]:
+        """Return the stamp that each file had when Python last opened it for the code, unless that also writes it."""
+        use = use_of(self.modules)
+        others = use.written | use.databases | self.modules
+        return {path: each for path, each in use.read.items() if path not in others and not os.path.isdir(path)}
+
+    def list_shareable(self) -> list[Path]:
+        """List the files that the code reads or names, and that may be copied with it.
+
+        They lie in a module's folder or below it. Any other file may be a secret, and so may a hidden one, such as
+        `.env`, or the target of a link. A file that was edited after it was read is not the run's any more.
+        """
+        use = use_of(self.modules)
+        stamps = {str(path): stamp(path) for path in self._list_named()} | use.read
+        unchanged = (Path(path) for path, each in stamps.items() if each == stamp(path) and path not in use.written)
+        files = (file for file in unchanged if os.path.isfile(file) and str(file) not in self.modules)
+        folders = {Path(os.path.abspath(file.parent)) for file in self._texts}
+        return sorted(file for file in files if any(_is_plainly_below(file, folder) for folder in folders))
+
+    def _list_named(self) -> set[Path]:
+        named = list_named_paths(self._texts, _working_directory())
+        return {path for path in named if not (os.path.isfile(path) and is_own_output(os.stat(path)))}
+
+    def _acts_unseen(self) -> bool:
+        return use_of(self.modules).starts_programs or has_compiled_code(self._modules)
+
+
+def _working_directory() -> Path:
+    return Path(os.path.abspath(os.curdir))
+
+
+def _has_changed(file: Path, since_ns: int) -> bool:
+    with suppress(OSError):
+        return file.stat().st_mtime_ns > since_ns
+    return False
+
+
+def _is_log(value: object) -> bool:
+    if not isinstance(value, io.TextIOWrapper | io.BufferedWriter) or value.closed or not value.writable():
+        return False
+    name = getattr(value, "name", None)
+    return isinstance(name, str) and os.path.isfile(name) and not is_own_output(os.stat(name))
+
+
+def _is_plainly_below(file: Path, folder: Path) -> bool:
+    """Return True if `file` lies below `folder`, also after following links, and is neither hidden nor a library's."""
+    for path, root in ((file, folder), (file.resolve(), folder.resolve())):
+        if not path.is_relative_to(root) or _has_private_part(path.relative_to(root).parts):
+            return False
+    return True
+
+
+def _has_private_part(parts: Collection[str]) -> bool:
+    return any(part.startswith(".") or part in ("__pycache__", *LIBRARY_FOLDERS) for part in parts)
