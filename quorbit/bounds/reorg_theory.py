@@ -15,10 +15,10 @@ import numpy as np
 from msgspec.structs import replace
 
 from quorbit.bounds.fork_rates import Prediction
+from quorbit.bounds.secret_branches import lasting_proposers
 from quorbit.consensus.byzantine.mining import PrivateAttack, SelfishMining
 from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics
 from quorbit.measure.reversals import MinerRevenue, ReversalRate, miner_revenues, revenue, reversal_rates
-from quorbit.measure.secret_branches import lasting_proposers
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.world.run_settings import Setup, protocol_parameters
 
