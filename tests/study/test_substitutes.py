@@ -209,6 +209,10 @@ def test_a_users_heading_stays_with_its_metric():
     assert Invented(metric=WHOLE, columns={"Load": WHOLE, "Steady": STEADY}).header == ["Load", "Steady"]
 
 
+def test_the_x_axis_has_the_substitute_too():
+    assert Invented(metric=WHOLE, x=WHOLE).findings.x.metric == STEADY
+
+
 def test_an_alias_has_the_substitute_too():
     study = Invented(metric=WHOLE, aliases={"Load": WHOLE})
     assert study.findings.to_dict()["columns"]["Load"]["metric"] == STEADY

@@ -283,6 +283,8 @@ class Panel:
         gap = min((after - before for before, after in pairwise(along)), default=1.0)
         if len(values) <= MOST_TICKS and 2 * gap * 20 >= (1 + max(map(len, ticks))) * (along[-1] - along[0]):
             axes.set_xticks(values, ticks)
+        # A variant without a value, such as a halted chain's finality, keeps its place on the axis.
+        axes.update_datalim([(value, 1.0) for value in values], updatey=False)
         axes.set_xlabel(label.heading, loc="center")
         return {name: (at := values[each[design.main]], at, at) for name, each in design.variants.items()}
 
