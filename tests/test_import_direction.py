@@ -45,7 +45,14 @@ DOWNWARDS = (
     "time_units",
 )
 """What stands in `quorbit/`, the highest first: nobody imports what stands higher."""
-MIGRATED = {"studies": "study", "rows": "study", "emulations": "emulate", "results": "result", "folders": "result"}
+MIGRATED = {
+    "studies": "study",
+    "rows": "study",
+    "run_tables": "study",
+    "emulations": "emulate",
+    "results": "result",
+    "folders": "result",
+}
 """A module of `quorbit/migrations/` stands as high as the package whose files it reads; the others as `scenario`."""
 STUDY_DOWNWARDS = (
     *("study_result", "demo", "plan", "analysis", "published"),

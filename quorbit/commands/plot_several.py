@@ -93,8 +93,7 @@ def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *
 
 def _read_first_runs(folder: Path, study: "Findings") -> "list[Row]":
     """Return the first run of each variant that has one, in the order of the varied values."""
-    from quorbit.result.parquet_files import read_parquet
-    from quorbit.study.output.stored_study import TABLE_FILE, has_mismatched_runs
+    from quorbit.study.output.stored_study import TABLE_FILE, has_mismatched_runs, read_run_table
     from quorbit.study.runs.first_runs import FIRST_RUNS, first_runs_in
     from quorbit.study.runs.run_table import rows_in_table
     from quorbit.study.verdict.cross_checks import with_network_notes
@@ -103,7 +102,7 @@ def _read_first_runs(folder: Path, study: "Findings") -> "list[Row]":
         raise _incomplete(folder, study, f"{FIRST_RUNS}/, which releases up to 1.2.0 did not store")
     if not (folder / TABLE_FILE).is_file() or has_mismatched_runs(folder, study):
         raise _incomplete(folder, study, f"the {TABLE_FILE} of its runs")
-    rows = rows_in_table(first_runs_in(read_parquet(folder / TABLE_FILE)), study.design)
+    rows = rows_in_table(first_runs_in(read_run_table(folder)), study.design)
     rows = with_network_notes(rows, study.cross_checks, study.design)
     return sorted(rows, key=lambda row: study.design.variants[row.variant])
 

@@ -37,8 +37,7 @@ class RunningChain(ReportPart, frozen=True, kw_only=True):
     bytes_per_block: Annotated[float | None, Unit("B"), LESS]
     """`network.sent_bytes`, divided by the same length."""
     transaction_latency_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS] = None
-    """`consensus.transaction_latency_ms` after the warm-up. In runs that were stored by 1.1.0 or earlier, this and the
-    next two include the warm-up."""
+    """`consensus.transaction_latency_ms` after the warm-up."""
     confirmation_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS] = None
     """`workload.confirmation_ms` after the warm-up. Only with `workload.confirmed_share`."""
     median_parts_ms: Annotated[LatencyParts | None, Unit("ms"), LESS] = None

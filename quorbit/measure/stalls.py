@@ -119,7 +119,7 @@ class StallEvidence:
     mining_interval_ms: float | None
     """None unless blocks are mined; 0 if their interval is unknown."""
     transactions: Sequence[LatencyWindow] | None
-    """Stands in for `waits` in a run of 1.6.0 or earlier. It only tells whether a pause was mostly idle."""
+    """Stands in for `waits` in a stored run without them. It only tells whether a pause was mostly idle."""
     waits: TransactionWaits | None = None
     """None unless leaders wait for transactions."""
     ordinary_wait_ns: float = 0

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from quorbit.result.outcome import STOPPED
 from quorbit.stored_format import StoredFormat, unchanged
+
+STEADY_RATES: Final = ("running.transactions_per_s", "workload.steady_transactions_per_s")
+"""The rates that a halted chain lacks in release 1.10.0 and earlier."""
 
 
 def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
@@ -20,6 +24,13 @@ def with_cut(found: dict[str, Any]) -> dict[str, Any]:
     return {"outcome_cut": cut if verb else "", **found}
 
 
+def _with_halted_rates(found: dict[str, Any]) -> dict[str, Any]:
+    """Give a halted chain of release 1.10.0 or earlier a steady throughput of 0, if it has none."""
+    if found.get("outcome") != STOPPED:
+        return found
+    return {**found, "numbers": dict.fromkeys(STEADY_RATES, 0.0) | found.get("numbers", {})}
+
+
 ROW: Final = StoredFormat(
     "row",
     10,
@@ -32,7 +43,7 @@ ROW: Final = StoredFormat(
         6: with_cut,
         7: unchanged,
         8: unchanged,
-        9: unchanged,
+        9: _with_halted_rates,
     },
     unnamed=lambda found: 2 if "warnings" in found else 1,
 )

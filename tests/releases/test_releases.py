@@ -12,6 +12,8 @@ from pyarrow import parquet
 from scipy.stats import mannwhitneyu
 
 from quorbit import Result, load_scenario, load_study, simulate
+from quorbit.study.output.stored_study import read_stored_study
+from quorbit.study.output.tables import as_csv
 from tests.cases import SHARE
 from tests.releases.folders import INTERFACE, RELEASES, copy_for_user, copy_upgraded, find, find_stored
 from tests.releases.forked_commands import command_server
@@ -218,6 +220,21 @@ def test_a_stored_study_opens_with_its_runs_and_variants(study, unpacked):
     assert len(opened.runs) == len(parquet.read_table(study.with_name("runs.parquet"))) > 0
     stored = json.loads(study.read_text(encoding="utf-8"))
     assert len(opened.table()["variant"].unique()) == len(stored["variants"])
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("study", cases(find_stored("*/study.json")))
+def test_a_stored_study_opens_with_its_sentences_and_each_row_once(study, unpacked):
+    study = unpacked(study)
+    opened = load_study(study.parent)
+    stored = json.loads(study.read_text(encoding="utf-8"))
+    shown = stored.get("judged") or stored
+    lines = [line.removeprefix("- ") for line in opened.answer.splitlines() if line.startswith("- ")]
+    assert " ".join(lines) == " ".join(shown.get("sentences") or [shown["verdict"]])
+    columns = [each for name, each in shown.get("columns", {}).items() if name not in shown.get("aliases", ())]
+    rows = sorted((each["metric"], one["name"], one["mean"]) for each in columns or [shown] for one in each["variants"])
+    assert sorted((row["metric"], row["variant"], row["mean"]) for row in opened.table().to_pylist()) == rows
+    assert len(set(rows)) == len(rows) == len(as_csv(read_stored_study(study.parent)).splitlines()) - 1
 
 
 def folder_of(stored):

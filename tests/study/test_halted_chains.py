@@ -1,16 +1,21 @@
 """A halted chain has 0 blocks and 0 tx/s, and counts in a study's arithmetic means of output."""
 
-from pathlib import Path
+import json
+import zipfile
 
+import pyarrow as pa
 import pytest
 
-from quorbit import make_scenario, run_study
+from quorbit import load_study, make_scenario, run_study
+from quorbit.migrations.rows import STEADY_RATES
+from quorbit.migrations.run_tables import upgrade_runs
+from quorbit.result.parquet_files import read_parquet, write_parquet
 from quorbit.study.analysis import analyse
 from quorbit.study.metrics.metric import Metric
-from quorbit.study.plan import plan_study
-from quorbit.study.runs.row import Row
-from quorbit.study.runs.run_table import rows_in_table, tabulate_runs
+from quorbit.study.runs.row import Row, read_row
 from quorbit.study.verdict.comparison import Comparison
+from tests.releases.folders import RELEASES
+from tests.study.old_tables import without_outcomes
 
 BLOCKS, FINALITY = "consensus.committed_blocks", "consensus.finality_ms.p50"
 WHOLE, STEADY = "consensus.transactions_per_s", "running.transactions_per_s"
@@ -47,12 +52,45 @@ def test_a_halted_chain_has_no_time_and_an_unsafe_one_no_output():
     assert row_of(1, 4.0, "unsafe").value_of(Metric(BLOCKS)) is None
 
 
-def test_a_halted_chain_in_a_stored_table_gains_its_throughput():
-    plan = plan_study(Path("smoke"), {})
-    (job,) = plan.jobs(1)
-    row = Row(key=job.key, variant=job.variant, repetition=1, ok=False, outcome="stopped", numbers={BLOCKS: 0.0})
-    (tabulated,) = rows_in_table(tabulate_runs([row], [job], plan.design), plan.design)
-    assert tabulated.value_of(Metric(STEADY)) == 0
+@pytest.mark.validate
+@pytest.mark.parametrize("release", ["0.1.0", "0.2.0", "1.0.0", "1.1.0", "1.10.0"])
+def test_a_chain_that_never_started_counts_in_a_stored_study(release, tmp_path):
+    with zipfile.ZipFile(RELEASES / release / "stored.zip") as archive:
+        archive.extractall(tmp_path, [name for name in archive.namelist() if name.startswith("study/")])
+    file = tmp_path / "study/runs.parquet"
+    table = read_parquet(file)
+    first, *others = table.to_pylist()
+    # These are the cells that such a run had. Columns that a release lacked are dropped below.
+    first |= {"ok": False, "error": "a check failed", "outcome": "stopped", "last_final_s": 0.0, BLOCKS: 0, WHOLE: 0}
+    first |= dict.fromkeys(name for name in first if name.startswith(("running.", "workload.steady_")))
+    first |= {"engine.virtual_s": 60}
+    write_parquet(file, pa.Table.from_pylist([first, *others], table.schema))
+    study = load_study(file.parent)
+    blocks = [run[BLOCKS] for run in (first, *others) if run["variant"] == first["variant"]]
+    means = {row["variant"]: row["mean"] for row in study.table(BLOCKS).to_pylist()}
+    assert means[first["variant"]] == pytest.approx(sum(blocks) / len(blocks))
+    assert "never started" in study.markdown(WHOLE)
+    assert study.runs["outcome"][0].as_py() == "stopped"
+    assert (STEADY in study.runs.column_names) == (STEADY in table.column_names)
+    assert all(study.runs[name][0].as_py() == 0 for name in STEADY_RATES if name in table.column_names)
+
+
+def test_a_halted_chain_in_a_stored_row_gains_its_throughput(tmp_path):
+    stored = {"schema": "quorbit/row/9", "key": "", "variant": "a", "repetition": 1, "ok": False, "outcome": "stopped"}
+    assert read_row(json.dumps(stored).encode(), tmp_path).value_of(Metric(STEADY)) == 0
+
+
+def test_a_stored_table_of_only_halted_chains_gains_their_throughput():
+    assert upgrade_runs(pa.table({"outcome": ["stopped"]}))[STEADY].to_pylist() == [0]
+
+
+def test_an_old_run_that_was_shorter_than_a_view_has_not_halted():
+    def lasting(duration_s, blocks=0.0):
+        numbers = {BLOCKS: blocks, "engine.virtual_s": duration_s, "consensus.view_timeout_ms": 2000.0}
+        return Row(key="", variant="a", repetition=1, ok=bool(blocks), numbers=numbers)
+
+    rows = without_outcomes([lasting(1.0), lasting(9.0), lasting(9.0, 5.0)])
+    assert [row.outcome for row in rows] == ["", "stopped", ""]
 
 
 def crashing(**fault):
@@ -78,6 +116,7 @@ def test_chains_that_never_start_count_in_the_mean_the_runs_and_the_figure(tmp_p
     (axes,) = study.plot().axes
     assert [4, 0] in [point for line in axes.lines for point in line.get_xydata().tolist()]
     assert axes.get_xlim()[1] >= 4
+    assert study.plot(FINALITY).axes[0].get_xlim() == axes.get_xlim()
 
 
 @pytest.mark.validate

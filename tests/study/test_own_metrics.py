@@ -63,8 +63,10 @@ def test_a_wrong_formula_is_refused(text, words):
 
 def test_a_formula_keeps_the_caveats_of_its_times_and_is_no_share():
     numbers = {"consensus.finality_ms.p50": 100.0, "engine.virtual_s": 6.0}
-    ends = {"stops": 1.0, "goes on": 6.0}
-    rows = [Row(key="", variant=name, repetition=1, ok=True, last_final_s=ends[name], numbers=numbers) for name in ends]
+    rows = [
+        Row(key="", variant=name, repetition=1, ok=True, last_final_s=last_s, outcome=outcome, numbers=numbers)
+        for name, last_s, outcome in (("stops", 1.0, "stopped"), ("goes on", 6.0, "healthy"))
+    ]
     assert analyse(rows, "consensus.finality_ms.p50 / 1000", ()).points["stops"].unranked == "stopped after 1 s"
     assert not Metric("2 * consensus.fork_rate.value").is_share
 

@@ -11,6 +11,7 @@ from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.metrics.ranking import split_clusters
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.comparison import Comparison
+from tests.study.old_tables import without_outcomes
 from tests.study.verdicts import words_of
 
 FINALITY = "consensus.finality_ms.p50"
@@ -112,7 +113,7 @@ def test_an_overloaded_chain_has_not_stopped(more, kind):
         numbers = {FINALITY: 200.0, "engine.virtual_s": 4.0, "workload.submitted": 1e3, "workload.final": final}
         return Row(key="", variant=name, repetition=1, ok=True, last_final_s=last_s, numbers=numbers | more)
 
-    study = analyse([row("light", 3.9, 950.0, {}), row("heavy", 2.1, 310.0, more)], FINALITY, ())
+    study = analyse(without_outcomes([row("light", 3.9, 950.0, {}), row("heavy", 2.1, 310.0, more)]), FINALITY, ())
     assert [(each.kind, each.variants) for each in study.caveats] == [(kind, ["heavy"])]
 
 

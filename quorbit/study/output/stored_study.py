@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from quorbit.migrations.run_tables import upgrade_runs
 from quorbit.migrations.studies import STUDY
 from quorbit.result.output_folder import check_folder, storing
 from quorbit.result.parquet_files import read_parquet, read_parquet_metadata, write_parquet
@@ -81,6 +82,11 @@ def has_mismatched_runs(folder: Path, study: Findings) -> bool:
     return bool(about.get(b"runs") != study.runs.encode())
 
 
+def read_run_table(folder: Path) -> Table:
+    """Read the table of runs of the study in a folder, from any release."""
+    return upgrade_runs(read_parquet(folder / TABLE_FILE))
+
+
 def read_rows(folder: Path, study: Findings) -> list[Row]:
     """Return the runs of the `study` in `folder`, or none if their table is missing, damaged or another study's."""
     from pyarrow import ArrowException
@@ -88,8 +94,8 @@ def read_rows(folder: Path, study: Findings) -> list[Row]:
     if has_mismatched_runs(folder, study):
         return []
     try:
-        return rows_in_table(read_parquet(folder / TABLE_FILE), study.design)
-    except (OSError, ArrowException, TypeError, msgspec.ValidationError):
+        return rows_in_table(read_run_table(folder), study.design)
+    except (OSError, ArrowException, KeyError, TypeError, msgspec.ValidationError):
         return []
 
 

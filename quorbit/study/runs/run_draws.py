@@ -58,7 +58,7 @@ def write_draws(folder: Path, runs: Table, jobs: Sequence[Job]) -> None:
 def read_run_tables(folder: Path, row: Row) -> StoredTables | None:
     """Return the scenario of a run of the study in `folder`, or None if the study has no record of it.
 
-    Releases 1.3.0 to 1.5.0 kept only the first run of each variant. Raises ValueError if the record is damaged.
+    An older study may have only the first run of each variant. Raises ValueError if the record is damaged.
     """
     from pyarrow import ArrowException
 

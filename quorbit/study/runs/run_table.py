@@ -9,7 +9,6 @@ import msgspec
 import pyarrow as pa
 
 from quorbit.diagnosis.caveats import RunCaveat
-from quorbit.migrations.rows import with_cut
 from quorbit.scenario.overrides import parse_value
 from quorbit.study.design.factors import VARIANT, Design
 from quorbit.study.metrics.metric import is_metric
@@ -65,7 +64,7 @@ def tabulate_factors(design: Design, variants: Sequence[str]) -> dict[str, pa.Ar
 
 
 def rows_in_table(table: pa.Table, design: Design) -> list[Row]:
-    """Convert the table in a study's `runs.parquet` back to run summaries. Tables from older releases work too."""
+    """Convert a table of runs, as from `read_run_table`, back to run summaries."""
     varied = {key for values in design.values.values() for key in values}
     metrics = [name for name in table.column_names if name not in varied and is_metric(name)]
     return [
@@ -74,6 +73,6 @@ def rows_in_table(table: pa.Table, design: Design) -> list[Row]:
             caveats=msgspec.convert(found.get("caveats", []), list[RunCaveat]),
             leader_hits=dict(found.get("leader_hits", ())),
             numbers={name: found[name] for name in metrics if found[name] is not None},
-        ).with_halted_rates()
-        for found in map(with_cut, table.to_pylist())
+        )
+        for found in table.to_pylist()
     ]

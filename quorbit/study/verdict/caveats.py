@@ -36,20 +36,14 @@ Runs = Mapping[str, Sequence[Row]]
 
 REVERSED: Final = "reversed"
 SILENT: Final = "silent"
-STOPPED_TAIL_SHARE: Final = 0.25
-"""The fraction of a run, at its end, that must pass without a final block for a run without a stored outcome to count
-as stopped. Another variant must also have kept finalising blocks."""
-STILL_UNDER_WAY: Final = 3
-"""A run has not stopped if its final stall is shorter than this many times its slowest block. Under overload, each
-block is larger than the one before, and takes longer."""
+BUSY_TAIL_SHARE: Final = 0.25
+"""A run is overloaded if this share of it, at its end, passes without a final block while the processors work."""
 COMPLETE: Final = 0.9
 """A measured latency gets a footnote if less than this share of the blocks or transactions finished. Only those that
 had enough time to finish are counted."""
 MIN_RANKED_SHARE: Final = 0.5
 """A variant is not ranked if its share of finished blocks or transactions is below this fraction of the highest such
 share among the variants."""
-UNREACHABLE: Final = 0.01
-"""A mining run without a stored outcome counts as split if more than this share of its messages has no route."""
 CUT_DROPS: Final = ("network.drops.no_route", "network.drops.partition")
 NOTHING_COMMITTED: Final = "nothing was committed"
 FILLED: Final = 0.5
@@ -180,7 +174,7 @@ def _measure_progress(metric: Metric, rows: Sequence[Row], key: str, among: OutO
     total = sum(row.numbers[among.key] for row in rows)
     due = sum(_count_due(row, key, among) for row in rows)
     overloaded = among.things == "transactions" and 2 * sum(row.overloaded for row in rows) > len(rows)
-    overloaded |= all(_is_busy(row) and 1 - _last_final_share(row) >= STOPPED_TAIL_SHARE for row in rows)
+    overloaded |= all(map(_ends_busy, rows))
     is_steady = metric.key.startswith("running.") and all(row.numbers.get("running.warm_up_s") for row in rows)
     is_steady |= all("engine.counted_blocks" in row.numbers and "engine.lead_in_s" in row.numbers for row in rows)
     share = sum(row.numbers[key] for row in rows) / total
@@ -242,49 +236,17 @@ def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
     # The stop time is the median time of the last final block. A stall in only some runs does not count, because it may
     # be a mere pause, for example while the next leaders are down.
     made = select_runs(runs, lambda row: bool(row.last_final_s))
-    furthest: dict[int, float] = {}
-    for row in chain.from_iterable(made.values()):
-        furthest[row.repetition] = max(furthest.get(row.repetition, 0.0), _last_final_share(row))
     for name, rows in made.items():
-        if rows and all(_has_stopped(row, furthest[row.repetition]) for row in rows):
+        if rows and all(row.outcome == STOPPED for row in rows):
             yield name, median(row.numbers.get("outcome.at_s", row.last_final_s) for row in rows)
 
 
-def _has_stopped(row: Row, furthest: float) -> bool:
-    """Return True if the run summarised in `row` stopped, or ended its blocks far earlier than the study's other runs.
-
-    `furthest` is the latest time at which any run finalised a block, as a fraction of that run's duration.
-    """
-    if row.outcome:
-        return row.outcome == STOPPED
-    # Rows of 1.0.0 and earlier have no outcome. Another variant must then have finalised a block in the second half of
-    # this run's final stall.
-    silence = 1 - _last_final_share(row)
-    usual_s = max(STILL_UNDER_WAY * _slowest_block_s(row), _pace_s(row))
-    if _is_busy(row) or silence * row.numbers["engine.virtual_s"] < usual_s:
+def _ends_busy(row: Row) -> bool:
+    """Return True if the last final block came early, and the median processor worked for longer than that."""
+    if not row.last_final_s:
         return False
-    return silence >= STOPPED_TAIL_SHARE and furthest > 1 - silence / 2 and not row.mined  # mining pauses at random
-
-
-def _is_busy(row: Row) -> bool:
-    """Return True if the median processor worked for longer than the time until the last final block."""
-    return bool(row.last_final_s) and row.numbers.get("compute.utilisation.p50", 0.0) > _last_final_share(row)
-
-
-def _slowest_block_s(row: Row) -> float:
-    """Return the longest finality of a run, or 0 if views changed: then timeouts may have delayed that block."""
-    return 0.0 if row.numbers.get("consensus.view_changes") else row.numbers.get("consensus.finality_ms.max", 0.0) / 1e3
-
-
-def _pace_s(row: Row) -> float:
-    """Return the usual time from one block to the next. After a single block, only the view timeout limits it."""
-    numbers = row.numbers
-    return numbers.get("consensus.block_interval_ms.p50", numbers.get("consensus.view_timeout_ms", 0.0)) / 1e3
-
-
-def _last_final_share(row: Row) -> float:
-    """Return when the run summarised in `row` finalised its last block, as a fraction of the run's duration."""
-    return row.last_final_s / row.numbers["engine.virtual_s"]
+    share = row.last_final_s / row.numbers["engine.virtual_s"]
+    return row.numbers.get("compute.utilisation.p50", 0.0) > share and 1 - share >= BUSY_TAIL_SHARE
 
 
 def _describe_stopped(stopped: Mapping[str, float], metric: Metric) -> Iterator[Caveat]:
@@ -415,7 +377,7 @@ def _may_skip_leaders(row: Row) -> bool:
 def _find_partitions(runs: Runs) -> Iterator[Caveat]:
     """Yield a caveat for mining variants whose chain split, and another for those that a passing cut made fork."""
     mined = select_runs(runs, lambda row: row.mined)
-    if split := [name for name, rows in mined.items() if any(map(_is_split, rows))]:
+    if split := [name for name, rows in mined.items() if any(row.outcome == SPLIT for row in rows)]:
         text = "Partitioned: miners cannot all reach each other, so forks come from the partition and not from latency."
         yield Caveat("partitioned", split, "the network is partitioned", text)
     if healed := [name for name, rows in mined.items() if name not in split and any(map(_forked_while_cut, rows))]:
@@ -426,20 +388,6 @@ def _find_partitions(runs: Runs) -> Iterator[Caveat]:
 def _forked_while_cut(row: Row) -> bool:
     was_cut = row.partitioned or any(row.numbers.get(key) for key in CUT_DROPS)
     return was_cut and bool(row.numbers.get("consensus.stale_blocks"))
-
-
-def _is_split(row: Row) -> bool:
-    if row.outcome:
-        return row.outcome == SPLIT
-    numbers = row.numbers  # rows of 1.0.0 and earlier have no outcome
-    lost = sum(numbers.get(key, 0.0) for key in CUT_DROPS)
-    if lost > UNREACHABLE * numbers.get("network.messages", 0.0):
-        return True
-    # Flooding and gossip record no drops at a partition; their messages just stop there.
-    reached = "propagation.t100_ms.count"
-    if "network.drops.loss" in numbers or "network.drops.buffer_full" in numbers or lost:
-        return False
-    return numbers.get("consensus.stale_blocks", 0.0) > 0 and not numbers.get(reached)
 
 
 def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:

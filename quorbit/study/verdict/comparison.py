@@ -314,7 +314,7 @@ def _average_costs(rows: Sequence[Row]) -> dict[str, Any]:
         run = row.numbers
         if (interval_ms := _block_interval_ms(row)) is not None:
             costs["block_interval_ms"].append(interval_ms)
-        # Rows of 1.1.0 or earlier have only the totals.
+        # A row without the steady figures has the totals.
         costs["messages_per_block"].append(run.get("running.messages_per_block", run["network.messages"] / run[blocks]))
         costs["kb_per_block"].append(run.get("running.bytes_per_block", run["network.bytes"] / run[blocks]) / 1e3)
     return {name: fmean(values) for name, values in costs.items() if values}
