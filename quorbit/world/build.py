@@ -181,16 +181,6 @@ class World:
         return self.scenario.start + timedelta(seconds=self.scenario.flown_s)
 
     @property
-    def plan(self) -> DelayMap:
-        """A former name of `delays`."""
-        return self.delays
-
-    @property
-    def blocks(self) -> tuple[CommitteeTable, ...]:
-        """A former name of `committee_tables`: the `[[committee]]` table of each replica."""
-        return self.committee_tables
-
-    @property
     def weights(self) -> tuple[float, ...]:
         """The stake or hash power of each replica, in replica order."""
         return weights_of(self.scenario, self.delays.endpoints, self.committee_tables)
@@ -703,7 +693,3 @@ def short_delta_warning(scenario: Scenario, delays: DelayMap) -> Iterator[str]:
             f"consensus.delta_ms = {delta_ms:g} is too short for this network: the slowest route takes"
             f" {slowest_ms:.4g} ms{why}; use more than {ceil(needed_ms)}"
         )
-
-
-Sky, build_sky = World, build_world
-"""Aliases for the names that an error message of release 0.1.0 used."""

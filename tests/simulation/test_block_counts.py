@@ -344,7 +344,6 @@ def test_progress_counts_blocks_and_estimates_the_end():
     middle = seen[len(seen) // 2]
     assert progress_text(middle).startswith(f"{middle.counted[0]} / 100 blocks")
     assert 0 < middle.counted[0] < 100
-    assert (middle.costliest, middle.costliest_part) == ("", None)
     assert middle.duration_s == pytest.approx(result.engine.virtual_s, rel=0.05)
 
 

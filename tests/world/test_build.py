@@ -639,10 +639,3 @@ def test_a_fault_can_strike_some_of_its_target():
     assert len({frozenset(struck(3, seed)) for seed in range(5)}) > 1
     with pytest.raises(ScenarioError, match=r"fault\[0\].count = 10: must be at most 9, the replicas of its target"):
         struck(10)
-
-
-def test_what_the_world_was_called_before_is_there():
-    """A message of 0.1.0 says to build one with `build_sky(scenario)`."""
-    from quorbit.world import build
-
-    assert (build.Sky, build.build_sky) == (build.World, build.build_world)

@@ -61,7 +61,7 @@ assert again.consensus.finality_ms == result.consensus.finality_ms
 assert again.blocks.equals(result.blocks)
 assert load_scenario(Path("kept/scenario.toml")).seed == 5
 
-assert simulate(load_scenario("smoke", ["duration_s=1"])).sky.plan.endpoints[0].startswith("sat/")
+assert simulate(load_scenario("smoke", ["duration_s=1"])).sky.delays.endpoints[0].startswith("sat/")
 
 try:
     make_scenario({**TABLES, "sed": 1})
