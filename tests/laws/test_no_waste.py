@@ -3,7 +3,7 @@
 Without loss or faults, and with a sufficient Δ, a block's payload reaches each peer once, however it is carried. Pushed
 gossip is an exception, and so is the one below. Five copies of a block take 2.4 s here, far longer than `retry_ms`.
 
-Nor does a view time out because of the block interval, if messages arrive within Δ. `TIGHT_TIMERS` has the exceptions.
+Nor does a view time out because of the block interval, if messages arrive within Δ.
 """
 
 from functools import cache
@@ -117,18 +117,6 @@ VARIANTS = {name: (name, OPTIONS.get(name, {})) for name in PACED} | {
 }
 INTERVALS = 24
 DELTA_MS = 500
-TIGHT_TIMERS = {"pbft": (4, 3), "pbft_window": (4, 3), "monadbft": (4, 3), "orbitbft": (6, 6)}
-"""The timeout in seconds, and the message delays of the first decision, where that can take longer than 2Δ.
-
-A timer of which the interval leaves 2Δ is not lengthened, so that released runs keep their digests.
-"""
-
-
-def is_timer_too_tight(variant, interval_s, delay_ms, delays=None):
-    if variant not in TIGHT_TIMERS:
-        return False
-    timeout_s, first_delays = TIGHT_TIMERS[variant]
-    return 2 * DELTA_MS <= 1e3 * (timeout_s - interval_s) < (delays or first_delays) * delay_ms
 
 
 def has_timeout_messages(result):
@@ -187,13 +175,7 @@ def test_a_protocol_keeps_its_pace_and_replaces_a_crashed_leader(variant, interv
 def test_no_interval_lets_a_view_time_out(variant, delay_ms):
     for interval_s in np.arange(0.5, 8, 0.25).tolist():
         case = paced_case(variant, interval_s, delay_ms).changed({"duration_s": 8 + 5 * interval_s})
-        if is_timer_too_tight(variant, interval_s, delay_ms):
-            result = simulate(case.load())
-            assert result.ok, case
-            assert result.consensus.committed_blocks, case
-            assert has_timeout_messages(result), case
-        else:
-            run_without_timeouts(case)
+        run_without_timeouts(case)
 
 
 @pytest.mark.parametrize("delay_ms", [240, 490])
@@ -204,4 +186,4 @@ def test_monadbft_waits_an_interval_and_four_delays_for_a_distant_leader(delay_m
         consensus = {"delta_ms": DELTA_MS, "parameters": {"block_interval_ms": 1e3 * interval_s}}
         result = run_matrix("monadbft", delays_ns, 10 * interval_s, consensus=consensus)
         assert result.consensus.committed_blocks
-        assert has_timeout_messages(result) == is_timer_too_tight("monadbft", interval_s, delay_ms, 4), interval_s
+        assert not has_timeout_messages(result), interval_s

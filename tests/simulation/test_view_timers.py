@@ -7,8 +7,6 @@ import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.consensus.pacemaker import ViewTimer
-from quorbit.consensus.protocols.monadbft import Advance
-from quorbit.consensus.protocols.pbft import NewView, StableCheckpoint
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.protocol import PACE, BftParameters, ProtocolFacts
 from quorbit.world.run_settings import view_timer_of
@@ -17,47 +15,6 @@ from tests.simulation.runs import crash
 
 HotStuff = load_protocol("hotstuff")
 SIX_SECONDS = {"parameters": {"block_interval_ms": 6000}}
-RELEASED = [
-    ("hotstuff", 1500, ["c75ae42a11", "ea8ee1dbea", "3528ca49e9"]),
-    ("monadbft", 3000, ["f79c99ec57", "de8604f3e2", "283c47a647"]),
-    ("pbft", 3000, ["d1331db151", "437246109e", "7ef0460dad"]),
-]
-"""The longest intervals that need no room, with the digests of 1.6.0."""
-
-
-@pytest.fixture
-def signed_relays(monkeypatch):
-    """Those digests are from when passing on a certificate cost a signature."""
-    for relay in (Advance, StableCheckpoint, NewView):
-        monkeypatch.setattr(relay, "_is_relay", False)
-
-
-def digest_in_orbit(protocol, interval_ms, faults):
-    tables = {
-        "duration_s": 30,
-        "shell": [{"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 55}],
-        "committee": [{"on": "orbit", "count": 7}],
-        "consensus": {"protocol": protocol, "parameters": {"block_interval_ms": interval_ms}},
-        "workload": {"transactions_per_s": 5},
-    }
-    return simulate(make_scenario(tables | {"fault": faults})).digest[:10]
-
-
-@pytest.mark.validate
-@pytest.mark.parametrize(("protocol", "interval_ms", "digests"), RELEASED)
-def test_a_timer_with_enough_room_stays_as_released(protocol, interval_ms, digests, signed_relays):
-    faults = [], [crash(0, 0)], [crash(0, 10)]
-    assert [digest_in_orbit(protocol, interval_ms, each) for each in faults] == digests
-
-
-@pytest.mark.validate
-@pytest.mark.parametrize(
-    ("replicas", "window_s", "digest"),
-    [([1, 2, 3], [0, 20], "d5f5572531"), ([1, 2, 3], [2, 5], "66875d104d"), ([0], [1, 3.9], "5f6f404cdd")],
-)
-def test_a_first_block_that_crashes_hold_up_times_out_as_released(replicas, window_s, digest, signed_relays):
-    fault = {"kind": "crash", "target": [f"replica/{each}" for each in replicas], "window_s": window_s}
-    assert digest_in_orbit("pbft", 3000, [fault]) == digest
 
 
 @pytest.mark.validate
@@ -81,6 +38,8 @@ def test_a_first_block_on_cold_connections_has_the_whole_timeout():
         ("hotstuff", {"block_interval_ms": 60_000}, 4000, 124_000, 124_000),
         ("hotstuff2", {"block_interval_ms": 6000}, 5000, 15_000, 15_000),
         ("monadbft", {"block_interval_ms": 6000}, 4000, 10_000, 10_000),
+        ("monadbft", {"block_interval_ms": 3000}, 4000, 7000, 7000),
+        ("pbft", {"block_interval_ms": 3000}, 4000, 7000, 4000),
         ("pbft", {"block_interval_ms": 6000}, 4000, 10_000, 8000),
         ("orbitbft", {"block_interval_ms": 6000, "plane_size": 2}, 6000, 12_000, 7200),
         ("autobahn", {"batch_interval_ms": 6000}, 2500, 8500, 8500),
