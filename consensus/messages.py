@@ -273,12 +273,11 @@ def number_in(message: Message, field: str) -> int | None:
 def votes_in(message: Message) -> Iterator[CastVote]:
     """Return the votes that `message` casts.
 
-    Unlike `message.votes()`, this also works for older protocols whose messages have an unrelated attribute `votes`.
+    Unlike `message.votes()`, this also works for protocols whose messages have an unrelated attribute `votes`.
     """
     if type(message).votes in (Message.votes, Vote.votes):
         return message.votes()
-    # Protocols written for Quorbit 0.2.0 may use the name `votes` for something else. Their messages cast a vote only
-    # if they are instances of `Vote`.
+    # A message that uses the name for something else casts a vote only if it is an instance of `Vote`.
     with suppress(TypeError):  # it cannot be called without arguments, or returns no collection
         cast: list[Any] = list(message.votes())
         if all(isinstance(each, tuple) and len(each) == 4 and isinstance(each[0], str) for each in cast):

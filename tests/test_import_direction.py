@@ -52,6 +52,7 @@ MIGRATED = {
     "emulations": "emulate",
     "results": "result",
     "folders": "result",
+    "stalls": "result",
 }
 """A module of `quorbit/migrations/` stands as high as the package whose files it reads; the others as `scenario`."""
 STUDY_DOWNWARDS = (

@@ -32,7 +32,7 @@ CREATE TABLE IF NOT EXISTS incarnations (number INTEGER PRIMARY KEY, counters BL
 CREATE TABLE IF NOT EXISTS archive (key BLOB PRIMARY KEY, value BLOB);
 """
 _FORMAT: Final = 2
-"""The store's format version, kept in SQLite's `user_version`. A store of release 0.1.0 has 0, and the same tables."""
+"""The store's format version, kept in SQLite's `user_version`. A store without one has 0, and the same tables."""
 _PUT = (
     "INSERT INTO promises (key, type, value) VALUES (?, ?, ?)"
     " ON CONFLICT (key) DO UPDATE SET type = excluded.type, value = excluded.value"

@@ -42,7 +42,7 @@ class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True
     message: SomeMessage
     # True if the sender is the second instance of a Byzantine replica that runs twice.
     second_copy: bool = False
-    # The size of the message with its envelope. Logs of Quorbit 0.1 lack it, so `replay` computes it for them.
+    # The size of the message with its envelope. If a log lacks it, `replay` computes it.
     size_bytes: int | None = None
     # The receivers of a message to several hosts but not to all, such as the voters of an epoch.
     targets: tuple[int, ...] | None = None

@@ -99,7 +99,7 @@ def _read_first_runs(folder: Path, study: "Findings") -> "list[Row]":
     from quorbit.study.verdict.cross_checks import with_network_notes
 
     if study.has_values and not (folder / FIRST_RUNS).is_dir():
-        raise _incomplete(folder, study, f"{FIRST_RUNS}/, which releases up to 1.2.0 did not store")
+        raise _incomplete(folder, study, f"{FIRST_RUNS}/")
     if not (folder / TABLE_FILE).is_file() or has_mismatched_runs(folder, study):
         raise _incomplete(folder, study, f"the {TABLE_FILE} of its runs")
     rows = rows_in_table(first_runs_in(read_run_table(folder)), study.design)

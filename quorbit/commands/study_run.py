@@ -128,8 +128,7 @@ def _read_tables(folder: Path, study: "Findings", row: "Row") -> "StoredTables":
         raise incomplete_study(str(error), study) from None
     if stored is not None:
         return stored
-    kept = "releases up to 1.2.0 kept none, and those up to 1.5.0 only each variant's first"
-    why = f"a file in {DRAWS_FILE.parent}/ is missing" if (folder / DRAWS_FILE).is_file() else kept
+    why = f"a file in {DRAWS_FILE.parent}/ is missing" if (folder / DRAWS_FILE).is_file() else "it was not stored"
     raise incomplete_study(f"{folder}: lacks the scenario of this run: {why}", study)
 
 

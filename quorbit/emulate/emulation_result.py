@@ -86,7 +86,7 @@ class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
     never_started: str | None = None
     """Names of the programs that were never started, or "the run", and what they waited for; null if all were."""
     congestion_control: str | None = None
-    """Congestion control that the programs' TCP got; null in the results of releases up to 1.5.0."""
+    """Congestion control that the programs' TCP got; null if it was not recorded."""
     lost: Mapping[str, int]
     """Number of packets that never arrived, by reason."""
     programs: Sequence[ProgramReport]

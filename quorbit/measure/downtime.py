@@ -19,7 +19,7 @@ class Downtime(ReportPart, frozen=True, kw_only=True):
     without_quorum_s: Annotated[float | None, Unit("s")]
     """Time during which too few replicas were up to form a quorum; null in protocols without quorums."""
     quorum_gaps_s: Annotated[Sequence[tuple[float, float]] | None, Unit("s")] = None
-    """Intervals [start, end] that make up that time; only if there are any. An older stored run may lack them."""
+    """Intervals [start, end] that make up that time; only if there are any."""
 
 
 def downtime(

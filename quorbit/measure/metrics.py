@@ -135,8 +135,7 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     """Number of blocks that the rarest kind of miner could expect; only if these are too few for the estimated stale
     rate, and it has no sample blocks."""
     by_committee: Mapping[str, CommitteeShare] | None = None
-    """The stake and the losses of each host group, by its name or else its number from 0. An older stored run may
-    lack it."""
+    """The stake and the losses of each host group, by its name or else its number from 0."""
     byzantine_revenue_total: Annotated[Rate | None, EYAL14, LESS] = None
     """Share of the final chain that all Byzantine miners mined together, with an unpublished lead as in
     `byzantine_revenue`; only for longest chains that have some."""

@@ -33,8 +33,7 @@ class FaultRecovery(ReportPart, frozen=True, kw_only=True):
     It includes that block's time to finality. Stale blocks, and replicas that were down when the fault ended, are
     excluded. It is null if the run ended first."""
     missed_blocks: int | None = None
-    """Number of blocks that one of those replicas lacked at the fault's end, on the chain that the run ends with. An
-    older stored run may lack it."""
+    """Number of blocks that one of those replicas lacked at the fault's end, on the chain that the run ends with."""
     received_ms: Annotated[float | None, Unit("ms"), Beside("missed_blocks")] = None
     """Time to catch up: from the fault's end until those replicas had received the `missed_blocks`. It is 0 if there
     are none, and null if the run ended first."""

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from statistics import fmean, median
 from typing import Annotated, Final, NamedTuple
 
-from quorbit.measure.latency_windows import LatencyWindow, TransactionWaits
+from quorbit.measure.latency_windows import TransactionWaits
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.result_structs import LESS, NEITHER, ReportPart, Unit
 from quorbit.measure.statistics import MS
@@ -118,8 +118,8 @@ class StallEvidence:
     """The shortest finality; None if no block became final. An average would include the stalls that it is to show."""
     mining_interval_ms: float | None
     """None unless blocks are mined; 0 if their interval is unknown."""
-    transactions: Sequence[LatencyWindow] | None
-    """Stands in for `waits` in a stored run without them. It only tells whether a pause was mostly idle."""
+    is_idle: Callable[[Period], bool]
+    """Tells whether a pause was mostly idle. It stands in for `waits` where those were not recorded."""
     waits: TransactionWaits | None = None
     """None unless leaders wait for transactions."""
     ordinary_wait_ns: float = 0
@@ -170,7 +170,7 @@ def find_stalls(pauses: Sequence[Period], unfinished: Period | None, evidence: S
 
 
 def _without_idle_time(pause: Period, evidence: StallEvidence) -> Period:
-    if _is_idle(pause, evidence):
+    if evidence.is_idle(pause):
         return Period(pause.end_ns, pause.end_ns)
     if evidence.waits is None:
         return pause
@@ -250,17 +250,3 @@ def _find_notable(pauses: Sequence[Period], others_ns: Sequence[int], evidence: 
     if 2 * _without_idle_time(longest, evidence).length_ns <= longest.length_ns:
         return None
     return longest if not others_ns or longest.length_ns > NOTABLE_FACTOR * median(others_ns) else None
-
-
-def _is_idle(pause: Period, evidence: StallEvidence) -> bool:
-    """Return True if the windows of an older run show no transaction that waited for as much as half of a pause."""
-    if evidence.transactions is None:
-        return False
-    middle_ns = pause.begin_ns + pause.length_ns / 2
-    for window in evidence.transactions:
-        if pause.begin_ns < window.end_ns and window.begin_ns < middle_ns:
-            # In a window that ends later, an unfinished transaction may have come after the pause.
-            is_unfinished = window.final < window.submitted and window.end_ns <= middle_ns
-            if is_unfinished or 2 * (window.longest_ns or 0) > pause.length_ns:
-                return False
-    return True

@@ -75,10 +75,10 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
         "weight": "Stake or hash power of the replica, relative to that of the others; 0 if it never votes.",
         "honest": "False if the scenario makes it misbehave at any time.",
         "final_blocks": "Number of blocks on the final chain that it proposed.",
-        "sent_bytes": "Bytes that it sent. This and the next two columns are null for real nodes before Quorbit 0.3.",
+        "sent_bytes": "Bytes that it sent.",
         "peak_bytes_per_s": "Bytes that it sent in its busiest second.",
         "received_bytes": "Bytes that it received.",
-        "cpu_ns": "Time for which its modelled CPU worked; null in runs of Quorbit 0.3 and earlier.",
+        "cpu_ns": "Time for which its modelled CPU worked.",
     },
     "messages": {
         "sender": "Replica that sent the message; under gossip or shreds, the origin of a relayed broadcast.",

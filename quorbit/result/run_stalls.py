@@ -1,11 +1,11 @@
-"""Gives `measure/stalls.py` what a result recorded, whether the run is new or an earlier release stored it."""
+"""Gives `measure/stalls.py` what a result recorded."""
 
 from __future__ import annotations
 
 import math
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from functools import cache
+from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from quorbit.consensus.byzantine import declaration_of
 from quorbit.consensus.byzantine.withholding import SendLate
 from quorbit.measure.block_log import NOT_YET
-from quorbit.measure.latency_windows import LatencyWindow, TransactionWaits
+from quorbit.measure.latency_windows import TransactionWaits
 from quorbit.measure.pauses import STALL_FACTOR, pauses_ns
 from quorbit.measure.running_chain import has_room_at_end
 from quorbit.measure.stalls import (
@@ -27,6 +27,7 @@ from quorbit.measure.stalls import (
     total_ns,
 )
 from quorbit.measure.statistics import MS
+from quorbit.migrations.stalls import is_idle, read_commits, read_windows
 from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
 from quorbit.result.outcome import UNDECIDED
 from quorbit.scenario.fault_kinds import FAULTS
@@ -53,13 +54,10 @@ LeaderFinder = Callable[[Period, int, Mapping[int, int]], list[int]]
 
 
 def stalls_of(result: Result) -> Stalls:
-    """Return a run's stalls. Those of 1.6.0 or earlier come from its tables, which lack routes and single waits."""
+    """Return a run's stalls. If it has stored none, they come from its tables."""
     if result.stalls is not None:
         return result.stalls
-    # A migration would read the largest table whenever a run is opened.
-    honest = result.replicas["honest"].to_numpy()
-    committed_ns = result.arrivals["committed_ns"].fill_null(NOT_YET).to_numpy().reshape(result.voters.shape)
-    return measure_stalls(result, committed_ns, honest[result.voters])
+    return measure_stalls(result, *read_commits(result), is_idle=partial(is_idle, read_windows(result)))
 
 
 def has_stall_in_lead_in(result: Result) -> bool:
@@ -83,6 +81,7 @@ def measure_stalls(
     find_leaders: LeaderFinder = lambda *_: [],
     waits_for_faults: Callable[[Period], bool] = lambda _: False,
     waits: TransactionWaits | None = None,
+    is_idle: Callable[[Period], bool] = lambda _: False,
 ) -> Stalls:
     """Find the stalls between the commits of a whole run, whose times are indexed [block, replica]."""
     outcome, find_gaps, counted = result.outcome, cache(find_gaps), _counted_period(result)
@@ -100,7 +99,7 @@ def measure_stalls(
             return False
         return not (find_gaps(wait, usual_ns) or find_leaders(wait, usual_ns, timeouts_ns))
 
-    evidence = _collect_evidence(result, fastest_ns, find_gaps, timeouts_ns, waits, is_warm_up)
+    evidence = _collect_evidence(result, fastest_ns, find_gaps, timeouts_ns, waits, is_idle, is_warm_up)
     since_ns = min(fastest_ns or 0, first_ns)  # no commit is due sooner
     if result.scenario.at_s:  # a window's lead-in is no real start of the chain
         since_ns = max(since_ns, counted.begin_ns)
@@ -133,6 +132,7 @@ def _collect_evidence(
     find_gaps: GapFinder,
     timeouts_ns: Mapping[int, int],
     waits: TransactionWaits | None,
+    is_idle: Callable[[Period], bool],
     is_warm_up: Callable[[Period, int], bool],
 ) -> StallEvidence:
     def has_cause(pause: Period, usual_ns: int) -> bool:
@@ -146,11 +146,10 @@ def _collect_evidence(
         )
 
     consensus = result.consensus
-    lacks_waits = waits is None and waits_for_transactions(result.scenario)
     return StallEvidence(
         fastest_ns=fastest_ns,
         mining_interval_ms=None if consensus.reversals is None else consensus.mining_interval_ms or 0.0,
-        transactions=[LatencyWindow(**each) for each in result.transactions.to_pylist()] if lacks_waits else None,
+        is_idle=is_idle,
         waits=waits,
         ordinary_wait_ns=0 if waits is None else _ordinary_wait_ns(result.scenario),
         quorum_gaps=list_quorum_gaps(result),

@@ -214,7 +214,7 @@ def test_runs_of_all_releases_share_a_figure(name, unpacked):
         ("a old/emulation finality", "this is an emulation"),
         ("a old/study finality", "RUN: old/study: is a study, which is drawn alone: quorbit plot old/study finality"),
         ("old/study blocks", "FIGURE: blocks: shows one run; for a study, draw finality or propagation"),
-        ("old/study finality", "up to 1.2.0 did not store; run the study again: quorbit sweep study.toml"),
+        ("old/study finality", "lacks first-runs/; run the study again: quorbit sweep study.toml"),
         ("old/study finality -o no/a.pdf", "--out: no/a.pdf: cannot be written"),
     ],
 )

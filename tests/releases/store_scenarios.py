@@ -1,6 +1,6 @@
 """Stores scenarios as a run would, with the last release: `store_scenarios.py FOLDER FILE…`.
 
-It prints the parameters that each protocol gets, with their defaults, because a stored scenario has only the given ones.
+It prints the parameters that each protocol gets, with their defaults, because a stored scenario lacks these.
 """
 
 import json

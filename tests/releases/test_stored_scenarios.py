@@ -65,7 +65,7 @@ def test_each_parameter_has_the_value_that_stored_scenarios_mean():
 
 @pytest.fixture(scope="module")
 def stored_by_last_release(release, tmp_path_factory):
-    """For each scenario of a release: its copy with the upgrade steps, its stored form, and the parameters that it had."""
+    """For each scenario of a release: its copy with the upgrade steps, its stored form, and its parameters."""
     folder, versions = tmp_path_factory.mktemp("scenarios"), [file.parent for file in find("outcomes.json")]
     for version in versions:
         shutil.copytree(version / "scenarios", folder / version.name / "scenarios")
@@ -129,7 +129,7 @@ def imply_tcp_everywhere(monkeypatch):
 
 
 def derive_the_load(monkeypatch):
-    """The declared default stays, and a new step of loading, which knows nothing of stored scenarios, chooses another."""
+    """The declared default stays, and a new step of loading, unaware of stored scenarios, chooses another."""
     complete_targets = load._complete_targets
 
     def with_load(tables):

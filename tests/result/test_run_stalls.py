@@ -11,6 +11,7 @@ from quorbit.diagnosis import route_gaps
 from quorbit.measure.latency_windows import LatencyWindow
 from quorbit.measure.stalls import Period, StallEvidence, find_stalls
 from quorbit.measure.statistics import MS
+from quorbit.migrations.stalls import is_idle
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.delay_map import DelayStep, MatrixDelays
 from quorbit.report.answer.compose import answer
@@ -204,7 +205,7 @@ def test_a_pending_transaction_makes_a_stall_only_if_it_came_early(window_end_ms
     evidence = StallEvidence(
         fastest_ns=50 * MS,
         mining_interval_ms=None,
-        transactions=[LatencyWindow(0, window_end_ms * MS, 1, 0, None, None)],
+        is_idle=lambda pause: is_idle([LatencyWindow(0, window_end_ms * MS, 1, 0, None, None)], pause),
         quorum_gaps=[],
         timeouts_ns=[],
         waits_for_contacts=False,

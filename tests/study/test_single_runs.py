@@ -184,7 +184,7 @@ def test_an_earlier_release_has_its_first_runs_and_says_why_not_the_others(capsy
     repeat(folder, variant, 1)
     assert runs_of(folder)[0]["digest"][:16] in capsys.readouterr().err
     assert main(["run", str(folder), "--variant", variant, "--repetition", "2"]) == 2
-    assert "up to 1.5.0 only each variant's first; run the study again: quorbit sweep" in capsys.readouterr().err
+    assert "it was not stored; run the study again: quorbit sweep" in capsys.readouterr().err
 
 
 def test_only_what_differs_is_recorded():
