@@ -11,7 +11,7 @@ from quorbit.consensus.float_sums import sum_in_order
 from quorbit.scenario.files.station_files import read_stations
 from quorbit.study.plan import plan_study
 from tests.laws.harness import BASES, Case
-from tests.releases.folders import find
+from tests.releases.folders import copy_upgraded, find
 
 RELEASED = find("scenarios/*.toml")
 """Together these use every released key."""
@@ -55,10 +55,18 @@ def test_a_sum_of_floats_is_noticed(float_sums):
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("case", [*BASES, *map(Case, RELEASED)], ids=lambda case: Path(case.name).stem)
-@pytest.mark.ci_cases(*(base.name for base in BASES))
+@pytest.mark.parametrize("case", BASES, ids=lambda case: Path(case.name).stem)
 def test_no_run_passes_floats_to_sum(case, float_sums):
     simulate(case.load())
+    assert not float_sums
+
+
+@pytest.mark.validate
+@pytest.mark.full
+@pytest.mark.parametrize("file", RELEASED, ids=lambda file: file.stem)
+def test_no_released_scenario_passes_floats_to_sum(file, float_sums, tmp_path):
+    copy_upgraded(file.parents[1], tmp_path / "release")
+    simulate(Case(tmp_path / "release/scenarios" / file.name).load())
     assert not float_sums
 
 
