@@ -22,24 +22,24 @@ from quorbit.report.figures.registry import FIGURES
 _RUNS: Final = """\
 # Python API: runs and studies
 
-These names are imported from `quorbit`, and [keep working](../compatibility.md) in later releases.
+These names are imported from `quorbit`, and are [public](../compatibility.md).
 [Quorbit from Python](../python.md) shows them in use. [Protocols](api-protocol.md), [attacks](api-adversary.md) and
 [applications](api-application.md) have pages of their own."""
 _PROTOCOLS: Final = """\
 # Python API: protocols
 
-These names are imported from `quorbit.protocol`, and [keep working](../compatibility.md) in later releases.
+These names are imported from `quorbit.protocol`, and are [public](../compatibility.md).
 [Writing a protocol](../writing-a-protocol.md) shows them in use. Times are integer nanoseconds. A class of
 data, such as a message or an effect, takes its fields as arguments."""
 _APPLICATIONS: Final = """\
 # Python API: applications
 
-These names are imported from `quorbit.application`, and [keep working](../compatibility.md) in later releases.
+These names are imported from `quorbit.application`, and are [public](../compatibility.md).
 [Applications](../applications.md) shows them in use. A class of data takes its fields as arguments."""
 _ATTACKS: Final = """\
 # Python API: attacks
 
-These names are imported from `quorbit.adversary`, and [keep working](../compatibility.md) in later releases.
+These names are imported from `quorbit.adversary`, and are [public](../compatibility.md).
 [Adversaries](../adversaries.md#an-attack-of-your-own) shows them in use. Times are integer nanoseconds. Members of
 `Byzantine` that this page does not list may change. Do not reuse their names, such as `inner`, `start`, `fire`, `edit`
 and `recipients`."""
@@ -57,7 +57,7 @@ and `choose_wait_ns`, on the handlers `on_start`, `on_message` and `on_timer`, a
 
 | protocol | import |
 |---|---|"""
-_NOT_EXPORTED: Final = "Its class is not exported, but these members keep working too."
+_NOT_EXPORTED: Final = "Its class is not exported, but these members are public too."
 _FIGURES: Final = """\
 Each of these methods of `result.plot` returns a matplotlib `Figure`, and takes its width in inches as `width_in`.
 `dir(result.plot)` lists the figures that a run has."""

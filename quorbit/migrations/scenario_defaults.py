@@ -43,7 +43,7 @@ ADDED_KEYS: Final[Mapping[str, Any]] = {
     "mqtt.clock": "model",
     "program.event": [],
 }
-"""The keys that came after 0.1.0, each with the value that does what Quorbit did without it.
+"""The keys that came, or got a default, after 0.1.0, each with the value that does what Quorbit did without it.
 
 A stored scenario has all other keys, unless they were None or their whole table is missing.
 """
