@@ -99,7 +99,7 @@ class WrittenNumbers:
                 raise UnclearNumberError(f"may be {cell.replace(',', '.')} or {re.sub('[.,]', '', cell)}")
             return float(cell.replace(_OTHER[mark], "").replace(mark, "."))
         if self._as_python:
-            return float(cell)
+            return float(cell.replace(" ", "") if _GROUPED["."].fullmatch(cell) else cell)
         if len(mark) != 1:
             mark = max(_OTHER, key=cell.rfind) if cell.count(",") < 2 else "."
         if (_OTHER[mark] in cell or " " in cell) and _GROUPED[mark].fullmatch(cell):

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorbit.consensus.key_roles import list_parameters
+from quorbit.migrations.data_files import convert_data_files
 from quorbit.migrations.scenario_defaults import ADDED_KEYS, PARAMETERS
 from quorbit.migrations.scenario_origins import guess_origin
 from quorbit.node.protocol_registry import load_protocol
@@ -30,12 +31,18 @@ def is_stored(tables: Mapping[str, Any]) -> bool:
     return "schema" in tables or (has_mqtt and tables.keys() >= _ALWAYS_STORED)
 
 
-def upgrade_scenario(tables: Mapping[str, Any], place: Path) -> dict[str, Any]:
-    """Return a copy of a stored scenario in the current format. Raises ScenarioError, which names `place`."""
+def upgrade_scenario(tables: Mapping[str, Any], place: Path, folder: Path) -> dict[str, Any]:
+    """Return a copy of a stored scenario in the current format. Raises ScenarioError, which names `place`.
+
+    `folder` has its data files.
+    """
     try:
-        return SCENARIO.current(deepcopy(dict(tables)), place)
+        upgraded = SCENARIO.current(deepcopy(dict(tables)), place)
     except ValueError as error:
         raise ScenarioError([str(error)]) from None
+    if SCENARIO.number_of(tables, place) == 1:
+        convert_data_files(upgraded, folder)
+    return upgraded
 
 
 def _from_first_format(tables: dict[str, Any]) -> dict[str, Any]:

@@ -139,7 +139,7 @@ def stored_scenario(path: Path) -> Scenario:
         tables = parse_toml(_read_text(path))
     except ValueError:
         raise ScenarioError([f"{path}: is incomplete or damaged"]) from None
-    tables = upgrade_scenario(tables, path)
+    tables = upgrade_scenario(tables, path, path.parent)
     origin = take_origin(tables)
     _fill_in_rates(tables)
     scenario = Reader(path.parent, stored=True).scenario(tables)
@@ -200,7 +200,7 @@ def _read_settings(overrides: Sequence[str | Setting]) -> list[Setting]:
 def _upgraded(given: Input) -> Input:
     if not is_stored(given.tables):
         return given
-    return given._replace(tables=upgrade_scenario(given.tables, Path(given.sources.name)))
+    return given._replace(tables=upgrade_scenario(given.tables, Path(given.sources.name), given.folder))
 
 
 def _build(given: Input) -> Scenario:

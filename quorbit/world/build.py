@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import cached_property, partial
@@ -333,6 +334,16 @@ def _check_before_building(scenario: Scenario, *, to_run: bool) -> None:
         load_scenario_attacks(scenario)
 
 
+@contextmanager
+def _reporting_unreadable_tables() -> Iterator[None]:
+    """Turn a TableError into a ScenarioError. A stored run's files were not checked, and may be gone or refused."""
+    try:
+        yield
+    except TableError as error:
+        raise ScenarioError([str(error)]) from None
+
+
+@_reporting_unreadable_tables()
 def build_world(
     scenario: Scenario,
     begin: Callable[[str], None] = lambda doing: None,
@@ -380,7 +391,7 @@ def build_world(
     begin("linking satellites" if has_satellites else "linking hosts")
     delays, all_delays = _delay_maps(scenario, members, len(tables), topology, outages)
     begin("finding routes")
-    warnings += file_warnings(scenario)
+    warnings += file_warnings(scenario, with_traces=to_run or warn)
     warnings += (*constellation.warnings, *plane_warnings(scenario, constellation)) if constellation else ()
     warnings += [*(topology.warnings if topology else ()), *unused_key_warnings(scenario, to_run=to_run)]
     network = network_model_of(scenario, all_delays)
@@ -514,15 +525,12 @@ def world_for(scenario: Scenario, world: World) -> World:
 
 
 def _check_network_file(scenario: Scenario) -> None:
-    """Raise ScenarioError if `network.file` cannot be read. The file of a stored run may be gone."""
+    """Raise TableError if `network.file`, which names the hosts, cannot be read."""
     network = scenario.network
-    try:
-        if network.contact_file is not None:
-            read_contacts(network.contact_file, scenario.start)
-        elif network.file is not None:
-            network.matrix_reader(network.file)
-    except TableError as error:
-        raise ScenarioError([str(error)]) from None
+    if network.contact_file is not None:
+        read_contacts(network.contact_file, scenario.start)
+    elif network.file is not None:
+        network.matrix_reader(network.file)
 
 
 def _reusable_parts(scenario: Scenario, before: World) -> tuple[Constellation | None, Topology | None]:

@@ -31,7 +31,7 @@ _POSITION_TOLERANCE_KM: Final = 100.0
 """Tolerance on the distance between two stations, because a cloud region has the coordinates of its city."""
 
 
-def file_warnings(scenario: Scenario) -> Iterator[str]:
+def file_warnings(scenario: Scenario, *, with_traces: bool) -> Iterator[str]:
     """Yield the warnings about a scenario's data files. Files of orbital elements are checked elsewhere."""
     network = scenario.network
     yield from load_warnings(scenario)
@@ -45,7 +45,8 @@ def file_warnings(scenario: Scenario) -> Iterator[str]:
         if read_rtts(network.terrestrial).changes:
             yield f"{network.terrestrial}: fibre does not change over time, so only the rows of the first at_s are used"
         yield from _round_trip_warnings(scenario, network.terrestrial)
-    yield from trace_warnings(scenario)
+    if with_traces:
+        yield from trace_warnings(scenario)
     if network.regions_file is not None:
         yield from read_region_table(network.regions_file)[1]
     pairs = [network.rules(GossipRules).peers_file, *(shell.isl for shell in scenario.shell)]

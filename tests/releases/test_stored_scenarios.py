@@ -37,7 +37,7 @@ def values_of(tree, key=""):
 
 
 def keys_from_todays_defaults(file):
-    upgraded = upgrade_scenario(tomllib.loads(file.read_text(encoding="utf-8")), file)
+    upgraded = upgrade_scenario(tomllib.loads(file.read_text(encoding="utf-8")), file, file.parent)
     return sorted(values_of(stored_scenario(file).resolved()).keys() - values_of(upgraded).keys())
 
 

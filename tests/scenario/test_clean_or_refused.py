@@ -9,8 +9,9 @@ import pytest
 from quorbit import ScenarioError, make_scenario
 from quorbit.network.tables.pair_files import read_pair_rows
 from quorbit.network.tables.table_files import TableError
+from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.files.contact_files import read_contacts
-from quorbit.scenario.files.data_files import read_delays, read_region_table, read_rtts, read_transactions
+from quorbit.scenario.files.data_files import read_delays, read_peers, read_region_table, read_rtts, read_transactions
 from quorbit.scenario.files.ion_plans import parse_ion_plan
 from quorbit.scenario.files.station_files import read_stations
 
@@ -261,6 +262,7 @@ def test_the_title_of_a_table_of_regions_gives_the_unit(write):
         (contacts, "source,target,start,end\nMalmö,b,0,5\nb,Malmo,0,5\n", ':3: has "Malmo" and "Malmö", which seem'),
         (contacts, "a contact +0 +9 1 2 100\n# Málaga\n".encode("cp1252"), ":2: is not UTF-8"),
         (read_region_table, "Latencies (?s)\n" + REGIONS, ':1: has the title "Latencies (?s)", which leaves the unit'),
+        (read_peers, '0,1\n2,"1,200"\n', ':2: must be two different replica numbers, and has "2" and "1,200"'),
         (read_pair_rows, "0 1\n# Málaga\n".encode("cp1252"), ":2: is not UTF-8"),
     ],
 )
@@ -283,6 +285,13 @@ def test_other_tables_are_refused_with_the_cause(write, read, content, why):
 )
 def test_only_the_cells_that_are_read_decide_how_they_are_read(write, text, expected_s):
     assert times_s(write(text)) == expected_s
+
+
+def test_whole_numbers_may_have_spaces_or_full_width_digits(write):
+    assert sizes(write("at_s,bytes\n1,250\n2,1 200\n3,25\u202f000\n")) == [250, 1200, 25_000]
+    assert read_peers(write("source,target\n0,1 200\n")) == [(0, 1200)]
+    passes = read_bookings(write("station,satellite,start,end\na,25 544,0,60\nb,２５５４４,0,60\n"))
+    assert [each.satellite for each in passes.rows] == ["25544", "25544"]
 
 
 @pytest.mark.parametrize(

@@ -31,7 +31,7 @@ from quorbit.report.number_format import (
     in_unit,
     number,
 )
-from quorbit.report.page.run_page import page_template, report_style
+from quorbit.report.page.run_page import build_if_possible, page_template, report_style
 from quorbit.report.run_tables import BAD
 from quorbit.report.summary import status_marks
 from quorbit.time_units import TimeUnit, column_unit, format_duration
@@ -56,6 +56,10 @@ def emulation_page(result: EmulationResult, folder: Path) -> str:
     """Return the HTML report of the emulation stored in `folder`."""
     scenario, ran = result.scenario, headline(result)
     text = answer_from_events(result) or answer_from_last_lines(result) or ran
+    lacking: dict[str, None] = {}
+    globe = (
+        "" if why_no_globe(scenario) else build_if_possible(lambda: render_scene_page(emulation_scene(result)), lacking)
+    )
     return page_template(Path(__file__).with_name("emulation.html")).render(
         title=scenario.title or ran,
         style=Markup(report_style()),
@@ -64,7 +68,8 @@ def emulation_page(result: EmulationResult, folder: Path) -> str:
         ran="" if text == ran else ran,
         headline=text + status_marks(partial=result.partial, invalid=result.invalid),
         warnings=[*result.warnings, *filter(None, (result.invalid, result.never_started))],
-        globe="" if why_no_globe(scenario) else render_scene_page(emulation_scene(result)),
+        lacking=list(lacking),
+        globe=globe,
         program_header=PROGRAM_HEADER,
         programs=program_rows(result),
         figures=[_figure(result, each.event, place) for place, each in enumerate(result.events) if each.after_ms],

@@ -58,14 +58,14 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
     """
     lacking: dict[str, None] = {}
     names = [name for name in figures_of(result) if FIGURES[name].is_informative(result)]
-    figures = [_build_if_possible(partial(_figure, result, name), lacking) for name in names]
+    figures = [build_if_possible(partial(_figure, result, name), lacking) for name in names]
     shown = {
         "limits": finality_bar(result),
         "spread": propagation_bar(result),
         "spread_percent": shown_propagation(result)[0],
         "waits": wait_bar(result),
-        "story": _build_if_possible(lambda: failure_excerpt(result, progress), lacking),
-        "globe": _build_if_possible(lambda: "" if why_no_globe(result.scenario) else globe_page(result), lacking),
+        "story": build_if_possible(lambda: failure_excerpt(result, progress), lacking),
+        "globe": build_if_possible(lambda: "" if why_no_globe(result.scenario) else globe_page(result), lacking),
         "figures": list(filter(None, figures)),
     }
     return page_template(_HERE / "report.html").render(
@@ -85,7 +85,7 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
     )
 
 
-def _build_if_possible(make: Callable[[], Part], lacking: dict[str, None]) -> Part | None:
+def build_if_possible(make: Callable[[], Part], lacking: dict[str, None]) -> Part | None:
     """Call `make` to build an optional part of the report page. Returns None if the call raises ScenarioError.
 
     The error messages are collected as the keys of `lacking`.

@@ -147,7 +147,9 @@ def _find_header(table: TableFile) -> Header:
 
 def plain_name(table: TableFile, cell: str) -> str:
     """Return the name in a table `cell`, undoing a spreadsheet's number format: "43076.0" becomes "43076"."""
-    if cell[:1].isdecimal() and not cell.isdecimal() and "_" not in cell and table.is_number(cell):
+    if cell.isascii() and cell.isdecimal():
+        return cell
+    if cell[:1].isdecimal() and "_" not in cell and table.is_number(cell):
         number = table.number(cell)
         return str(int(number)) if number.is_integer() and number < 1e15 else cell
     return cell

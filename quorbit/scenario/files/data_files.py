@@ -182,7 +182,8 @@ def read_peers(path: Path) -> list[tuple[int, int]]:
     for line, cells in read_pair_rows(path).rows:
         numbers = [int(cell) if cell.isdecimal() and len(cell) <= 15 else -1 for cell in cells]
         if len(numbers) != 2 or min(numbers) < 0 or numbers[0] == numbers[1]:
-            raise TableError(path, line, "must be two different replica numbers")
+            written = " and ".join(f'"{cell}"' for cell in cells[:3])
+            raise TableError(path, line, f"must be two different replica numbers, and has {written}")
         pairs[min(numbers), max(numbers)] = None
     if not pairs:
         raise TableError(path, 1, "has no pairs")
