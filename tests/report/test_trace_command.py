@@ -16,10 +16,8 @@ from quorbit.cli import main
 from quorbit.consensus.notarizing import Nullify
 from quorbit.consensus.protocols.alpenglow import Certificates, Skip
 from quorbit.protocol import GENESIS, BlockId, Entered, Height, Message, Timeout, View, Vote, genesis_certificate
-from quorbit.report import story
 from quorbit.report.number_format import names
 from quorbit.report.replay import RunReplayer, same_run
-from quorbit.report.trace import excerpts
 from quorbit.report.trace.event_words import phrase
 from quorbit.report.trace.excerpts import Excerpt, Selection, around_failure, excerpt, find_blocks, first_final
 from quorbit.report.trace.violation_causes import MOST_LINES
@@ -304,7 +302,3 @@ def test_many_replicas_are_named_in_runs() -> None:
     assert names(range(50)) == "0-49"
     assert names([*range(0, 20, 2), 21, 22, 23]) == "0, 2, 4, 6, 8, 10 and 7 more"
     assert names([0, 1, 2], ["3 (copy 1)"]) == "0-2 and 3 (copy 1)"
-
-
-def test_what_python_programs_import_keeps_its_earlier_name() -> None:
-    assert story.around_failure is excerpts.around_failure
