@@ -15,7 +15,6 @@ import numpy as np
 from msgspec.structs import replace
 
 from quorbit.bounds.fork_rates import Prediction
-from quorbit.bounds.secret_branches import lasting_proposers
 from quorbit.consensus.byzantine.mining import PrivateAttack, SelfishMining
 from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics
 from quorbit.measure.reversals import MinerRevenue, ReversalRate, miner_revenues, revenue, reversal_rates
@@ -150,18 +149,18 @@ def _delay_across(first: BoolArray, miners: IntArray, weighted_s: FloatArray, fr
 
 
 def add_reversals(
-    found: ConsensusMetrics, setup: Setup, metrics: BlockMetrics, stale: Prediction | None
+    found: ConsensusMetrics, setup: Setup, metrics: BlockMetrics, stale: Prediction | None, proposers: IntArray
 ) -> ConsensusMetrics:
     """Return a copy of the metrics `found` with block reversal rates and Byzantine miners' revenues added.
 
     `stale` is the predicted rate of stale blocks. If it is given, predicted reversal rates and revenues are added too.
+    `proposers` has the miner that earns each final height.
     """
     weights = np.array(setup.committee.weights)
     honest = np.isin(np.arange(len(weights)), sorted(setup.honest))
     confirmations = getattr(protocol_parameters(setup.scenario, setup.protocol), "confirmations", 1)
     final = metrics.whole.chain.rows
     rates: Sequence[ReversalRate] = reversal_rates(metrics.block_log, final, confirmations, metrics.since_ns)
-    proposers = lasting_proposers(metrics, _list_withholders(setup))
     revenues: Sequence[MinerRevenue] = miner_revenues(proposers, weights, honest)
     if stale is not None:
         rates, revenues = _with_predictions(setup, metrics, stale, rates, revenues)
@@ -172,12 +171,6 @@ def add_reversals(
     if isinstance(interval_s, int | float):
         found = replace(found, mining_interval_ms=1e3 * interval_s)
     return replace(found, reversed_blocks=metrics.chain.reversed, reversals=rates, byzantine_revenue=revenues or None)
-
-
-def _list_withholders(setup: Setup) -> list[int]:
-    """Return the miners that keep a branch secret in order to publish it later."""
-    attacks = (each for each in setup.config.adversaries if each.behaviour in RULES)
-    return [miner for each in attacks for miner in each.replicas]
 
 
 def _with_predictions(
