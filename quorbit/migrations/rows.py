@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorbit.result.outcome import STOPPED
+from quorbit.result.outcome import has_halted
 from quorbit.stored_format import StoredFormat, unchanged
 
 STEADY_RATES: Final = ("running.transactions_per_s", "workload.steady_transactions_per_s")
@@ -26,7 +26,7 @@ def with_cut(found: dict[str, Any]) -> dict[str, Any]:
 
 def _with_halted_rates(found: dict[str, Any]) -> dict[str, Any]:
     """Give a halted chain of release 1.10.0 or earlier a steady throughput of 0, if it has none."""
-    if found.get("outcome") != STOPPED:
+    if not has_halted(found.get("outcome"), found.get("numbers", {}).get("consensus.committed_blocks")):
         return found
     return {**found, "numbers": dict.fromkeys(STEADY_RATES, 0.0) | found.get("numbers", {})}
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 import pyarrow as pa
 
 from quorbit.migrations.rows import STEADY_RATES, with_cut
-from quorbit.result.outcome import SPLIT, STOPPED
+from quorbit.result.outcome import SPLIT, STOPPED, has_halted
 
 STOPPED_TAIL_SHARE: Final = 0.25
 """The share of a run, at its end, that must pass without a final block for the run to count as stopped."""
@@ -39,7 +39,8 @@ def _list_runs(table: pa.Table) -> list[dict[str, Any]]:
 
 def _with_halted_rates(table: pa.Table) -> pa.Table:
     """Give the halted chains of release 1.10.0 or earlier a steady throughput of 0, where they have none."""
-    halted = [outcome == STOPPED for outcome in table["outcome"].to_pylist()]
+    needed = table.select([name for name in ("outcome", "consensus.committed_blocks") if name in table.column_names])
+    halted = [has_halted(run["outcome"], run.get("consensus.committed_blocks")) for run in needed.to_pylist()]
     for name in STEADY_RATES if any(halted) else ():
         if name in table.column_names:
             table = table.set_column(table.column_names.index(name), name, _with_zeros(table[name].to_pylist(), halted))

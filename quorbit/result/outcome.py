@@ -64,6 +64,11 @@ class Outcome(ReportPart, frozen=True, kw_only=True):
         return self.kind == SPLIT or self.ends_in_pause
 
 
+def has_halted(kind: str | None, committed_blocks: float | None) -> bool:
+    """Return True if a run with this kind of outcome stopped, or ended before its chain had started."""
+    return kind == STOPPED or (kind == UNDECIDED and committed_blocks == 0)
+
+
 def decide_outcome(
     safety: Mapping[str, Any],
     stop: Stop | None,

@@ -41,6 +41,24 @@ def test_output_has_an_arithmetic_mean_with_the_halted_chains(metric):
     assert scale * mean_of([row_of(1, 100.0), row_of(2, 0.0, "stopped")], metric) == 50
 
 
+def too_short(repetition):
+    """Return a run that ended before its first block."""
+    whole = row_of(repetition, 0.0, "undecided")
+    whole.numbers["outcome.needed_s"] = 60.0
+    return whole.without(Metric(STEADY)).with_halted_rates()
+
+
+@pytest.mark.parametrize("metric", [BLOCKS, STEADY, f"{WHOLE} / 1"])
+def test_a_run_that_ended_before_its_first_block_counts_unless_all_did(metric):
+    assert mean_of([row_of(1, 100.0), too_short(2)], metric) == 50
+    assert mean_of([row_of(1, 0.0, "stopped"), too_short(2)], metric) == 0
+    assert mean_of([too_short(1), too_short(2)], metric) is None
+
+
+def test_halted_chains_do_not_stand_for_those_that_went_on_without_a_value():
+    assert mean_of([row_of(1, 50.0).without(Metric(STEADY)), row_of(2, 0.0, "stopped")], STEADY) is None
+
+
 def test_equal_means_of_output_do_not_differ_although_their_logarithms_do():
     rows = [row_of(number, 50.0, variant="even") for number in range(40)]
     rows += [row_of(number, 99.0) if number % 2 else row_of(number, 1.0, "stopped") for number in range(40)]
@@ -75,8 +93,10 @@ def test_a_chain_that_never_started_counts_in_a_stored_study(release, tmp_path):
     assert all(study.runs[name][0].as_py() == 0 for name in STEADY_RATES if name in table.column_names)
 
 
-def test_a_halted_chain_in_a_stored_row_gains_its_throughput(tmp_path):
-    stored = {"schema": "quorbit/row/9", "key": "", "variant": "a", "repetition": 1, "ok": False, "outcome": "stopped"}
+@pytest.mark.parametrize("outcome", ["stopped", "undecided"])
+def test_a_halted_chain_in_a_stored_row_gains_its_throughput(tmp_path, outcome):
+    stored = {"schema": "quorbit/row/9", "key": "", "variant": "a", "repetition": 1, "ok": False, "outcome": outcome}
+    stored["numbers"] = {BLOCKS: 0}
     assert read_row(json.dumps(stored).encode(), tmp_path).value_of(Metric(STEADY)) == 0
 
 

@@ -210,6 +210,11 @@ class Metric:
         early = r"measured\.|propagation\.|consensus\.(.+\.)?(heads\.|(stale|fork)_rate\.(value|estimated)$)"
         return not re.match(early, self.key)
 
+    @property
+    def inputs(self) -> list[str]:
+        """The keys of the numbers from which a run's value is taken."""
+        return [part.key for part in self._formula[1].values()] if _is_formula(self.key) else [self.key]
+
     def value(self, numbers: Numbers, *, ok: bool) -> float | None:
         """Return a run's value, given its metrics. A run that failed a check counts only for the success rate."""
         if not (ok and _is_formula(self.key)):

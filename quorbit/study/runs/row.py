@@ -18,7 +18,7 @@ from quorbit.measure.result_structs import flat_numbers
 from quorbit.migrations.rows import ROW
 from quorbit.report.run_tables import is_overloaded
 from quorbit.result.model import Result
-from quorbit.result.outcome import STOPPED, UNDECIDED
+from quorbit.result.outcome import UNDECIDED, has_halted
 from quorbit.result.run_stalls import stalls_of
 from quorbit.result.stable_leader import leader_hits
 from quorbit.scenario import Scenario
@@ -94,8 +94,16 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     numbers: Mapping[str, float] = {}
     """Every number of `result.json` by dotted key, such as `consensus.finality_ms.p50`, and `success_rate`."""
 
+    @property
+    def has_halted(self) -> bool:
+        return has_halted(self.outcome, self.numbers.get("consensus.committed_blocks"))
+
     def value_of(self, metric: Metric) -> float | None:
         return metric.value(self.numbers, ok=self.counts_for(metric))
+
+    def without(self, metric: Metric) -> Row:
+        kept = {key: value for key, value in self.numbers.items() if key not in metric.inputs}
+        return msgspec.structs.replace(self, numbers=kept)
 
     def by_host_group(self, key: str) -> dict[str, float]:
         """Return a metric such as "power_share" for each host group that has it."""
@@ -107,7 +115,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
         A halted chain fails the check of progress, but a mean of output without it would be too high.
         """
-        if self.outcome == STOPPED and metric.is_output:
+        if self.has_halted and metric.is_output:
             return True
         # An undecided run that has broken a rule has a success rate of 0.
         is_too_short = self.outcome == UNDECIDED and SUCCESS not in self.numbers
@@ -115,7 +123,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
     def with_halted_rates(self) -> Row:
         """Return the row with a steady throughput of 0, if its chain halted before one could be measured."""
-        if self.outcome != STOPPED:
+        if not self.has_halted:
             return self
         return msgspec.structs.replace(self, numbers={**dict.fromkeys(_STEADY_RATES, 0.0), **self.numbers})
 

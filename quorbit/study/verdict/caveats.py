@@ -343,7 +343,7 @@ def _find_reversals(runs: Runs) -> Iterator[Caveat]:
 
 def _find_halted(runs: Runs, metric: Metric) -> Iterator[Caveat]:
     """Yield a caveat on the means that include a halted chain. They are right, but may describe no single run."""
-    halted = select_runs(runs, lambda row: row.outcome == STOPPED and row.value_of(metric) is not None)
+    halted = select_runs(runs, lambda row: row.has_halted and row.value_of(metric) is not None)
     if names := [name for name, rows in halted.items() if rows]:
         text = "Includes runs in which the chain stopped or never started."
         yield Caveat("halted", names, "includes halted chains", text, comparable=True)
@@ -396,6 +396,8 @@ def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
     repetitions = len({row.repetition for rows in runs.values() for row in rows})
     for name, rows in runs.items():
         lacking = [row for row in rows if row.value_of(metric) is None and not is_open(row, metric)]
+        if metric.is_output:  # a halted chain lacks a value only because of the other runs
+            lacking.sort(key=lambda row: row.outcome == STOPPED)
         if count := len(lacking) + repetitions - len(rows):
             why = _explain_failure(lacking[0], metric) if lacking else "the run was not made"
             similar = next((other for other in reasons if normalise_warning(other) == normalise_warning(why)), why)

@@ -77,7 +77,9 @@ class Comparison:
             runs[row.variant].append(row)
         repetitions = sorted({row.repetition for row in rows})
         chosen = Metric(metric)
-        found = {(row.variant, row.repetition): row.value_of(chosen) for row in rows}
+        if chosen.is_output:
+            runs = {name: _without_unfounded_zeros(some, chosen) for name, some in runs.items()}
+        found = {(name, row.repetition): row.value_of(chosen) for name, some in runs.items() for row in some}
         values = {}
         for name in runs:
             values[name] = [found.get((name, repetition)) for repetition in repetitions]
@@ -304,6 +306,16 @@ class Comparison:
         bound, measured = estimate(bounds, geometric=bool(bounds.all())).mean, self.estimates[name].mean
         holds = bound <= measured or math.isclose(bound, measured) or "bound.se_ms" in runs[0]
         return finite(bound) if holds else None
+
+
+def _without_unfounded_zeros(rows: list[Row], metric: Metric) -> list[Row]:
+    """Remove the values of a variant's halted runs, if they would be its only ones because the runs are too short."""
+    if any(row.value_of(metric) is not None for row in rows if not row.has_halted):
+        return rows
+    went_on = any(row.ok and not row.has_halted for row in rows)
+    if not went_on and any(row.outcome == STOPPED or row.ok for row in rows):
+        return rows
+    return [row.without(metric) for row in rows]
 
 
 def _average_costs(rows: Sequence[Row]) -> dict[str, Any]:

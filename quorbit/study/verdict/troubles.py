@@ -88,7 +88,8 @@ def _describe_outcome(comparison: Comparison, rows: Sequence[Row]) -> str:
     times_s = [row.numbers["outcome.at_s"] for row in rows if "outcome.at_s" in row.numbers]
     counts = " to ".join(dict.fromkeys(str(end(variants.values())) for end in (min, max)))
     template, cause = templates.OUTCOMES[kind], _describe_cause(comparison, rows)
-    if kind == UNDECIDED and all(not row.ok and row.counts_for(metric) and metric.key in row.numbers for row in rows):
+    is_measured = all(not row.ok and row.counts_for(metric) and metric.key in row.numbers for row in rows)
+    if kind == UNDECIDED and is_measured and not metric.needs_finality:
         template, cause = templates.TOO_SHORT, ""
     elif _is_expected(rows[0]):
         template = templates.AS_EXPECTED
