@@ -289,7 +289,8 @@ class TableFile:
         for (column, match), cells in zip(
             read, self.cells_under(header, [each.place for _, each in read]), strict=True
         ):
-            yield NumberColumn(cells, column.holds == "whole numbers" and column.units.get(match.unit, 1) == 1)
+            is_whole = column.holds == "whole numbers" and column.units.get(match.unit, 1) == 1
+            yield NumberColumn(cells, is_whole, is_small=column.unit == "deg")
 
     def below(self, header: Header, skip: Callable[[list[str]], bool] | None = None) -> Iterator[Row]:
         """Yield (line number, cells) for each data row below `header`, except those for which `skip` is true.

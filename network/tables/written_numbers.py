@@ -19,7 +19,7 @@ _UNIT: Final = "(?:[mnuµμ]?s|k?m|ft|deg|[kMG]bps)?"
 _UNCLEAR: Final = re.compile(r"[-+]?[1-9]\d{0,2}[.,]\d{3}")
 """Matches a number such as 1,234, whose mark could be a thousands separator or a decimal mark."""
 _GROUPED: Final = {
-    mark: re.compile(rf"[-+]?\d{{1,3}}([{other} ]\d{{3}})+([{mark}]\d*)?") for mark, other in _OTHER.items()
+    mark: re.compile(rf"[-+]?[1-9]\d{{0,2}}([{other} ]\d{{3}})+([{mark}]\d*)?") for mark, other in _OTHER.items()
 }
 """Patterns for numbers with thousands separators, keyed by the decimal mark."""
 _NUMBER_IN_CELL: Final = re.compile(r"\D*?([-+]?[.,]?\d(?:[\d., ]*\d)?(?:[eE][-+]?\d+)?)\D*")
@@ -38,6 +38,8 @@ class NumberColumn(NamedTuple):
     cells: Sequence[str]
     is_whole: bool = False
     """True if the column can only hold whole numbers, such as sizes in bytes."""
+    is_small: bool = False
+    """True if its numbers are below a thousand, such as angles, so that a mark in one is a decimal mark."""
 
 
 @dataclass(frozen=True)
@@ -53,9 +55,11 @@ class _Evidence:
     @classmethod
     def of(cls, columns: Iterable[NumberColumn]) -> _Evidence:
         marks, has_commas, among_whole = set[str](), False, set[str]()
-        for cells, is_whole in columns:
+        for cells, is_whole, is_small in columns:
             numbers = _numbers_in("\0".join(cells).translate(_ONE_DIGIT).split("\0"))
             proven = {mark for mark in _OTHER for number in numbers if _proves(mark, number)}
+            if is_small:
+                proven |= {number[-4] for number in numbers if _UNCLEAR.fullmatch(number)}
             has_whole = any(number.lstrip("-+0").isdecimal() for number in numbers)
             if not proven and (is_whole or has_whole) and any(map(_UNCLEAR.fullmatch, numbers)):
                 among_whole.update(filter(_UNCLEAR.fullmatch, _numbers_in(cells)))

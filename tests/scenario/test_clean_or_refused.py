@@ -68,6 +68,12 @@ def load(write):
 
 QUOTED = tuple(f'"{name}"' for name in HOSTS)
 CLOUDPING = json.dumps({"data": {a: dict(zip(HOSTS, row, strict=True)) for a, row in zip(HOSTS, RTT_MS, strict=True)}})
+REMARKS = ("Latency measured every 10 seconds", "delays, sampled once per 0.5 seconds", "ping timeout=2 seconds")
+REMARKS += ("RTT averaged over sixty seconds", "Unix time in seconds", "Ping interval in seconds", "window: 5 minutes")
+REMARKS += ("Collected during business hours", "timestamps are in seconds", "time in seconds, rtt in ms")
+IN_MICROSECONDS = ("interval in ms, RTT in us", "time in seconds, rtt in microseconds", "Latency, microseconds")
+IN_MICROSECONDS += ("RTT (µs), measured every 10 seconds", "Microsecond latencies", "rtt_us", "unit: us")
+IN_MICROSECONDS += ("window: 5 minutes, values in us",)
 SAYS_ITS_KIND = {
     "clean": matrix(),
     "title in microseconds": "Round trips in microseconds\n" + matrix("RTT", in_us),
@@ -76,6 +82,11 @@ SAYS_ITS_KIND = {
     "corner against a title": "Times in seconds\n" + matrix(),
     "title with an interval": "Measured every 10 s\n" + matrix("RTT"),
     "title with a pronoun": "Measured by us\n" + matrix("RTT"),
+    **{title: f"# {title}\n{matrix('RTT')}" for title in REMARKS},
+    **{title: f"# {title}\n{matrix('RTT', in_us)}" for title in IN_MICROSECONDS},
+    "unit of the times": "# time in seconds\n" + pairs("at_s,source,target,rtt", "0,{0},{1},{2}"),
+    "three decimals with tabs": matrix(cell=lambda ms, *_: f"{ms:.3f}", separator="\t"),
+    "three decimals with commas": matrix(cell=lambda ms, *_: f"{ms:.3f}".replace(".", ","), separator=";"),
     "ms in Russian": matrix("RTT (мс)"),
     "upper triangle": matrix(cell=lambda ms, row, column: ms if column > row else 0),
     "lower triangle": matrix(cell=lambda ms, row, column: ms if column < row else 0.0),
@@ -91,6 +102,7 @@ SAYS_ITS_KIND = {
 NEEDS_THE_KEY = {
     "empty corner": matrix(""),
     "latency": matrix("Latency (ms)"),
+    "Chinese corner": matrix("延迟(毫秒)"),
     "cloudping": CLOUDPING,
     "French corner": matrix("Région (départ)"),
     "arrow in the corner": matrix("site (from→to)"),
@@ -147,6 +159,8 @@ UNCLEAR_CORNERS += ("from/to (us)", "median [s]", "Distance in km")
             for name in ("rtt (?s)", "rtt_?s", "rtt (мкс)", "rtt (cs)")
         ),
         ("Delays in мкс\n" + matrix("RTT"), ':1: has the title "Delays in мкс", which leaves the unit unclear'),
+        ("Delays after some seconds\n" + matrix("RTT"), ':1: has the title "Delays after some seconds", which leaves'),
+        ("RTT in units of 10 us\n" + matrix("RTT"), ':1: has the title "RTT in units of 10 us", which leaves the'),
         ("Delays in ms\nDelays in ns\n" + matrix("RTT"), ':2: has the title "Delays in ns", which leaves the unit'),
         (matrix("one way", lambda ms, row, column: ms * (column > row)), ":3: has a delay of 0 in one direction"),
         ("from,to,rtt_ms\nb,a,1\n??,a,250\n??,b,240\n", ':3: has the name "??", which has lost letters'),
@@ -220,6 +234,9 @@ def contacts(file):
         "name,lat,lon,hemisphere\nSantiago,33.45,70.67,SW\nOslo,59.91,10.75,NE\n",
         "name,lat,lon,a,b\nSantiago,33.45,70.67,S,W\nOslo,59.91,10.75,N,E\n",
         "name,lat,NS,lon,EW\nSantiago,-33.45,S,-70.67,W\nOslo,59.91,,10.75,\n",
+        "name,lat,dir,lon,dir\nSantiago,33.45,South,70.67,West\nOslo,59.91,North,10.75,East\n",
+        "name,lat,NS,lon,side\nSantiago,33.45,S,70.67,W\nOslo,59.91,N,10.75,E\n",
+        "S/N,name,lat,lon\n1,Santiago,-33.45,-70.67\n2,Oslo,59.91,10.75\n",
         "name,lat,lon,zone\nSantiago,-33.45,-70.67,E\nOslo,59.91,10.75,W\n",
         "name,lat,lon\nSantiago,-33.45,-70.67\nunknown,0,0\nOslo,59.91,10.75\n",
     ],
@@ -227,6 +244,22 @@ def contacts(file):
 def test_santiago_is_in_south_america(write, text):
     positions = [(each["latitude_deg"], each["longitude_deg"]) for each in stations(write(text))]
     assert positions == [(-33.45, -70.67), (59.91, 10.75)]
+
+
+@pytest.mark.parametrize(
+    ("text", "position"),
+    [
+        ("name,lon,lat,band\nKiruna,20.9,67.8,S\n", (67.8, 20.9)),
+        ("name,lat,lon,region\nKöln,50.9,6.9,W\nBerlin,52.5,13.4,O\n", (50.9, 6.9)),
+        ("name\tlat\tlon\nLondon\t51.507\t-0.128\nTokyo\t35.69\t139.692\n", (51.507, -0.128)),
+        ("name;lat;lon\nLondon;51,507;-0,128\n", (51.507, -0.128)),
+        ("name;lat;lon\nMünchen;48,137;11,575\nGraz;47;15\n", (48.137, 11.575)),
+        ('name,lat,lon,stake\nLondon,51.507,-0.128,"1,250,000"\n', (51.507, -0.128)),
+    ],
+)
+def test_a_plain_position_stays_as_it_is_written(write, text, position):
+    first = stations(write(text))[0]
+    assert (first["latitude_deg"], first["longitude_deg"]) == position
 
 
 REGIONS = "region,up_mbps,down_mbps,A,B\nA,20,50,12000,117000\nB,18,48,117000,11000\n"

@@ -153,7 +153,8 @@ def _with_unit_of_titles(table: TableFile, header: Header, names: Sequence[str])
         return header
     heading = header.names[header.places[names[0]]]
     remedy = f'write the unit into the column\'s name, as in "{heading} (ms)"'
-    unit = unit_of_titles(table, [Label.of(row) for row in table.titles(header)], remedy)
+    titles, has_times = [Label.of(row) for row in table.titles(header)], bool({"at_s", "timestamp"} & {*header.places})
+    unit = unit_of_titles(table, titles, remedy, has_times=has_times)
     matches = {name: [match._replace(unit=unit) for match in header.matches[name]] for name in names}
     return replace(header, matches={**header.matches, **matches})
 

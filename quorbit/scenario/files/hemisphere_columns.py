@@ -23,6 +23,8 @@ _HEADINGS: Final = {
     )
 }
 """Matches the `name_key` of a heading that belongs to one coordinate, such as "N/S" and "lon_dir"."""
+_NEUTRAL: Final = re.compile(r"(dir|direction|ref|unnamed)?\d*")
+"""Matches the `name_key` of a heading that says nothing against a hemisphere."""
 _NEGATIVE: Final = ("-", "\N{MINUS SIGN}")
 
 
@@ -35,8 +37,9 @@ def with_hemisphere_columns(table: TableFile, header: Header) -> Header:
     places = [*unread, *(header.places[coordinate] for coordinate in _LETTERS)]
     cells = dict(zip(places, table.cells_under(header, places), strict=True))
     found = {coordinate: _find_column(header, coordinate, unread, cells) for coordinate in _LETTERS}
-    if not any(place is not None for place in found.values()):
-        found = _find_unnamed_pair(header, unread, cells)
+    paired = {name: _find_letters(header, name, unread, cells) if at is None else at for name, at in found.items()}
+    if None not in paired.values():  # one column of such letters alone may name a region or a band
+        found = paired
     matches = {_column_of(name): [Match(place, "")] for name, place in found.items() if place is not None}
     columns = {name: Column(name, holds="text") for name in matches}
     return replace(header, columns={**header.columns, **columns}, matches={**header.matches, **matches})
@@ -80,30 +83,30 @@ def _letter(cell: str, coordinate: str) -> str | None:
 def _find_column(
     header: Header, coordinate: str, unread: Sequence[int], cells: Mapping[int, Sequence[str]]
 ) -> int | None:
-    """Return the place of the column that is named as the hemisphere of `coordinate`, or has its letters beside it."""
-    at = header.places[coordinate]
+    """Return the place of the column whose heading makes it the hemisphere of `coordinate`."""
     for place in unread:
         key = name_key(header.names[place])
-        if _HEADINGS[coordinate].fullmatch(key):
+        # "S/N" may also be a serial number, or a ratio of signal to noise.
+        if _HEADINGS[coordinate].fullmatch(key) and not any(re.search(r"\d", cell) for cell in cells[place]):
             return place
         if re.search(f"^({_HEMISPHERE})", key) and any(_letter(cell, coordinate) for cell in cells[place]):
             return place
-    return at + 1 if at + 1 in unread and _has_letters(coordinate, cells[at + 1], cells[at]) else None
+    beside = header.places[coordinate] + 1
+    if beside in unread and _NEUTRAL.fullmatch(name_key(header.names[beside])):
+        return _find_letters(header, coordinate, [beside], cells)
+    return None
 
 
-def _find_unnamed_pair(
-    header: Header, unread: Sequence[int], cells: Mapping[int, Sequence[str]]
-) -> dict[str, int | None]:
-    """Return the places of two columns with the letters of both coordinates. One alone may name a region."""
-    found: dict[str, int | None] = {}
-    for coordinate in _LETTERS:
-        degrees = cells[header.places[coordinate]]
-        found[coordinate] = next((place for place in unread if _has_letters(coordinate, cells[place], degrees)), None)
-    return {} if None in found.values() else found
+def _find_letters(
+    header: Header, coordinate: str, places: Sequence[int], cells: Mapping[int, Sequence[str]]
+) -> int | None:
+    """Return the first of the `places` whose column has only the letters of `coordinate`."""
+    degrees = cells[header.places[coordinate]]
+    return next((place for place in places if _has_letters(coordinate, cells[place], degrees)), None)
 
 
 def _has_letters(coordinate: str, cells: Sequence[str], degrees: Sequence[str]) -> bool:
     """Return True if a column has only the letters of `coordinate`, whose `degrees` have no sign of their own."""
-    letters = {cell.upper() for cell in cells if cell}
+    written = set(filter(None, cells))
     is_signed = any(cell.startswith(_NEGATIVE) or re.search("[NSEWO]", cell) for cell in degrees)
-    return bool(letters) and letters <= set(_LETTERS[coordinate]) and not is_signed
+    return bool(written) and all(_letter(cell, coordinate) for cell in written) and not is_signed
