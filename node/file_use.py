@@ -19,8 +19,10 @@ from pathlib import Path
 from types import FrameType
 from typing import Any, Final, NamedTuple
 
+from quorbit.node.file_stamps import is_own_output, stamp
 from quorbit.node.run_isolation import is_isolating
 
+LIBRARY_FOLDERS: Final = ("site-packages", "dist-packages")
 _LISTINGS: Final = ("os.listdir", "os.scandir")
 _REMOVALS: Final = ("os.remove", "os.rmdir", "shutil.rmtree")
 _PROGRAMS: Final = ("os.posix_spawn", "os.system", "subprocess.Popen")
@@ -28,7 +30,7 @@ _TEMPORARY: Final = ("tempfile.mkdtemp", "tempfile.mkstemp")
 _CHANGES: Final = ("os.mkdir", "os.rename", "os.truncate", "sqlite3.connect", *_REMOVALS)
 _EVENTS: Final = frozenset({"open", *_LISTINGS, *_CHANGES, *_PROGRAMS, *_TEMPORARY})
 _IMPORT_SYSTEM: Final = ("importlib._bootstrap", "_frozen_importlib", "zipimport", "quorbit.node.fresh_modules")
-_LIBRARIES: Final = tuple(sysconfig.get_path(name) + os.sep for name in ("stdlib", "purelib", "platlib"))
+_STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib") + os.sep
 _KERNEL: Final = ("/proc/", "/sys/")
 
 
@@ -46,6 +48,7 @@ class FileUse:
 
     read: dict[str, str] = field(default_factory=dict)
     """The `stamp` that each file or listed folder had when it was last opened."""
+    read_on_import: set[str] = field(default_factory=set)
     written: set[str] = field(default_factory=set)
     written_on_import: set[str] = field(default_factory=set)
     discarded_on_import: set[str] = field(default_factory=set)
@@ -53,6 +56,8 @@ class FileUse:
     databases: set[str] = field(default_factory=set)
     """The files that it has given to SQLite, which may read or write them."""
     starts_programs: bool = False
+    has_run: bool = False
+    """True once a whole run has shown which files it reads."""
 
 
 class _Callers(NamedTuple):
@@ -89,36 +94,21 @@ def use_of(modules: Collection[str]) -> FileUse:
     total = FileUse()
     for use in (_USES[module] for module in modules if module in _USES):
         total.read |= use.read
+        total.read_on_import |= use.read_on_import
         total.written |= use.written
         total.written_on_import |= use.written_on_import
         total.discarded_on_import |= use.discarded_on_import
         total.databases |= use.databases
         total.starts_programs |= use.starts_programs
+        total.has_run |= use.has_run
     return total
 
 
-def add_use(module: str, read: Mapping[str, str], written: Collection[str]) -> None:
-    """Record what a module has done in another process."""
+def add_run(module: str, read: Mapping[str, str], written: Collection[str]) -> None:
+    """Record that a module has made a whole run, and what it did to files if that was in another process."""
+    _USES[module].has_run = True
     _USES[module].read.update(read)
     _USES[module].written.update(written)
-
-
-def stamp(path: str | Path) -> str:
-    """Return a text that changes when the file does. It is empty for a missing file."""
-    try:
-        found = os.stat(path)
-    except (OSError, ValueError):
-        return ""
-    return f"{found.st_size} {found.st_mtime_ns}"
-
-
-def is_own_output(found: os.stat_result) -> bool:
-    """Return True for the file into which this process's stdout or stderr is redirected."""
-    for descriptor in (1, 2):
-        with suppress(OSError):  # it may be closed
-            if os.path.samestat(found, os.fstat(descriptor)):
-                return True
-    return False
 
 
 @contextmanager
@@ -164,7 +154,7 @@ def _find_callers(frame: FrameType | None) -> _Callers:
             return _Callers([], is_import)
         if name.startswith(_IMPORT_SYSTEM):
             is_import = True
-            if not modules or modules[-1].startswith(_LIBRARIES):  # bytecode, or a library that stays loaded
+            if not modules or _is_library(modules[-1]):  # bytecode, or a library that stays loaded
                 return _Callers(modules, is_import)
         elif name.partition(".")[0] not in sys.stdlib_module_names:
             modules.append(module_key(frame.f_globals))
@@ -173,6 +163,10 @@ def _find_callers(frame: FrameType | None) -> _Callers:
             return _Callers(modules[:-1] if is_import else [], is_import)
         frame = frame.f_back
     return _Callers(modules, is_import)
+
+
+def _is_library(file: str) -> bool:
+    return file.startswith(_STANDARD_LIBRARY) or not set(Path(file).parts).isdisjoint(LIBRARY_FOLDERS)
 
 
 def _record(event: str, arguments: tuple[Any, ...], callers: _Callers) -> None:
@@ -194,6 +188,8 @@ def _record(event: str, arguments: tuple[Any, ...], callers: _Callers) -> None:
     elif event in ("open", "sqlite3.connect", *_LISTINGS) and not _is_scratch(path):
         for use in uses:
             use.read[path] = stamp(path)
+            if callers.is_import and event == "open":
+                use.read_on_import.add(path)
             if event == "sqlite3.connect":
                 use.databases.add(path)
 

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import ast
 import os
 import re
 import sys
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import lru_cache
+from hashlib import blake2b
 from pathlib import Path
 from typing import Final
 
-from quorbit.node.file_use import is_own_output
+from quorbit.node.file_stamps import list_own_outputs, stamp
 from quorbit.node.protocol_source import list_imports
 
 _SEEN_PACKAGES: Final = (sys.stdlib_module_names - {"ctypes", "dbm", "shelve"}) | {
@@ -20,8 +22,15 @@ _SEEN_PACKAGES: Final = (sys.stdlib_module_names - {"ctypes", "dbm", "shelve"}) 
 """The packages that open files only through Python."""
 _QUOTED_PATH: Final = re.compile(rb"""["'`]([\w./\\ ~\x80-\xff-]{1,200})(?=["'`{$%])""")
 """A string that could be a path, or its beginning up to a placeholder."""
+_QUOTED_TEMPLATE: Final = re.compile(rb"""["'`](\w[\w./-]{0,200})\$?\{[^{}]*\}([\w-]*\.\w+)["'`]""")
+"""The parts of a file's name before and after a placeholder, as in "delays_{region}.csv"."""
 _SOURCE_SUFFIXES: Final = (".py", ".pyc", ".toml")
 """Files that no library reads as data, but that users edit between two runs."""
+_DOCUMENT_SUFFIXES: Final = (".md", ".rst", ".tex", ".ipynb", ".sh", ".log", ".out", ".html", ".pdf", ".png", ".svg")
+_MOST_JOINS: Final = 4
+_MOST_STAMPS: Final = 100
+"""A folder with more data files gets one stamp for all, because each run of a study stores its stamps."""
+_ALL_FILES: Final = os.sep + "*"
 
 
 def has_compiled_code(modules: Mapping[str, tuple[Path, bytes]]) -> bool:
@@ -43,39 +52,101 @@ def list_named_paths(texts: Mapping[Path, bytes], working_directory: Path) -> se
     paths: set[Path] = set()
     for file, content in texts.items():
         for folder in {file.parent, working_directory}:
-            paths.update(Path(os.path.abspath(folder / name)) for name in _list_quoted(content))
+            paths.update(_join_names(Path(os.path.abspath(folder)), _list_quoted(content), _MOST_JOINS))
+            for before, after in _QUOTED_TEMPLATE.findall(_strip_unused_text(content)):
+                paths.update(Path(os.path.abspath(each)) for each in folder.glob(os.fsdecode(before + b"*" + after)))
     return paths
+
+
+def _join_names(folder: Path, names: Collection[str], joins: int) -> set[Path]:
+    """Return the `names` in `folder`, and again in each subfolder that is among them, as in `HERE / "data" / name`."""
+    paths = {Path(os.path.abspath(folder / name)) for name in names}
+    for subfolder in _select_subfolders(paths, [folder]) if joins > 1 else ():
+        paths |= _join_names(subfolder, names, joins - 1)
+    return paths
+
+
+def _select_subfolders(paths: Iterable[Path], folders: Collection[Path]) -> list[Path]:
+    return [path for path in paths if os.path.isdir(path) and any(folder in path.parents for folder in folders)]
+
+
+@lru_cache(maxsize=256)
+def _strip_unused_text(content: bytes) -> bytes:
+    """Remove comments, docstrings and the part for scripts from Python source. Other text stays as it is."""
+    try:
+        tree = ast.parse(content)
+    except (SyntaxError, ValueError):
+        return content
+    tree.body = [each for each in tree.body if not _is_for_scripts(each)]
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
+            node.value.value = ""
+    return ast.unparse(tree).encode(errors="replace")
+
+
+def _is_for_scripts(statement: ast.stmt) -> bool:
+    is_plain_if = isinstance(statement, ast.If) and not statement.orelse
+    return is_plain_if and ast.unparse(statement).startswith("if __name__ == '__main__':")
 
 
 @lru_cache(maxsize=256)
 def _list_quoted(content: bytes) -> frozenset[str]:
-    names = (os.fsdecode(name) for name in _QUOTED_PATH.findall(content))
+    names = (os.fsdecode(name) for name in _QUOTED_PATH.findall(_strip_unused_text(content)))
     return frozenset(name for name in names if re.search(r"\w", name))
 
 
-def list_data_files(folders: Iterable[Path]) -> Iterator[Path]:
-    """Yield the files that lie directly in `folders`, apart from source, hidden files and this process's output."""
-    for folder in folders:
-        with suppress(OSError), os.scandir(folder) as entries:
-            for entry in entries:
-                is_data = not entry.name.startswith(".") and not entry.name.endswith(_SOURCE_SUFFIXES)
+def _list_data_files(folder: str | Path) -> dict[str, os.stat_result]:
+    """Return the files that lie directly in `folder`, apart from source, hidden files and this process's output."""
+    files, outputs = {}, list_own_outputs()
+    with suppress(OSError), os.scandir(folder) as entries:
+        for entry in entries:
+            if not entry.name.startswith(".") and not entry.name.endswith(_SOURCE_SUFFIXES):
                 with suppress(OSError):  # it may be gone
-                    if is_data and entry.is_file() and not is_own_output(entry.stat()):
-                        yield Path(entry)
+                    if entry.is_file() and ((found := entry.stat()).st_dev, found.st_ino) not in outputs:
+                        files[entry.path] = found
+    return files
 
 
-def list_possible_outputs(texts: Mapping[Path, bytes], working_directory: Path) -> set[Path]:
-    """Return the files that these source files name, and those nearby whose suffix they mention.
+def list_possible_inputs(texts: Mapping[Path, bytes], working_directory: Path) -> list[str]:
+    """Return the data files beside these source files, and in the subfolders that they name.
+
+    Documents and logs count only if the source mentions their suffix. `FOLDER/*` stands for many files.
+    """
+    unmentioned = tuple({*_DOCUMENT_SUFFIXES} - _find_mentioned(_DOCUMENT_SUFFIXES, texts.values()))
+    folders = {Path(os.path.abspath(file.parent)) for file in texts}
+    subfolders = _select_subfolders(list_named_paths(texts, working_directory), [*folders, working_directory])
+    inputs = []
+    for folder in {*folders, *subfolders}:
+        files = [file for file in _list_data_files(folder) if not file.endswith(unmentioned)]
+        inputs += files if len(files) <= _MOST_STAMPS else [f"{folder}{_ALL_FILES}"]
+    return inputs
+
+
+def stamp_input(path: str) -> str:
+    """Return the `stamp` of a file, or one for all data files that `FOLDER/*` stands for."""
+    if not path.endswith(_ALL_FILES):
+        return stamp(path)
+    files = _list_data_files(os.path.dirname(path)).items()
+    kept = sorted(
+        (file, each.st_size, each.st_mtime_ns) for file, each in files if not file.endswith(_DOCUMENT_SUFFIXES)
+    )
+    return blake2b(repr(kept).encode(errors="replace"), digest_size=16).hexdigest()
+
+
+def list_possible_outputs(texts: Mapping[Path, bytes], working_directory: Path, since_ns: int) -> set[Path]:
+    """Return the files that have changed after `since_ns`, if these source files name them, or mention their suffix.
 
     The suffix tells their files from most of those that an editor or another command writes meanwhile.
     """
     named = list_named_paths(texts, working_directory)
     folders = {working_directory, *(file.parent for file in texts), *named, *(path.parent for path in named)}
-    nearby = set(list_data_files(folders))
-    suffixes = _find_mentioned({file.suffix for file in nearby if file.suffix}, texts.values())
-    return {file for file in nearby if file in named or file.suffix in suffixes}
+    nearby = (each for folder in folders for each in _list_data_files(folder).items())
+    changed = {Path(file) for file, found in nearby if found.st_mtime_ns > since_ns}
+    suffixes = _find_mentioned({file.suffix for file in changed if file.suffix}, texts.values())
+    return {file for file in changed if file in named or file.suffix in suffixes}
 
 
 def _find_mentioned(suffixes: Collection[str], texts: Collection[bytes]) -> set[str]:
     endings = {suffix: re.compile(re.escape(os.fsencode(suffix)) + rb"""["'`\s]""") for suffix in suffixes}
-    return {suffix for suffix, ending in endings.items() if any(map(ending.search, texts))}
+    used = list(map(_strip_unused_text, texts))
+    return {suffix for suffix, ending in endings.items() if any(map(ending.search, used))}

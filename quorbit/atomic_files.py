@@ -15,7 +15,7 @@ from pathlib import Path
 from tempfile import gettempdir, mkdtemp
 from typing import IO, Final
 
-_PREFIX: Final = ".quorbit-unfinished-"
+STAGING_PREFIX: Final = ".quorbit-unfinished-"
 _SCRATCH: Final = "quorbit-scratch-"
 
 
@@ -51,7 +51,7 @@ def scratch_folder() -> Iterator[Path]:
 
 
 @contextmanager
-def staging_folder(folder: Path, prefix: str = _PREFIX) -> Iterator[Path]:
+def staging_folder(folder: Path, prefix: str = STAGING_PREFIX) -> Iterator[Path]:
     """Yield a new, locked subfolder of `folder` for unfinished files, and delete the subfolder afterwards.
 
     Subfolders that killed processes left behind are deleted first. Their names begin with `prefix`.

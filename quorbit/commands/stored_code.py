@@ -50,7 +50,7 @@ def check_own_code(scenario: "Scenario") -> None:
         code.append(("application", table.name, table.folder))
     for kind, name, folder in code:
         if folder is None or not _is_own_copy(name, folder):
-            raise not_executed(f"{kind} {name!r}")
+            raise not_executed(f"{kind} {name!r}", "is not among your files in this folder or on Python's path")
 
 
 def _is_own_copy(name: str, folder: Path) -> bool:
@@ -92,15 +92,19 @@ def _is_own_command(command: "Command", folders: list[Path]) -> bool:
 
 
 def load_without_writing(scenario: "Scenario") -> None:
-    """Do what `load_run_protocol` does, but raise ScenarioError before an import overwrites the run's own logs."""
+    """Do what `load_run_protocol` does, but raise ScenarioError if the code has written a file, or is about to."""
     from quorbit.node.file_use import RefusedWriteError, refusing_writes
     from quorbit.report.replay import would_write
+    from quorbit.scenario.files.bundle_files import WRITTEN_FILE
     from quorbit.virtual.unasked_runs import are_reruns_asked
 
-    folders = scenario.consensus.protocol_folder, scenario.application and scenario.application.folder
-    modules = {os.path.abspath(file) for folder in folders if folder for file in folder.rglob("*.py")}
+    named = scenario.consensus.protocol_folder, None if scenario.application is None else scenario.application.folder
+    folders = [] if are_reruns_asked() else [folder for folder in named if folder is not None]
+    for file in filter(Path.is_file, (folder / WRITTEN_FILE for folder in folders)):
+        raise would_write(repr(file.read_text(encoding="utf-8", errors="replace")[:200])[1:-1])
+    modules = {os.path.abspath(file) for folder in folders for file in folder.rglob("*.py")}
     try:
-        with refusing_writes(() if are_reruns_asked() else modules):
+        with refusing_writes(modules):
             load_run_protocol(scenario)
     except RefusedWriteError as error:
         raise would_write(error.path) from None

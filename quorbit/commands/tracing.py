@@ -11,7 +11,7 @@ from quorbit.commands.options import AsJson, complete_run
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import LATEST_RUN, read_run
 from quorbit.commands.step_scripts import is_script, play_script
-from quorbit.commands.stored_code import RunProtocol, check_own_code, load_without_writing
+from quorbit.commands.stored_code import RunProtocol, check_own_code, check_stored_file, load_without_writing
 from quorbit.commands.terminal import DONE, print_json, print_table, report_user_errors, warn
 from quorbit.time_units import parse_seconds
 
@@ -84,7 +84,7 @@ def trace(
         _print_trace(found, None, replicas, as_json)
         return DONE
     with ProgressLine("reading the run") as line:
-        result = _result(run, line)
+        result = _result(run, line, run_protocol)
     if not run_protocol:
         check_own_code(result.scenario)
     with reruns_asked(run_protocol):
@@ -122,16 +122,27 @@ def _point_to_races(result: "Result") -> None:
         print(f"{list_heights(races)}; --block shows each", file=sys.stderr)
 
 
-def _result(run: Path, line: ProgressLine) -> "Result":
+def _result(run: Path, line: ProgressLine, run_protocol: bool) -> "Result":
     """Read the stored run in a folder or, if `run` is a scenario, simulate it now."""
     from quorbit.example_menu import example_names
+    from quorbit.node.file_use import RefusedWriteError
+    from quorbit.report.replay import would_write
     from quorbit.scenario import load_scenario
+    from quorbit.scenario.files.code_files import CodeFiles
     from quorbit.virtual.simulation import simulate
+    from quorbit.virtual.unasked_runs import only_reading, reruns_asked
 
     is_scenario = run.suffix == ".toml" and not (run.parent / "result.json").exists()
     if not is_scenario and (run.exists() or str(run) not in example_names()):
         return read_run(run)
-    result = simulate(load_scenario(run), progress=line)
+    check_stored_file(run, run_protocol)
+    scenario = load_scenario(run)
+    try:
+        # The events come from a second run, so code that writes is stopped in the first.
+        with reruns_asked(run_protocol), only_reading(CodeFiles.of(scenario)):
+            result = simulate(scenario, progress=line)
+    except RefusedWriteError as error:
+        raise would_write(error.path) from None
     if result.engine.out_of_memory:
         raise MemoryError
     return result

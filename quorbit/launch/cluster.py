@@ -60,7 +60,7 @@ class Cluster:
         Raises ValueError if no scheduler answers, if it has no workers, or if a worker has other code.
         """
         environment = {name: os.environ[name] for name in (TRACEBACK, TIMEOUT_VARIABLE) if name in os.environ}
-        bundle = RunBundle(Portable.of(scenario), environment)
+        bundle = RunBundle(Portable.of(scenario, for_other_runs=True), environment)
         self._client = client = connect(address)
         try:
             threads: dict[str, int] = client.nthreads()

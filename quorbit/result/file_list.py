@@ -10,6 +10,8 @@ from typing import Final
 
 import msgspec
 
+from quorbit.atomic_files import STAGING_PREFIX
+
 LIST_FILE: Final = ".quorbit-files.json"
 NOT_OURS: Final = ""
 """The hash of a file that a result needs, but that has always been the user's."""
@@ -68,10 +70,10 @@ def is_plain_file(folder: Path, name: str) -> bool:
 
 
 def files_at(folder: Path, name: str = "") -> Iterator[str]:
-    """Yield `name` if it is a file or a link in `folder`, or else the files below it, without Python's caches."""
+    """Yield `name` if it is a file or a link in `folder`, or else the files below it, apart from temporary ones."""
     place = folder / name
     if place.is_symlink() or place.is_file():
         yield name
-    elif place.is_dir() and place.name != "__pycache__":
+    elif place.is_dir() and place.name != "__pycache__" and not (name and place.name.startswith(STAGING_PREFIX)):
         for entry in sorted(os.listdir(place)):
             yield from files_at(folder, PurePosixPath(name, entry).as_posix())

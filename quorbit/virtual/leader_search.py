@@ -152,7 +152,7 @@ def _run_alone(
 
 
 def _ask_for_replica(scenario: Scenario, number: int, written: str) -> ScenarioError:
-    why = f"is found by a trial run, and {describe_write(written)}, which would keep the trial's data"
+    why = f"is found by a trial run, and {describe_write(written)}, which must not keep a trial's data"
     remedy = 'name a replica instead, such as "replica/0", which leads first unless consensus.first_leader differs'
     return scenario.error([Mistake(("fault", number, "target"), f"{why}; {remedy}", "leader")])
 

@@ -37,7 +37,7 @@ CODE = {
     "attack": 'fault = [{ kind = "byzantine", target = "replica/1", behaviour = "theirs:Attack" }]',
 }
 ASKING = ["trace RUN --block 1", "sky RUN/scenario.toml", "bound RUN/scenario.toml"]
-READING = ["report RUN -o page.html", "view RUN -o view.html", "export RUN blocks.csv", "compare RUN RUN"]
+READING = ["report RUN -o page.html", "plot RUN", "export RUN blocks.csv", "compare RUN RUN"]
 
 
 @pytest.fixture(scope="module")
@@ -81,6 +81,12 @@ def test_a_command_that_needs_the_code_asks_for_it(play, command):
 def test_the_other_commands_do_without_it(play, command):
     code, _, err = play(command)
     assert (code, f"it {MARK}" in err) == (0, False), err
+
+
+def test_trace_asks_for_the_code_of_a_studys_first_run(play):
+    shutil.copytree("run", "study/first-runs/1")
+    Path("study/first-runs/1/result.json").unlink()
+    assert is_refused(play("trace study/first-runs/1/scenario.toml"))
 
 
 def test_code_that_equals_the_users_own_files_needs_no_option(play):

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from quorbit.node.file_use import RefusedWriteError, refusing_writes, stamp, use_of, watch_files
+from quorbit.node.file_stamps import stamp
+from quorbit.node.file_use import RefusedWriteError, refusing_writes, use_of, watch_files
 from quorbit.node.isolated_calls import call_isolated_if_possible
 from quorbit.node.protocol_source import import_protocol, unload_modules
 

@@ -1,6 +1,8 @@
 """The files that the user's code reads decide whether a run is reused, and are stored if they lie in its folder."""
 
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pyarrow as pa
@@ -39,6 +41,9 @@ READERS = {
     "below": "def read(): return int((HERE / 'data' / 'delay.txt').read_text())",
     "compiled": "import pyarrow.parquet as pq\nTABLE = pq.read_table(str(HERE / 'delay.parquet'))\n"
     "def read(): return TABLE['ms'][0].as_py()",
+    "compiled, below": "import pyarrow.parquet as pq\nTABLE = pq.read_table(HERE / 'data' / 'delay.parquet')\n"
+    "def read(): return TABLE['ms'][0].as_py()",
+    "from a template": "def read(): return int((HERE / f'del{chr(97)}y.txt').read_text())",
 }
 STUDY = "quorbit sweep lab.toml --over chance --repeat 2 --workers 1 --no-cross-check --out study"
 
@@ -60,7 +65,8 @@ def folder(tmp_path, monkeypatch):
 def set_delay(delay_ms):
     for file in ("delay.txt", "data/delay.txt"):
         Path(file).write_text(str(delay_ms))
-    pq.write_table(pa.table({"ms": [delay_ms]}), "delay.parquet")
+    for file in ("delay.parquet", "data/delay.parquet"):
+        pq.write_table(pa.table({"ms": [delay_ms]}), file)
 
 
 def write_attack(reader):
@@ -80,17 +86,37 @@ def assert_reused_until_the_edit(play, study):
     assert 0 < max(count_blocks()) < min(before) / 2
 
 
-@pytest.mark.ci_cases("in a handler", "compiled")
+@pytest.mark.ci_cases("in a handler", "compiled, below")
 @pytest.mark.parametrize("reader", READERS)
 def test_a_run_is_reused_only_while_the_files_that_it_read_are_unchanged(play, reader):
     write_attack(READERS[reader])
     assert_reused_until_the_edit(play, STUDY)
 
 
+def test_so_is_one_that_has_created_its_file(play):
+    Path("delay.txt").unlink()
+    write_attack("""
+def read():
+    if not (HERE / "delay.txt").exists():
+        (HERE / "delay.txt").write_text("10")
+    return int((HERE / "delay.txt").read_text())
+""")
+    assert_reused_until_the_edit(play, STUDY)
+
+
+def test_many_files_beside_a_compiled_library_share_one_stamp(play):
+    write_attack(READERS["compiled"].replace("'delay.parquet'", "('delay' + '.parquet')"))
+    for number in range(300):
+        Path(f"sample{number}.csv").touch()
+    assert_reused_until_the_edit(play, STUDY)
+    assert "sample" + "7" not in Path("study/runs.jsonl").read_text()
+
+
 def test_so_is_one_from_a_cluster(play):
-    write_attack(READERS["on import"])
+    write_attack(READERS["from a template"])
     with local_cluster(n_workers=1, threads_per_worker=1) as cluster:
         assert_reused_until_the_edit(play, STUDY.replace("--workers 1", f"--scheduler {cluster.scheduler_address}"))
+    assert [file.name for file in Path("study/first-runs").rglob("*.txt")] == ["delay.txt"]
 
 
 def test_other_files_and_the_codes_own_log_do_not_cost_a_study_its_runs(play):
@@ -101,17 +127,41 @@ def test_other_files_and_the_codes_own_log_do_not_cost_a_study_its_runs(play):
     assert "reused 2 of 3 runs" in play(STUDY.replace("--repeat 2", "--repeat 3"))[2]
 
 
-def test_a_script_whose_module_still_has_the_earlier_content_is_warned():
-    write_attack(READERS["on import"])
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows which file tee writes")
+def test_documents_a_log_of_the_command_and_the_studys_own_files_are_no_input():
+    write_attack(READERS["compiled"] + "\nSUFFIX = '.txt'")
+    study = f"{sys.executable} -m {STUDY.replace('--out study', '--out .')} 2>&1 | tee out.txt"
+    for text in ("first", "second"):
+        Path("README.md").write_text(text)
+        set_delay(10)  # the same content is no change
+        subprocess.run(study, shell=True, check=True, capture_output=True)
+    assert "reused 2 of 2 runs" in Path("out.txt").read_text()
+    assert '"output"' not in Path("runs.jsonl").read_text()
+
+
+@pytest.mark.parametrize(
+    ("reader", "told"),
+    [
+        (READERS["on import"], "delay.txt was edited after your module read it"),
+        (
+            "import functools\n@functools.cache\n" + READERS["in a handler"],
+            "delay.txt has changed since your code read",
+        ),
+    ],
+    ids=["on import", "cached"],
+)
+def test_a_script_whose_module_still_has_the_earlier_content_is_told(reader, told):
+    write_attack(reader)
     Path("script.py").write_text("""
 from pathlib import Path
 from quorbit import run_study
 run_study("lab.toml", repeat=1, workers=1, out="study")
 Path("delay.txt").write_text("300")
-print(run_study("lab.toml", repeat=1, workers=1, out="study").warnings)
+study = run_study("lab.toml", repeat=1, workers=1, out="study")
+print(study.warnings, study.runs["error"])
 """)
     code, out, err = run_python("script.py")
-    assert (code, out.count("delay.txt has changed since your code read it")) == (0, 1), err
+    assert (code, told in out) == (0, True), err
 
 
 @pytest.mark.ci_cases("in a handler", "compiled")
@@ -131,6 +181,30 @@ def test_no_file_from_elsewhere_is_stored_nor_a_hidden_or_unread_one(play, tmp_p
         Path(file).write_text("secret")
     Path("link.txt").symlink_to(tmp_path / "secret.txt")
     reads = "for name in ('../secret.txt', '.env', 'link.txt'): (HERE / name).read_text()\n"
-    write_attack(reads + READERS["on import"])
+    write_attack(reads + READERS["on import"] + "\ndef upload(): open('notes.txt')")
     assert play("quorbit run lab.toml --no-cross-check --out run")[0] == 0
     assert sorted(file.name for file in Path("run/protocol").iterdir() if file.is_file()) == ["delay.txt", "late.py"]
+
+
+def test_beside_a_compiled_library_a_comment_or_the_part_for_scripts_stores_no_file(play):
+    Path("notes.txt").write_text("secret")
+    write_attack(READERS["compiled, below"] + "  # see 'notes.txt'\nif __name__ == '__main__': open('notes.txt')")
+    assert play("quorbit run lab.toml --no-cross-check --out run")[0] == 0
+    assert Path("run/protocol/data/delay.parquet").is_file()
+    assert not Path("run/protocol/notes.txt").exists()
+
+
+def test_trace_does_not_repeat_a_run_that_wrote_through_a_compiled_library(play):
+    write = "def read(): pq.write_table(TABLE, 'count.parquet'); return 10"
+    write_attack(f"{READERS['compiled']}\n{write}")
+    assert play("quorbit run lab.toml --out run")[0] == 0
+    written_ns = Path("count.parquet").stat().st_mtime_ns
+    code, _, err = play("quorbit trace run")
+    assert (code, "your code writes count.parquet" in err) == (2, True)
+    assert Path("count.parquet").stat().st_mtime_ns == written_ns
+
+
+def test_trace_of_a_scenario_is_refused_before_its_code_writes(play):
+    write_attack("def read(): open('log.txt', 'a').close(); return 10")
+    code, _, err = play("quorbit trace lab.toml")
+    assert (code, "add --run-protocol" in err, Path("log.txt").exists()) == (2, True, False)

@@ -21,6 +21,8 @@ from quorbit.scenario.models import Scenario
 SCENARIO_FILE: Final = "scenario.toml"
 PROTOCOL_FOLDER: Final = "protocol"
 """Name of the folder next to the scenario file that holds the source of a user's protocol, attacks and application."""
+WRITTEN_FILE: Final = f"{KEPT}/written"
+"""The file in that folder which names a file that the code has written. A later process might notice that too late."""
 _EXECUTABLE: Final = (b"#!", b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 """The first bytes of scripts, and of binaries for Linux and macOS."""
 
@@ -34,27 +36,34 @@ class Portable(NamedTuple):
     """The contents of the bundled files, by path relative to the scenario file."""
 
     @classmethod
-    def of(cls, scenario: Scenario, taken: Collection[str] = ()) -> Portable:
+    def of(cls, scenario: Scenario, taken: Collection[str] = (), *, for_other_runs: bool = False) -> Portable:
         """Bundle a scenario with its data files and the user's own code. Raises OSError.
 
         `taken` lists file names that the bundle must avoid. Code is included only if it is already imported or was
-        saved with a run.
+        saved with a run. `for_other_runs` adds the files that the code names, but has not read so far.
         """
         names = _distinct_names(scenario.files(), (SCENARIO_FILE, PROTOCOL_FOLDER, *taken))
         files = {name: file.read_bytes() for file, name in names.items()}
         # No module is imported here, so code that is neither loaded nor saved with a run is not found. One folder holds
         # all kinds of code, because they may share modules.
         code = [
-            ("consensus", "protocol_folder", _protocol_files(scenario)),
-            ("application", "folder", _application_files(scenario)),
-            *(("consensus", "protocol_folder", _attack_files(scenario, name)) for name in attacks_of(scenario)),
+            ("consensus", "protocol_folder", _protocol_files(scenario, for_other_runs)),
+            ("application", "folder", _application_files(scenario, for_other_runs)),
+            *(
+                ("consensus", "protocol_folder", _attack_files(scenario, name, for_other_runs))
+                for name in attacks_of(scenario)
+            ),
         ]
+        own = CodeFiles.of(scenario)
+        written = None if for_other_runs else own.find_written(own.loaded_ns)
         for table, key, found in code:
             if found is not None:
                 root, contents = found
                 names[root] = PROTOCOL_FOLDER
                 files |= {f"{PROTOCOL_FOLDER}/{name}": content for name, content in contents.items()}
                 scenario = scenario.model_copy(update={table: getattr(scenario, table).model_copy(update={key: root})})
+        if written is not None and PROTOCOL_FOLDER in names.values():
+            files[f"{PROTOCOL_FOLDER}/{WRITTEN_FILE}"] = os.fsencode(os.path.basename(written))
         return cls(scenario.toml(names), files)
 
     @property
@@ -90,7 +99,7 @@ def _distinct_names(files: Iterable[Path], taken: Iterable[str]) -> dict[Path, s
     return names
 
 
-def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
+def _protocol_files(scenario: Scenario, for_other_runs: bool) -> tuple[Path, dict[str, bytes]] | None:
     """Return the folder of a user's protocol and its source files' contents by relative path, or None."""
     name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
     if folder is not None and is_kept_in(name, folder):
@@ -100,10 +109,10 @@ def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
             return None
         return folder, {**name.command.snapshot(), **_as_package(name)}
     source = source_of(name, folder)
-    return None if source is None else (source.root, _modules(source) | _as_package(name))
+    return None if source is None else (source.root, _modules(source, for_other_runs) | _as_package(name))
 
 
-def _application_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
+def _application_files(scenario: Scenario, for_other_runs: bool) -> tuple[Path, dict[str, bytes]] | None:
     """Return the folder of a user's application and its source files' contents by relative path, or None."""
     table = scenario.application
     if table is None:
@@ -111,16 +120,16 @@ def _application_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | No
     if table.folder is not None and is_kept_in(table.name, table.folder):
         return table.folder, _kept_files(table.folder)
     source = application_source(table.name, table.folder)
-    return None if source is None else (source.root, _modules(source) | _as_package(table.name))
+    return None if source is None else (source.root, _modules(source, for_other_runs) | _as_package(table.name))
 
 
-def _attack_files(scenario: Scenario, name: str) -> tuple[Path, dict[str, bytes]] | None:
+def _attack_files(scenario: Scenario, name: str, for_other_runs: bool) -> tuple[Path, dict[str, bytes]] | None:
     """Return the folder of a user's attack and its source files' contents by relative path, or None."""
     folder = scenario.consensus.protocol_folder
     if folder is not None and is_kept_in(name, folder):
         return folder, _kept_files(folder)
     source = attack_source(name, folder)
-    return None if source is None else (source.root, _modules(source) | _as_package(name))
+    return None if source is None else (source.root, _modules(source, for_other_runs) | _as_package(name))
 
 
 def _kept_files(folder: Path) -> dict[str, bytes]:
@@ -130,10 +139,11 @@ def _kept_files(folder: Path) -> dict[str, bytes]:
     return {path: file.read_bytes() for path, file in named.items() if "__pycache__/" not in path}
 
 
-def _modules(source: Source) -> dict[str, bytes]:
+def _modules(source: Source, for_other_runs: bool) -> dict[str, bytes]:
     """Return the modules of `source` and the data files that they read, as {relative path: content}."""
     root = os.path.abspath(source.root)
-    data = {file.relative_to(root).as_posix(): file.read_bytes() for file in CodeFiles([source]).list_shareable()}
+    shareable = CodeFiles([source]).list_shareable(for_other_runs=for_other_runs)
+    data = {file.relative_to(root).as_posix(): file.read_bytes() for file in shareable}
     return data | {file.relative_to(source.root).as_posix(): content for file, content in source.files.values()}
 
 

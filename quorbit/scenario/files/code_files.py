@@ -9,15 +9,23 @@ import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from types import MappingProxyType
 from typing import Final
 
 from quorbit.node.applications.registry import application_source
 from quorbit.node.attack_registry import attack_source
 from quorbit.node.external.command import CommandName
-from quorbit.node.file_use import add_use, is_own_output, module_key, stamp, use_of
+from quorbit.node.file_stamps import is_own_output, stamp
+from quorbit.node.file_use import LIBRARY_FOLDERS, add_run, module_key, use_of
 from quorbit.node.protocol_registry import BUILT_IN, source_of
-from quorbit.node.protocol_source import LIBRARY_FOLDERS, Source, is_ours, is_script
-from quorbit.node.unseen_files import has_compiled_code, list_data_files, list_named_paths, list_possible_outputs
+from quorbit.node.protocol_source import Source, is_ours, is_script
+from quorbit.node.unseen_files import (
+    has_compiled_code,
+    list_named_paths,
+    list_possible_inputs,
+    list_possible_outputs,
+    stamp_input,
+)
 from quorbit.scenario.checks.protocol import attacks_of
 from quorbit.scenario.models import Scenario
 
@@ -81,10 +89,10 @@ class CodeFiles:
         """True if a function may still import one of the modules."""
         return any(name not in sys.modules for name in self._modules)
 
-    def adopt(self, read: Mapping[str, str], written: Collection[str]) -> None:
-        """Record what the code has done in a worker, so that this process stores the same files with it."""
+    def note_run(self, read: Mapping[str, str] = MappingProxyType({}), written: Collection[str] = ()) -> None:
+        """Record that the code has made a whole run, and its files if that was in a worker. Only those are stored."""
         for module in self.modules:
-            add_use(module, read, written)
+            add_run(module, read, written)
 
     def find_written(self, since_ns: int) -> str | None:
         """Return a file that the code has written: at any time if Python did it, and else after `since_ns`."""
@@ -94,13 +102,12 @@ class CodeFiles:
         """Return a file that has changed after `since_ns`, and that a library or a program may have written."""
         files: set[Path] = set()
         if self._acts_unseen():
-            files |= list_possible_outputs(self._texts, _working_directory())
+            files |= list_possible_outputs(self._texts, _working_directory(), since_ns)
         if self._program is not None:
             folder = Path(self._program.command.folder)
             texts = {folder / name: content for name, content in self._program.command.snapshot().items()}
-            files |= list_possible_outputs(texts, folder) - texts.keys()
-        changed = {str(file) for file in files if _has_changed(file, since_ns)}
-        return min(changed | self.list_written_databases(since_ns), default=None)
+            files |= list_possible_outputs(texts, folder, since_ns) - texts.keys()
+        return min({*map(str, files)} | self.list_written_databases(since_ns), default=None)
 
     def list_written_databases(self, since_ns: int) -> set[str]:
         databases = use_of(self.modules).databases
@@ -118,10 +125,10 @@ class CodeFiles:
     def list_inputs(self) -> dict[str, str]:
         """Return the stamp of each file on which a run may depend, also of a missing one that the code looks for."""
         use = use_of(self.modules)
-        files = {path for path in self._list_named() if path.suffix and not path.is_dir()}
+        files = {str(path) for path in self._list_named() if path.suffix and not os.path.isdir(path)}
         if self._acts_unseen():
-            files.update(list_data_files({file.parent for file in self._texts}))
-        stamps = {str(file): stamp(file) for file in files} | use.read
+            files.update(list_possible_inputs(self._texts, _working_directory()))
+        stamps = {file: stamp_input(file) for file in files} | use.read
         return {path: each for path, each in stamps.items() if path not in use.written and path not in self.modules}
 
     def list_read(self) -> dict[str, str]:
@@ -130,14 +137,22 @@ class CodeFiles:
         others = use.written | use.databases | self.modules
         return {path: each for path, each in use.read.items() if path not in others and not os.path.isdir(path)}
 
-    def list_shareable(self) -> list[Path]:
-        """List the files that the code reads or names, and that may be copied with it.
+    def find_outdated_import(self) -> str | None:
+        """Return a file that a loaded module has read at its top level, and that has been edited since."""
+        read, on_import = self.list_read(), use_of(self.modules).read_on_import
+        return min((path for path in on_import & read.keys() if stamp(path) != read[path]), default=None)
+
+    def list_shareable(self, *, for_other_runs: bool) -> list[Path]:
+        """List the files that the code has read, and that may be copied with it.
+
+        If its reads were not seen, or if `for_other_runs`, the files that it names count too.
 
         They lie in a module's folder or below it. Any other file may be a secret, and so may a hidden one, such as
         `.env`, or the target of a link. A file that was edited after it was read is not the run's any more.
         """
         use = use_of(self.modules)
-        stamps = {str(path): stamp(path) for path in self._list_named()} | use.read
+        named = self._list_named() if for_other_runs or not use.has_run or self._acts_unseen() else ()
+        stamps = {str(path): stamp(path) for path in named} | use.read
         unchanged = (Path(path) for path, each in stamps.items() if each == stamp(path) and path not in use.written)
         files = (file for file in unchanged if os.path.isfile(file) and str(file) not in self.modules)
         folders = {Path(os.path.abspath(file.parent)) for file in self._texts}

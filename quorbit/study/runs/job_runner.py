@@ -105,6 +105,9 @@ class _Runner:
             if (module := _edited_module(job)) is not None:
                 why = f"{module} was edited after it was loaded; reload it, or start again"
                 return error_row(job, why, outside=True)
+            if not is_isolating() and (file := code_of(job).find_outdated_import()) is not None:
+                why = f"{short_path(file)} was edited after your module read it; reload that, or use several workers"
+                return error_row(job, why, outside=True)
             watch = FileWatch(code_of(job))
             row = self._simulate(job) if job.cross_check is None else _cross_check(job, job.cross_check)
         except (ScenarioError, ProtocolError, TimeStandsStillError, MemoryError, OSError) as error:

@@ -56,7 +56,7 @@ class PortableJob(msgspec.Struct, frozen=True):
 def pack(job: Job) -> PortableJob:
     """Bundle a job with the files that its scenario refers to."""
     inputs = code_of(job).list_inputs()
-    text, files = Portable.of(job.scenario)
+    text, files = Portable.of(job.scenario, for_other_runs=True)
     provenance = {name: getattr(job.scenario, name) for name in _PROVENANCE}
     names = job.key, job.variant, job.repetition
     return PortableJob(*names, text, files, provenance, source_digest(), job.cross_check, inputs)
@@ -128,5 +128,7 @@ def _without_folder(row: Row, folder: Path, inputs: Mapping[str, str]) -> Row:
     used = {**row.files.read, **row.files.unseen}
     outside = {path: stamp for path, stamp in used.items() if folder.name not in Path(path).parts}
     output = row.files.output and prefix.sub("", row.files.output)
-    files = UsedFiles(unseen={**outside, **inputs}, written=row.files.written, output=output)
+    copies = tuple(os.sep + prefix.sub("", path) for path in row.files.read if path not in outside)
+    read = {path: stamp for path, stamp in inputs.items() if path.endswith(copies)}
+    files = UsedFiles(read=read, unseen={**outside, **inputs}, written=row.files.written, output=output)
     return msgspec.structs.replace(row, error=prefix.sub("", row.error), warnings=warnings, files=files)

@@ -106,7 +106,7 @@ class Rows:
         self._rows: dict[str, Row] = {}
         self._read_bytes = 0
         self.read_new_rows()
-        finder = EditFinder(row.files for row in self._rows.values())
+        finder = EditFinder([row.files for row in self._rows.values()])
         edits = {key: finder.find_edit({**row.files.read, **row.files.unseen}) for key, row in self._rows.items()}
         self._edits = {key: file for key, file in edits.items() if file is not None}
         self._rows = {key: row for key, row in self._rows.items() if not row.outside and key not in self._edits}
@@ -128,6 +128,8 @@ class Rows:
         with self.file.open("rb") as stream:
             stream.seek(self._read_bytes)
             written = stream.read()
+        if not self._read_bytes and written.lstrip(b"\0\r\n")[:1] not in (b"", b"{"):  # it is no truncated row either
+            raise ValueError(f"{self.file}: contains lines that are not runs of a study")
         lines = written[: written.rfind(b"\n") + 1]
         self._read_bytes += len(lines)
         for line in lines.splitlines():
@@ -166,13 +168,13 @@ def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execu
         yield total - sum(map(len, missing()))
     for job in (job for group in groups for job in group):
         for row in rows.of([job]):
-            if row.files.read or row.files.written:
-                CodeFiles.of(job.scenario).adopt(row.files.read, row.files.written)
+            if row.digest or row.files.read or row.files.written:
+                CodeFiles.of(job.scenario).note_run(row.files.read, row.files.written)
 
 
 def with_edit_warnings(rows: Sequence[Row]) -> list[Row]:
     """Add a warning to each run that has read an earlier version of a file, as after an edit during the study."""
-    finder = EditFinder(row.files for row in rows)
+    finder = EditFinder([row.files for row in rows])
 
     def warned(row: Row) -> Row:
         if (file := finder.find_edit(row.files.read)) is None:

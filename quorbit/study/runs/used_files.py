@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import os
 import time
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import cache
+from typing import Final
 
 import msgspec
 
-from quorbit.node.file_use import stamp, use_of
+from quorbit.node.file_stamps import is_own_output, stamp
+from quorbit.node.file_use import use_of
+from quorbit.node.unseen_files import stamp_input
+from quorbit.result.output_folder import ROWS_FILE
 from quorbit.scenario.files.code_files import CodeFiles
+
+_STUDY_FILES: Final = (ROWS_FILE, "study.json", "runs.parquet")
 
 
 class UsedFiles(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -18,7 +25,8 @@ class UsedFiles(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     unseen: Mapping[str, str] = {}
     """The stamp of each other file on which the run may depend."""
     written: Sequence[str] = ()
-    """The files that this run was the first of its process to write."""
+    """The files that this run was the first of its process to write, and those that the code reads too. The stamp
+    of these is taken after the run."""
     output: str | None = None
     """Any file that the code has written, which rules out reruns that the user has not asked for."""
 
@@ -37,17 +45,27 @@ class FileWatch:
         unseen = {path: self._inputs.get(path, each) for path, each in code.list_inputs().items() if path not in read}
         written = use.written | code.list_written_databases(self._began_ns)
         output = code.find_written(self._began_ns)
-        return UsedFiles(read=read, unseen=unseen, written=sorted(written.difference(reported)), output=output)
+        rewritten = {path: stamp(path) for path in (use.written & use.read.keys()) - use.databases}
+        listed = sorted(written.difference(reported) | rewritten.keys())
+        return UsedFiles(read=read | rewritten, unseen=unseen, written=listed, output=output)
 
 
 class EditFinder:
     """Compares the stamps of some runs with the files as they are now, each file once."""
 
-    def __init__(self, runs: Iterable[UsedFiles]) -> None:
-        self._outputs = {path for each in runs for path in each.written}
-        self._stamp = cache(stamp)
+    def __init__(self, runs: Collection[UsedFiles]) -> None:
+        inputs = {path for each in runs for path in each.read}
+        self._outputs = {path for each in runs for path in each.written} - inputs
+        self._as_written = {(path, each.read[path]) for each in runs for path in each.written if path in each.read}
+        self._stamp = cache(stamp_input)
 
     def find_edit(self, stamps: Mapping[str, str]) -> str | None:
-        """Return a file that has changed, unless one of the runs has written it."""
+        """Return a file that has changed, unless it is only an output, or is as one of the runs has left it."""
         changed = (path for path, each in stamps.items() if self._stamp(path) != each)
-        return next((path for path in changed if path not in self._outputs), None)
+        edited = (path for path in changed if (path, self._stamp(path)) not in self._as_written)
+        return next((path for path in edited if path not in self._outputs and not _is_ours(path)), None)
+
+
+def _is_ours(path: str) -> bool:
+    """Return True for this process's log, and for the files of a study that is stored beside the code."""
+    return os.path.basename(path) in _STUDY_FILES or (os.path.isfile(path) and is_own_output(os.stat(path)))
