@@ -6,8 +6,9 @@ import tomllib
 
 import msgspec
 import pytest
+import tomli_w
 
-from quorbit import ScenarioError, load_scenario, simulate
+from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.consensus.key_roles import list_parameters
 from quorbit.consensus.protocols.tendermint import Tendermint
 from quorbit.migrations.scenario_defaults import PARAMETERS
@@ -15,6 +16,7 @@ from quorbit.migrations.scenarios import SCENARIO, upgrade_scenario
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import load
 from quorbit.scenario.compute import Compute
+from quorbit.scenario.files.bundle_files import Portable
 from quorbit.scenario.load import changed_scenario, stored_scenario
 from quorbit.scenario.merge import model_transport
 from quorbit.scenario.models import Consensus
@@ -210,6 +212,29 @@ def test_loading_takes_no_value_out_of_a_scenario_that_is_stored_today(change, f
     before = load_scenario(folder / "written.toml")
     CHANGES[change](monkeypatch)
     assert load_scenario(folder / "today.toml") == before
+
+
+LABORATORY = {"committee": [{"on": "laboratory", "count": 2}], "network": {"model": "fixed", "delay_ms": 10}}
+
+
+@pytest.mark.parametrize(
+    "setting", ["workload.block_bytes=50000", 'client=[{at="lab/0",transactions_per_s=50}]', "application.name=ledger"]
+)
+def test_a_stored_default_gives_way_to_an_override_that_rules_it_out(tmp_path, setting):
+    original = tmp_path / "original.toml"
+    original.write_text(tomli_w.dumps(LABORATORY))
+    stored = Portable.of(load_scenario(original)).write(tmp_path / "run")
+    assert load_scenario(stored, [setting]).workload == load_scenario(original, [setting]).workload
+
+
+def test_another_matrix_in_a_stored_scenario_must_say_its_kind_too(tmp_path):
+    for name, corner in (("stated.csv", "RTT"), ("unstated.csv", "")):
+        (tmp_path / name).write_text(f"{corner},a,b\na,0,20\nb,20,0\n")
+    scenario = make_scenario(LABORATORY | {"network": {"model": "matrix", "file": "stated.csv"}}, folder=tmp_path)
+    with pytest.raises(ScenarioError, match="does not say what its numbers are"):
+        load_scenario(
+            Portable.of(scenario).write(tmp_path / "run"), set={"network.file": str(tmp_path / "unstated.csv")}
+        )
 
 
 def test_a_scenario_of_a_later_release_is_refused(tmp_path):

@@ -6,19 +6,24 @@ so that no default of today can take their place.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from copy import deepcopy
 from functools import reduce
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from quorbit.scenario.base import Table
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.conflicts import COMMAND, PROTOCOL
-from quorbit.scenario.merge.layers import Layers, table_at, value_at, walk
+from quorbit.scenario.merge.layers import FILE, Layers, table_at, value_at, walk
 
 Tables = dict[str, Any]
 FillIn = Callable[[Tables], None]
 """Fills in the defaults that depend on other keys."""
+_DISPLACED_BY: Final[Mapping[KeyPath, Collection[KeyPath]]] = {
+    ("workload", "transactions_per_s"): (("workload", "block_bytes"), ("client",), ("application",)),
+    ("workload", "block_max_bytes"): (("workload", "block_bytes"),),
+    ("network", "round_trips"): (("network", "file"),),
+}
 
 
 class StoredDefault(NamedTuple):
@@ -45,8 +50,7 @@ def set_aside_defaults(tables: Tables, path: KeyPath, model: type[Table], fill_i
 
     table = table_at(tables, *path)
     whole = loaded(without="")
-    # Writing the first key silences a warning, and a contact plan changes the default of the second.
-    stated = ("round_trips", "store_and_forward") if table.get("model") == "contacts" else ("round_trips",)
+    stated = ("store_and_forward",) if table.get("model") == "contacts" else ()  # a contact plan changes its default
     return [set_aside(table, key) for key in list(table) if key not in stated and loaded(without=key) == whole]
 
 
@@ -69,13 +73,18 @@ def put_back(layers: Layers, defaults: Collection[StoredDefault]) -> None:
     """Give `defaults` their values again, unless an override has given others."""
     if not defaults:
         return
-    # Processing times follow the protocol, and a new one is not loaded yet.
-    is_swapped = not layers.overrides.keys().isdisjoint({("chain",), ("consensus",), PROTOCOL, COMMAND})
     for each, path in zip(defaults, _locate(layers.tables, defaults), strict=True):
-        if path is None or each.key in each.table or (is_swapped and "compute" in path):
+        if path is None or each.key in each.table or _is_displaced(layers, path):
             continue
         each.table[each.key] = each.value
         layers.stored_defaults.add(path)
+
+
+def _is_displaced(layers: Layers, path: KeyPath) -> bool:
+    """Return True if an override rules out the stored default at `path`, or replaces what it described."""
+    if "compute" in path:  # processing times follow the protocol, and a new one is not loaded yet
+        return not layers.overrides.keys().isdisjoint({("chain",), ("consensus",), PROTOCOL, COMMAND})
+    return any(layers.rank(by) > FILE and layers.get(by) not in (None, [], ()) for by in _DISPLACED_BY.get(path, ()))
 
 
 def mark_unwritten(scenario: Table, kept: Collection[KeyPath]) -> None:
