@@ -251,6 +251,8 @@ def test_a_selfish_majority_earns_nearly_all_blocks_unless_it_crashes_for_good(f
     miners = [{"on": "laboratory", "count": 5, "weight": [80, 5, 5, 5, 5]}]
     result = simulate(make_scenario(tables([attack("selfish_mining", 0), *faults], 1500) | {"committee": miners}))
     assert result.consensus.byzantine_revenue_total.value == pytest.approx(share, abs=0.05)
+    assert ("The attacker mined all " in result.answer) == bool(share)
+    assert result.plot.propagation().axes[0].lines
 
 
 @pytest.mark.parametrize(

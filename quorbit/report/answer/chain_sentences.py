@@ -77,7 +77,10 @@ def _describe_attackers(result: Result) -> Iterator[Line]:
     who = f"The {len(miners):,} attackers" if miners[1:] else "The attacker"
     power = format_percent(sum(each.power for each in miners))
     figure, evidence = _with_evidence(total)
-    yield Line(f"{who} mined ", figure, f" of the final blocks ({evidence}), with {power} of the power.")
+    if total.of and total.count == total.of:  # "above 21 %", the limit of its interval, would sound like little
+        yield Line(f"{who} mined ", f"all {counted(total.of, 'final block')}", f", with {power} of the power.")
+    else:
+        yield Line(f"{who} mined ", figure, f" of the final blocks ({evidence}), with {power} of the power.")
     yield from describe_unpublished_lead(result)
 
 

@@ -220,8 +220,9 @@ def propagation_curves(result: Result) -> dict[str, FloatArray]:
     to reach that fraction.
     """
     times = _counted_times(result)
+    is_public = (np.isfinite(times.held_ms) & times.base).any(axis=1)  # a selfish miner may keep most blocks secret
     curves = {
-        place: _percentiles_over_blocks(times.held_ms, times.base & there)
+        place: _percentiles_over_blocks(times.held_ms[is_public], (times.base & there)[is_public])
         for place, there in _replicas_by_location(result).items()
     }
     return {place: curve for place, curve in curves.items() if len(curve)}
