@@ -7,6 +7,7 @@ import pyarrow as pa
 import pytest
 
 from quorbit import load_study, make_scenario, run_study
+from quorbit.cli import main
 from quorbit.migrations.rows import STEADY_RATES
 from quorbit.migrations.run_tables import upgrade_runs
 from quorbit.result.parquet_files import read_parquet, write_parquet
@@ -57,6 +58,10 @@ def test_a_run_that_ended_before_its_first_block_counts_unless_all_did(metric):
 
 def test_halted_chains_do_not_stand_for_those_that_went_on_without_a_value():
     assert mean_of([row_of(1, 50.0).without(Metric(STEADY)), row_of(2, 0.0, "stopped")], STEADY) is None
+
+
+def test_a_throughput_on_the_x_axis_alone_is_the_steady_one():
+    assert analyse([row_of(1, 100.0), row_of(2, 4.0)], BLOCKS, ("chance",), x=WHOLE).x.metric == STEADY
 
 
 def test_equal_means_of_output_do_not_differ_although_their_logarithms_do():
@@ -143,3 +148,13 @@ def test_chains_that_never_start_count_in_the_mean_the_runs_and_the_figure(tmp_p
 def test_chains_that_stop_early_do_no_worse_than_those_that_never_start(tmp_path):
     study = run_study(crashing(window_s=[0.3]), vary={"fault.0.count": [2]}, metrics=[WHOLE], repeat=6, out=tmp_path)
     assert study.table()["mean"].to_pylist() == pytest.approx([53.9], abs=0.05)
+
+
+@pytest.mark.validate
+def test_a_saturation_study_says_that_a_knee_includes_a_chain_that_never_started(tmp_path):
+    (tmp_path / "slow.toml").write_text(crashing().toml())
+    options = "--saturate --repeat 3 --workers 1 --set duration_s=2 compute.execute_us=5000"
+    assert main(["sweep", str(tmp_path / "slow.toml"), "--out", str(tmp_path / "study"), *options.split()]) == 0
+    study = load_study(tmp_path / "study")
+    assert "The chain never started in 1 of 3 repetitions, which count as 0" in study.markdown()
+    assert "did not close in" not in study.markdown()

@@ -172,7 +172,7 @@ def add_knees(findings: Findings, curves: Curves, rows: Sequence[Row]) -> Findin
     # A run beyond the knee may stall, which the footnotes say. Only a violation outweighs the capacities.
     unsafe = describe_outcomes(knees, [row for row in rows if row.outcome == UNSAFE])
     others = compare_other_keys(knees, at_knee)
-    described = _describe(design, capacities)
+    described = [*_describe(design, capacities), *_describe_zeros(knees, capacities)]
     sentences = [*unsafe, *described, *others.lines, *describe_large_factor(findings.cross_checks), _OF_THE_MODEL]
     return msgspec.structs.replace(
         findings,
@@ -204,7 +204,9 @@ def _find_caveats(curves: Curves, capacities: Collection[Capacity], rows: Sequen
     if draining := list(dict.fromkeys(row.variant for row in rows if row.variant not in beyond and is_draining(row))):
         yield Caveat("draining", draining, "the runs are too short for a steady state", _DRAINING)
     searched = [curves.knees[number] for number in {row.repetition for row in rows}]
-    open_ended = {name for knees in searched for name, knee in knees.items() if not knee.bracketed}
+    open_ended = {
+        name for knees in searched for name, knee in knees.items() if not (knee.bracketed or knee.sustains_nothing)
+    }
     if rough := [each.label for each in capacities if each.transactions_per_s != 0 and each.name in open_ended]:
         whose = f" of {join_words(rough)}" if any(rough) else ""
         text = f"The search did not close in on the knee{whose}, so its value is uncertain. Longer runs may help."
@@ -234,3 +236,12 @@ def _describe(design: Design, capacities: Mapping[str, Capacity]) -> Iterator[st
         yield as_line(design, clause, [name], without=design.main)
     if unknown := [name for name in capacities if name not in rates]:
         yield as_line(design, _NO_KNEE, unknown, without=design.main)
+
+
+def _describe_zeros(knees: Comparison, capacities: Mapping[str, Capacity]) -> Iterator[str]:
+    """Yield a line on each knee that is a mean of chains that ran and of some that never started."""
+    for name, capacity in capacities.items():
+        dead = sum(row.has_halted and not row.last_final_s for row in knees.runs[name])
+        if dead and capacity.transactions_per_s:
+            clause = f"the chain never started in {dead} of {knees.repetitions} repetitions, which count as 0 tx/s"
+            yield as_line(knees.design, clause, [name], without=knees.design.main)
