@@ -294,6 +294,11 @@ def test_the_title_of_a_table_of_regions_gives_the_unit(write):
         (contacts, "source,target,start,end\n??,b,0,5\n??,c,0,5\n", ':2: has the name "??", which has lost letters'),
         (contacts, "source,target,start,end\nMalmö,b,0,5\nb,Malmo,0,5\n", ':3: has "Malmo" and "Malmö", which seem'),
         (contacts, "a contact +0 +9 1 2 100\n# Málaga\n".encode("cp1252"), ":2: is not UTF-8"),
+        (
+            contacts,
+            "a contact +0 +9 1 2 9\na range +20 +30 1 2 1\n",
+            ":1: has no contact between two different nodes; the",
+        ),
         (read_region_table, "Latencies (?s)\n" + REGIONS, ':1: has the title "Latencies (?s)", which leaves the unit'),
         (read_peers, '0,1\n2,"1,200"\n', ':2: must be two different replica numbers, and has "2" and "1,200"'),
         (read_pair_rows, "0 1\n# Málaga\n".encode("cp1252"), ":2: is not UTF-8"),

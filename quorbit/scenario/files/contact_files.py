@@ -95,7 +95,8 @@ def _read_plan(path: Path, start_ns: int | None) -> ContactFile:
     nodes = list(dict.fromkeys(nodes))
     contacts = [each for each in contacts if each.source != each.target]  # a node always reaches itself
     if not contacts:
-        raise TableError(path, 1, "has no contact between two different nodes")
+        why = f"; {warnings[0].removeprefix(str(path)).partition(' ')[2]}" if warnings else ""
+        raise TableError(path, 1, f"has no contact between two different nodes{why}")
     if len(nodes) > MAX_NODES:
         raise TableError(path, 1, f"has {len(nodes):,} different nodes; at most {MAX_NODES:,} are possible")
     check_overlaps(path, contacts, lambda each: each[1:3], lambda each: f"contact from {each.source} to {each.target}")
