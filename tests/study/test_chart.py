@@ -173,21 +173,18 @@ def test_transactions_under_way_at_the_end_are_not_lost():
 
 
 def test_a_partition_is_not_an_ordinary_fork_rate():
-    def numbers(value):
-        return {"network.messages": 1000.0, "network.drops.no_route": value - 100}
+    def fields(value):
+        return {"mined": True, "outcome": "split" if value > 100 else "healthy"}
 
-    study = study_of(["shell.0.isl=plus_grid,none"], (100, 900), numbers, lambda _: {"mined": True})
+    study = study_of(["shell.0.isl=plus_grid,none"], (100, 900), fields=fields)
     assert [(each.kind, each.variants) for each in study.caveats] == [("partitioned", ["none"])]
-    assert study.verdict.startswith("With no ISLs, the network is partitioned")
+    assert study.verdict.startswith("With no ISLs, the chain split in 3 of 3 runs")
     assert words_of(study) == {("none", "plus_grid"): "higher"}
 
 
 def test_marks_of_points_that_coincide_are_drawn_once():
-    def numbers(value):
-        return {"network.messages": 1000.0, "network.drops.no_route": 500.0}
-
-    varied = ["title=a,b", "committee.count=4,16"]
-    (axes,) = chart(study_of(varied, (100, 900, 101, 300), numbers, lambda _: {"mined": True})).axes
+    varied, split = ["title=a,b", "committee.count=4,16"], {"mined": True, "outcome": "split"}
+    (axes,) = chart(study_of(varied, (100, 900, 101, 300), fields=lambda _: split)).axes
     assert len(axes.texts) == 3
 
 

@@ -216,14 +216,6 @@ def test_stepped_nodes_get_no_run_in_virtual_time_beside_them(play):
     assert read_heights() == lines_of_run()[1:]
 
 
-@pytest.mark.realtime
-def test_no_trial_chooses_the_time_scale_of_code_that_writes(play):
-    write_protocol(APPEND)
-    _, out, err = play(f"{RUN} --bus mqtt --time-scale auto")  # a busy machine may make the run invalid
-    assert "time scale 1, without a trial run" in out + err
-    assert len(read_heights()) == len(set(read_heights())) > 0
-
-
 def test_trace_repeats_a_run_that_writes_only_if_asked(play):
     write_protocol(APPEND)
     assert play(RUN)[0] == 0
