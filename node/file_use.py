@@ -16,7 +16,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
-from types import FrameType
+from types import FrameType, ModuleType
 from typing import Any, Final, NamedTuple
 
 from quorbit.node.file_stamps import is_own_output, stamp
@@ -57,7 +57,9 @@ class FileUse:
     """The files that it has given to SQLite, which may read or write them."""
     starts_programs: bool = False
     has_run: bool = False
-    """True once a whole run has shown which files it reads."""
+    """True once a whole run has shown which files it reads. The reads of an import before `watch_files` are unknown."""
+    output: str | None = None
+    """A file that changed during a run, and that a library or a program may have written."""
 
 
 class _Callers(NamedTuple):
@@ -74,12 +76,14 @@ _USES: Final[defaultdict[str, FileUse]] = defaultdict(FileUse)
 """By the file of the module, or by its name if it has none, as in a notebook."""
 _SCRATCH: Final[set[str]] = set()
 """The files and folders that `tempfile` has made for those modules."""
+_LOADED_UNSEEN: Final[set[str]] = set()
 _REFUSAL: Final[ContextVar[_Refusal | None]] = ContextVar("refuses writes", default=None)
 
 
 @cache
 def watch_files() -> None:
     """Begin to record, once, because an audit hook cannot be removed."""
+    _LOADED_UNSEEN.update(module_key(vars(each)) for each in list(sys.modules.values()) if type(each) is ModuleType)
     sys.addaudithook(_on_audit)
 
 
@@ -101,12 +105,17 @@ def use_of(modules: Collection[str]) -> FileUse:
         total.databases |= use.databases
         total.starts_programs |= use.starts_programs
         total.has_run |= use.has_run
+        total.output = total.output or use.output
+    total.has_run &= _LOADED_UNSEEN.isdisjoint(modules)
     return total
 
 
-def add_run(module: str, read: Mapping[str, str], written: Collection[str]) -> None:
-    """Record that a module has made a whole run, and what it did to files if that was in another process."""
-    _USES[module].has_run = True
+def add_run(
+    module: str, read: Mapping[str, str], written: Collection[str], output: str | None, *, is_whole: bool
+) -> None:
+    """Record that a module has made a run, and what this process has not seen it do to files."""
+    _USES[module].has_run |= is_whole
+    _USES[module].output = output or _USES[module].output
     _USES[module].read.update(read)
     _USES[module].written.update(written)
 

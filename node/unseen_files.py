@@ -27,10 +27,11 @@ _QUOTED_TEMPLATE: Final = re.compile(rb"""["'`](\w[\w./-]{0,200})\$?\{[^{}]*\}([
 _SOURCE_SUFFIXES: Final = (".py", ".pyc", ".toml")
 """Files that no library reads as data, but that users edit between two runs."""
 _DOCUMENT_SUFFIXES: Final = (".md", ".rst", ".tex", ".ipynb", ".sh", ".log", ".out", ".html", ".pdf", ".png", ".svg")
+_STUDY_FILES: Final = ("runs.jsonl", "runs.parquet", "study.json")
 _MOST_JOINS: Final = 4
 _MOST_STAMPS: Final = 100
 """A folder with more data files gets one stamp for all, because each run of a study stores its stamps."""
-_ALL_FILES: Final = os.sep + "*"
+ALL_FILES: Final = os.sep + "*"
 
 
 def has_compiled_code(modules: Mapping[str, tuple[Path, bytes]]) -> bool:
@@ -53,9 +54,21 @@ def list_named_paths(texts: Mapping[Path, bytes], working_directory: Path) -> se
     for file, content in texts.items():
         for folder in {file.parent, working_directory}:
             paths.update(_join_names(Path(os.path.abspath(folder)), _list_quoted(content), _MOST_JOINS))
-            for before, after in _QUOTED_TEMPLATE.findall(_strip_unused_text(content)):
-                paths.update(Path(os.path.abspath(each)) for each in folder.glob(os.fsdecode(before + b"*" + after)))
     return paths
+
+
+def list_templated_paths(texts: Mapping[Path, bytes], working_directory: Path) -> list[set[Path]]:
+    """Return the files that fit each name with a placeholder in these source files."""
+    templates = {each for content in texts.values() for each in _QUOTED_TEMPLATE.findall(content)}
+    folders = {working_directory, *_list_folders(texts, working_directory)} if templates else ()
+    patterns = [os.fsdecode(before + b"*" + after) for before, after in templates]
+    return [{file for folder in folders for file in folder.glob(pattern)} for pattern in patterns]
+
+
+def _list_folders(texts: Mapping[Path, bytes], working_directory: Path) -> set[Path]:
+    """Return the folders of these source files, and the subfolders that they name."""
+    folders = {Path(os.path.abspath(file.parent)) for file in texts}
+    return folders.union(_select_subfolders(list_named_paths(texts, working_directory), [*folders, working_directory]))
 
 
 def _join_names(folder: Path, names: Collection[str], joins: int) -> set[Path]:
@@ -71,7 +84,7 @@ def _select_subfolders(paths: Iterable[Path], folders: Collection[Path]) -> list
 
 
 @lru_cache(maxsize=256)
-def _strip_unused_text(content: bytes) -> bytes:
+def strip_unused_text(content: bytes) -> bytes:
     """Remove comments, docstrings and the part for scripts from Python source. Other text stays as it is."""
     try:
         tree = ast.parse(content)
@@ -91,16 +104,21 @@ def _is_for_scripts(statement: ast.stmt) -> bool:
 
 @lru_cache(maxsize=256)
 def _list_quoted(content: bytes) -> frozenset[str]:
-    names = (os.fsdecode(name) for name in _QUOTED_PATH.findall(_strip_unused_text(content)))
+    names = (os.fsdecode(name) for name in _QUOTED_PATH.findall(content))
     return frozenset(name for name in names if re.search(r"\w", name))
 
 
 def _list_data_files(folder: str | Path) -> dict[str, os.stat_result]:
-    """Return the files that lie directly in `folder`, apart from source, hidden files and this process's output."""
+    """Return the files that lie directly in `folder`, apart from source, hidden files and Quorbit's output."""
     files, outputs = {}, list_own_outputs()
+    skipped = _STUDY_FILES if os.path.exists(os.path.join(folder, _STUDY_FILES[0])) else ()
     with suppress(OSError), os.scandir(folder) as entries:
         for entry in entries:
-            if not entry.name.startswith(".") and not entry.name.endswith(_SOURCE_SUFFIXES):
+            if (
+                not entry.name.startswith(".")
+                and not entry.name.endswith(_SOURCE_SUFFIXES)
+                and entry.name not in skipped
+            ):
                 with suppress(OSError):  # it may be gone
                     if entry.is_file() and ((found := entry.stat()).st_dev, found.st_ino) not in outputs:
                         files[entry.path] = found
@@ -113,24 +131,23 @@ def list_possible_inputs(texts: Mapping[Path, bytes], working_directory: Path) -
     Documents and logs count only if the source mentions their suffix. `FOLDER/*` stands for many files.
     """
     unmentioned = tuple({*_DOCUMENT_SUFFIXES} - _find_mentioned(_DOCUMENT_SUFFIXES, texts.values()))
-    folders = {Path(os.path.abspath(file.parent)) for file in texts}
-    subfolders = _select_subfolders(list_named_paths(texts, working_directory), [*folders, working_directory])
+    templated = {file.parent for files in list_templated_paths(texts, working_directory) for file in files}
     inputs = []
-    for folder in {*folders, *subfolders}:
+    for folder in _list_folders(texts, working_directory) | templated:
         files = [file for file in _list_data_files(folder) if not file.endswith(unmentioned)]
-        inputs += files if len(files) <= _MOST_STAMPS else [f"{folder}{_ALL_FILES}"]
+        inputs += files if len(files) <= _MOST_STAMPS else [f"{folder}{ALL_FILES}"]
     return inputs
 
 
-def stamp_input(path: str) -> str:
-    """Return the `stamp` of a file, or one for all data files that `FOLDER/*` stands for."""
-    if not path.endswith(_ALL_FILES):
+def stamp_input(path: str, outputs: Collection[str]) -> str:
+    """Return the `stamp` of a file, or one for the data files that `FOLDER/*` stands for, without the `outputs`."""
+    if not path.endswith(ALL_FILES):
         return stamp(path)
-    files = _list_data_files(os.path.dirname(path)).items()
-    kept = sorted(
-        (file, each.st_size, each.st_mtime_ns) for file, each in files if not file.endswith(_DOCUMENT_SUFFIXES)
-    )
-    return blake2b(repr(kept).encode(errors="replace"), digest_size=16).hexdigest()
+    digest = blake2b(digest_size=16)
+    for file, found in sorted(_list_data_files(os.path.dirname(path)).items()):
+        if file not in outputs and not file.endswith(_DOCUMENT_SUFFIXES):
+            digest.update(os.fsencode(f"{file} {found.st_size} {found.st_mtime_ns}\n"))
+    return digest.hexdigest()
 
 
 def list_possible_outputs(texts: Mapping[Path, bytes], working_directory: Path, since_ns: int) -> set[Path]:
@@ -148,5 +165,4 @@ def list_possible_outputs(texts: Mapping[Path, bytes], working_directory: Path, 
 
 def _find_mentioned(suffixes: Collection[str], texts: Collection[bytes]) -> set[str]:
     endings = {suffix: re.compile(re.escape(os.fsencode(suffix)) + rb"""["'`\s]""") for suffix in suffixes}
-    used = list(map(_strip_unused_text, texts))
-    return {suffix for suffix, ending in endings.items() if any(map(ending.search, used))}
+    return {suffix for suffix, ending in endings.items() if any(map(ending.search, texts))}

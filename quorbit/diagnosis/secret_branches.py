@@ -7,7 +7,7 @@ from collections.abc import Collection
 import numpy as np
 
 from quorbit.consensus.byzantine.mining import PrivateAttack, SelfishMining
-from quorbit.diagnosis.cuts import Sides, find_lasting_cut
+from quorbit.diagnosis.cuts import Sides, cut_off_hosts, find_lasting_cut, open_pairs_at, sides_of
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.network.arrays import IntArray
@@ -18,7 +18,7 @@ def lasting_proposers(setup: Setup, metrics: BlockMetrics) -> IntArray:
     """Return the miner of each final height, after the attackers that can publish their lead have done so.
 
     A selfish miner with about half of the power, or more, may keep its lead for the rest of a run. It never loses a
-    lead, so the final blocks beside its branch are as good as reversed, unless it is down or cut off for good.
+    lead, so the final blocks beside its branch are as good as reversed, unless it is down or cut off at the end.
     """
     attacks = (each for each in setup.config.adversaries if each.behaviour in (SelfishMining.name, PrivateAttack.name))
     withholders = {miner for each in attacks for miner in each.replicas}
@@ -29,12 +29,16 @@ def lasting_proposers(setup: Setup, metrics: BlockMetrics) -> IntArray:
 
 
 def _without_cut_off(setup: Setup, miners: set[int], end_ns: int) -> set[int]:
-    """Return those `miners` that no lasting cut separates from all honest ones."""
+    """Return those `miners` that neither a fault at the end nor a lasting lack of routes keeps from all honest ones."""
+    passes, inactive = open_pairs_at(setup, end_ns - 1)
+    honest = list(setup.honest - inactive)
 
     def find_apart(sides: Sides) -> set[int]:
-        honest_sides = set(sides.of[list(setup.honest)].tolist())
-        return {miner for miner in miners if sides.of[miner] not in honest_sides}
+        honest_sides = set(sides.of[honest].tolist())
+        return {miner for miner in miners if honest and sides.of[miner] not in honest_sides}
 
+    episodes = [tuple(each for each in some if end_ns - 1 in each.window) for some in setup.world.episodes]
+    miners = miners - find_apart(sides_of(setup, passes)) - cut_off_hosts(setup, episodes)
     while miners and (found := find_lasting_cut(setup, end_ns - 1, end_ns, lambda sides: bool(find_apart(sides)))):
         miners = miners - find_apart(found[1])
     return miners

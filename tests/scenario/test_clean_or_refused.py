@@ -69,11 +69,12 @@ def load(write):
 QUOTED = tuple(f'"{name}"' for name in HOSTS)
 CLOUDPING = json.dumps({"data": {a: dict(zip(HOSTS, row, strict=True)) for a, row in zip(HOSTS, RTT_MS, strict=True)}})
 REMARKS = ("Latency measured every 10 seconds", "delays, sampled once per 0.5 seconds", "ping timeout=2 seconds")
-REMARKS += ("RTT averaged over sixty seconds", "Unix time in seconds", "Ping interval in seconds", "window: 5 minutes")
-REMARKS += ("Collected during business hours", "timestamps are in seconds", "time in seconds, rtt in ms")
-IN_MICROSECONDS = ("interval in ms, RTT in us", "time in seconds, rtt in microseconds", "Latency, microseconds")
-IN_MICROSECONDS += ("RTT (µs), measured every 10 seconds", "Microsecond latencies", "rtt_us", "unit: us")
-IN_MICROSECONDS += ("window: 5 minutes, values in us",)
+REMARKS += ("RTT averaged over sixty seconds", "Unix time in seconds", "window: 5 minutes")
+REMARKS += ("Collected during business hours", "timestamps are in seconds", "Latency us east")
+IN_MICROSECONDS = ("Latency, microseconds", "Latency, us", "RTT (mean us)", "Ping duration (us)", "rtt_us", "unit: us")
+IN_MICROSECONDS += ("RTT (µs), measured every 10 seconds", "Microsecond latencies", "All values are microseconds")
+UNCLEAR_TITLES = ("Ping interval in seconds", "RTT per 10 s window (us)", "Delays after some seconds")
+UNCLEAR_TITLES += ("RTT in units of 10 us", "Raw pings in seconds converted to ms", "interval in ms and RTT in us")
 SAYS_ITS_KIND = {
     "clean": matrix(),
     "title in microseconds": "Round trips in microseconds\n" + matrix("RTT", in_us),
@@ -159,8 +160,11 @@ UNCLEAR_CORNERS += ("from/to (us)", "median [s]", "Distance in km")
             for name in ("rtt (?s)", "rtt_?s", "rtt (мкс)", "rtt (cs)")
         ),
         ("Delays in мкс\n" + matrix("RTT"), ':1: has the title "Delays in мкс", which leaves the unit unclear'),
-        ("Delays after some seconds\n" + matrix("RTT"), ':1: has the title "Delays after some seconds", which leaves'),
-        ("RTT in units of 10 us\n" + matrix("RTT"), ':1: has the title "RTT in units of 10 us", which leaves the'),
+        *(
+            (f"{each}\n{matrix('RTT')}", f':1: has the title "{each}", which leaves the unit')
+            for each in UNCLEAR_TITLES
+        ),
+        ("transit time (s)\n" + pairs("at_s,source,target,rtt", "0,{0},{1},{2}"), ':1: has the title "transit time'),
         ("Delays in ms\nDelays in ns\n" + matrix("RTT"), ':2: has the title "Delays in ns", which leaves the unit'),
         (matrix("one way", lambda ms, row, column: ms * (column > row)), ":3: has a delay of 0 in one direction"),
         ("from,to,rtt_ms\nb,a,1\n??,a,250\n??,b,240\n", ':3: has the name "??", which has lost letters'),
@@ -250,6 +254,7 @@ def test_santiago_is_in_south_america(write, text):
     ("text", "position"),
     [
         ("name,lon,lat,band\nKiruna,20.9,67.8,S\n", (67.8, 20.9)),
+        ("name,country,lat,lon\nKiruna,SE,67.8,20.9\nSvalbard,NO,78.2,15.4\n", (67.8, 20.9)),
         ("name,lat,lon,region\nKöln,50.9,6.9,W\nBerlin,52.5,13.4,O\n", (50.9, 6.9)),
         ("name\tlat\tlon\nLondon\t51.507\t-0.128\nTokyo\t35.69\t139.692\n", (51.507, -0.128)),
         ("name;lat;lon\nLondon;51,507;-0,128\n", (51.507, -0.128)),

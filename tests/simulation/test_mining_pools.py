@@ -221,7 +221,7 @@ def test_revenue_counts_an_unpublished_lead_and_the_answer_tells_of_it(pool, tmp
 
 
 def test_a_secret_branch_that_is_only_as_long_as_the_public_one_earns_nothing():
-    cut_off = {"kind": "outage", "target": "replica/0", "window_s": [55, 215]}
+    cut_off = {"kind": "outage", "target": "replica/0", "window_s": [55, 214]}
     result = play([*HONEST_END, *[0] * 8, *[9] * 8], [attack("selfish_mining", 0), cut_off])
     assert result.consensus.byzantine_revenue_total.count == 0
 
@@ -234,8 +234,8 @@ def test_an_attacker_that_is_down_at_the_end_earns_nothing_from_its_lead(window_
 
 
 @pytest.mark.parametrize("kind", ["outage", "partition"])
-@pytest.mark.parametrize(("window_s", "earned"), [([252], 0), ([252, 255], 6)], ids=["for good", "for a while"])
-def test_an_attacker_that_is_cut_off_for_good_earns_nothing_from_its_lead(kind, window_s, earned):
+@pytest.mark.parametrize(("window_s", "earned"), [([252], 0), ([252, 255], 0), ([251, 252], 6)], ids=str)
+def test_an_attacker_that_is_cut_off_at_the_end_earns_nothing_from_its_lead(kind, window_s, earned):
     result = play_lead([0], {"kind": kind, "target": "replica/0", "window_s": window_s})
     assert result.consensus.byzantine_revenue_total.count == earned
 

@@ -43,7 +43,7 @@ READERS = {
     "def read(): return TABLE['ms'][0].as_py()",
     "compiled, below": "import pyarrow.parquet as pq\nTABLE = pq.read_table(HERE / 'data' / 'delay.parquet')\n"
     "def read(): return TABLE['ms'][0].as_py()",
-    "from a template": "def read(): return int((HERE / f'del{chr(97)}y.txt').read_text())",
+    "from a template": "def read(): return int((HERE / 'data' / f'del{chr(97)}y.txt').read_text())",
 }
 STUDY = "quorbit sweep lab.toml --over chance --repeat 2 --workers 1 --no-cross-check --out study"
 
@@ -93,6 +93,12 @@ def test_a_run_is_reused_only_while_the_files_that_it_read_are_unchanged(play, r
     assert_reused_until_the_edit(play, STUDY)
 
 
+def test_so_is_one_whose_input_has_the_name_of_a_studys_file(play):
+    Path("study.json").symlink_to("delay.txt")
+    write_attack(READERS["on import"].replace("delay.txt", "study.json"))
+    assert_reused_until_the_edit(play, STUDY)
+
+
 def test_so_is_one_that_has_created_its_file(play):
     Path("delay.txt").unlink()
     write_attack("""
@@ -105,11 +111,11 @@ def read():
 
 
 def test_many_files_beside_a_compiled_library_share_one_stamp(play):
-    write_attack(READERS["compiled"].replace("'delay.parquet'", "('delay' + '.parquet')"))
+    write_attack(READERS["compiled"].replace("'delay.parquet'", "('delay' + '.parquet')") + "\nopen('log.csv', 'a')")
     for number in range(300):
         Path(f"sample{number}.csv").touch()
     assert_reused_until_the_edit(play, STUDY)
-    assert "sample" + "7" not in Path("study/runs.jsonl").read_text()
+    assert "sample7" not in Path("study/runs.jsonl").read_text()
 
 
 def test_so_is_one_from_a_cluster(play):
@@ -208,3 +214,28 @@ def test_trace_of_a_scenario_is_refused_before_its_code_writes(play):
     write_attack("def read(): open('log.txt', 'a').close(); return 10")
     code, _, err = play("quorbit trace lab.toml")
     assert (code, "add --run-protocol" in err, Path("log.txt").exists()) == (2, True, False)
+
+
+def test_a_script_stores_what_its_module_read_on_an_earlier_import_but_not_its_own_results_as_written():
+    write_attack(READERS["on import"] + "\nimport pyarrow\nSUFFIX = '.csv'")
+    Path("script.py").write_text("""
+import late, quorbit
+result = quorbit.simulate("lab.toml")
+open("results.csv", "w").close()
+result.write("run")
+""")
+    assert run_python("script.py")[0] == 0
+    assert not list(Path("run").rglob("written"))
+    write_attack(READERS["on import"])
+    assert run_python("script.py")[0] == 0
+    assert Path("run/protocol/delay.txt").is_file()
+
+
+def test_of_the_files_that_fit_a_template_only_the_read_one_is_stored_and_so_is_a_flag(play):
+    for name in ("data/delby.txt", "slow.flag"):
+        Path(name).touch()
+    for more in ("", "\nimport pyarrow"):
+        write_attack(READERS["from a template"] + "\n(HERE / 'slow.flag').exists()" + more)
+        assert play("quorbit run lab.toml --no-cross-check --out run")[0] == 0
+        assert [file.name for file in Path("run/protocol/data").iterdir()] == ["delay.txt"]
+        assert Path("run/protocol/slow.flag").exists()

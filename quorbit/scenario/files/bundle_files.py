@@ -54,8 +54,7 @@ class Portable(NamedTuple):
                 for name in attacks_of(scenario)
             ),
         ]
-        own = CodeFiles.of(scenario)
-        written = None if for_other_runs else own.find_written(own.loaded_ns)
+        written = None if for_other_runs else CodeFiles.of(scenario).find_output_of_runs()
         for table, key, found in code:
             if found is not None:
                 root, contents = found

@@ -24,7 +24,9 @@ from quorbit.node.unseen_files import (
     list_named_paths,
     list_possible_inputs,
     list_possible_outputs,
+    list_templated_paths,
     stamp_input,
+    strip_unused_text,
 )
 from quorbit.scenario.checks.protocol import attacks_of
 from quorbit.scenario.models import Scenario
@@ -61,13 +63,14 @@ class CodeFiles:
         self, sources: Sequence[Source], unrecorded: Iterable[str] = (), program: CommandName | None = None
     ) -> None:
         self._modules = {name: entry for source in sources for name, entry in source.files.items()}
-        self._texts = dict(self._modules.values())
+        self._texts = {file: strip_unused_text(content) for file, content in self._modules.values()}
         self._program = program
         self.loaded_ns = min((source.loaded_ns for source in sources), default=_STARTED_NS)
         self._loaded = [name for name in (*self._modules, *unrecorded) if name in sys.modules and not is_ours(name)]
         self.modules = {*map(os.path.abspath, self._texts)}
         """The names under which `file_use` records these modules."""
         self.modules.update(module_key(vars(sys.modules[name])) for name in self._loaded)
+        self._keys = self.modules if program is None else {*self.modules, str(program)}
 
     @classmethod
     def of(cls, scenario: Scenario, protocol: type | None = None, more: Sequence[Source] = ()) -> CodeFiles:
@@ -89,10 +92,22 @@ class CodeFiles:
         """True if a function may still import one of the modules."""
         return any(name not in sys.modules for name in self._modules)
 
-    def note_run(self, read: Mapping[str, str] = MappingProxyType({}), written: Collection[str] = ()) -> None:
-        """Record that the code has made a whole run, and its files if that was in a worker. Only those are stored."""
-        for module in self.modules:
-            add_run(module, read, written)
+    def note_run(
+        self,
+        output: str | None,
+        read: Mapping[str, str] = MappingProxyType({}),
+        written: Collection[str] = (),
+        *,
+        is_whole: bool,
+    ) -> None:
+        """Record that the code has made a run, with its `find_written`, and with its files if that was in a worker."""
+        for key in self._keys:
+            add_run(key, read, written, output, is_whole=is_whole)
+
+    def find_output_of_runs(self) -> str | None:
+        """Return a file that the code has written. Unlike `find_written`, this ignores changes between its runs."""
+        use = use_of(self._keys)
+        return min(use.written, default=use.output)
 
     def find_written(self, since_ns: int) -> str | None:
         """Return a file that the code has written: at any time if Python did it, and else after `since_ns`."""
@@ -128,7 +143,7 @@ class CodeFiles:
         files = {str(path) for path in self._list_named() if path.suffix and not os.path.isdir(path)}
         if self._acts_unseen():
             files.update(list_possible_inputs(self._texts, _working_directory()))
-        stamps = {file: stamp_input(file) for file in files} | use.read
+        stamps = {file: stamp_input(file, use.written) for file in files} | use.read
         return {path: each for path, each in stamps.items() if path not in use.written and path not in self.modules}
 
     def list_read(self) -> dict[str, str]:
@@ -151,7 +166,13 @@ class CodeFiles:
         `.env`, or the target of a link. A file that was edited after it was read is not the run's any more.
         """
         use = use_of(self.modules)
-        named = self._list_named() if for_other_runs or not use.has_run or self._acts_unseen() else ()
+        named = self._list_named()
+        if for_other_runs or not use.has_run or self._acts_unseen():
+            for fitting in list_templated_paths(self._texts, _working_directory()):
+                if for_other_runs or use.read.keys().isdisjoint(map(str, fitting)):
+                    named |= fitting
+        else:  # no event shows a test of whether a file exists, and an empty one has no secret
+            named = {path for path in named if os.path.isfile(path) and not os.path.getsize(path)}
         stamps = {str(path): stamp(path) for path in named} | use.read
         unchanged = (Path(path) for path, each in stamps.items() if each == stamp(path) and path not in use.written)
         files = (file for file in unchanged if os.path.isfile(file) and str(file) not in self.modules)

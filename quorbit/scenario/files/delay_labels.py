@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterable, Sequence
-from itertools import pairwise
 from typing import Final, NamedTuple
 from unicodedata import normalize
 
@@ -16,12 +15,12 @@ _HALVED: Final = re.compile(
 )
 _DELAYS: Final = re.compile(r"\b(latenc|latenz|delay|rtt|rtd|round|ping|(one|1|two|2) ?way|owd)")
 _ABOUT_DELAYS: Final = re.compile(rf"{_DELAYS.pattern}|\b(times?\b|values|numbers|units?\b)")
-_TIME: Final = re.compile(r"\btimes?\b")
-_OTHER_TIME: Final = re.compile(
-    r"(?i)\b((unix|epoch)( ?time)?(stamp)?|time ?stamp|clock|at_s|uptime|interval|period|duration|window|time ?out)s?"
-    r"( is| are)?,? (in |[(\[])?(\w*sec\w*|[mµμun]?s|minutes|hours)\b"
-)
-"""Matches what a title says of other times than delays, as in "Ping interval in seconds"."""
+_UNIT_OF: Final = r"( is| are)?,? (in |[(\[])(\w*sec\w*|[mµμun]?s|minutes|hours)\b"
+_CLOCK: Final = re.compile(rf"(?i)\b((unix|epoch)( ?time)?(stamp)?|time ?stamp|at_s)s?{_UNIT_OF}")
+_TIME_COLUMN: Final = re.compile(rf"(?i)^time{_UNIT_OF}")
+_OTHER_TIME: Final = re.compile(r"\b(interval|period|window|time ?out|jitter|spacing|wait|between)")
+"""Matches another subject to which a title's unit may belong, as in "Ping interval in seconds"."""
+_SHORT_UNIT: Final = re.compile(r"\b((?i:latenc\w+|delays?|rtts?|mean|avg|median|unit))[ ,|=]+(s|us|ns)\b(?![-_ ]?\w)")
 _OTHER_QUANTITY: Final = re.compile(r"(?i)[(\[] ?(km|mi|miles|m|min|h|hops|%|[kmg]bps) ?[)\]]|\b(km|miles)\b")
 _SCALED_UNIT: Final = re.compile(
     r"[(\[] ?[x×]? ?(0[.,]0*1|1/10+|10+) ?[mµμun]s ?[)\]]|(?i:\bunits?( of|:| ?=)) ?(0[.,]0*1|1/10+|10+) ?[mµμun]s\b"
@@ -36,7 +35,7 @@ _NO_UNIT: Final = re.compile(
 "every 10 s" and "per second". It does not match "Time(s)"."""
 _SETTING: Final = re.compile(r"[^\W\d]+[)\]]? ?[:=] ?(?=\d)")
 """Matches the end of a setting's name, as in "Pause in seconds: 10"."""
-_BEFORE_UNIT: Final = rf"(?:^|\bin |[(\[_/] ?|[,:=-] ?|(?:{_DELAYS.pattern}|times?|trips?)\w* )"
+_BEFORE_UNIT: Final = rf"(?:^|\b(?:in|is|are|mean|median) |[(\[_/,:=—–|-] ?|(?:{_DELAYS.pattern}|times?|trips?)\w* )"
 """Matches where a title states a unit. Elsewhere, as in "Latency after some seconds", the word leaves it unclear."""
 _PROSE: Final = re.compile(r"(?i)(?<!\bin )(?<![(\[_])(?<![,:] )(?<!^)\b(s|us|ns|sec)\b|(?<![(\[])\bsecond\b")
 """Matches those words of a title that are units only where one is expected: "Measured by us", "Second attempt"."""
@@ -96,39 +95,40 @@ def unit_of_titles(table: TableFile, titles: Sequence[Label], remedy: str, *, ha
 
     Raises TableError with the `remedy` if they disagree, or if one has another unit that the delays may have.
     """
-    of_delays, of_values, doubtful = dict[float, tuple[Label, str]](), dict[float, tuple[Label, str]](), list[Label]()
+    stated, doubtful = dict[float, tuple[Label, str]](), list[Label]()
     for title in titles:
-        if _SCALED_UNIT.search(title.text):
+        clause = _without_remarks(title, has_times=has_times)
+        units = {_size(unit): unit for unit in _list_units(clause.text)}
+        unit = _unit_in(clause.text)
+        if len(units) > 1 or _SCALED_UNIT.search(title.text):
+            raise _unclear_title(table, title, remedy)
+        if unit and _is_about_delays(clause, unit) and _states(clause, unit, has_times=has_times):
+            stated.setdefault(_size(unit), (title, unit))
+        elif _size(unit) != 1 or _has_unknown_unit(clause.text):
             doubtful.append(title)
-            continue
-        for clause in _split_clauses(title):
-            unit, names_delays = _unit_in(clause.text), _DELAYS.search(clause.words)
-            if has_times and _TIME.search(clause.words) and not names_delays:
-                continue
-            if unit and _is_about_delays(clause, unit) and _states(clause, unit):
-                (of_delays if names_delays else of_values).setdefault(_size(unit), (title, unit))
-            elif _size(unit) != 1 or _has_unknown_unit(clause.text):
-                doubtful.append(title)
-    stated = list((of_delays or of_values).values())
     if len(stated) > 1 or (doubtful and not stated):
-        title = stated[-1][0] if stated else doubtful[0]
-        text = f'has the title "{title.text}", which leaves the unit unclear'
-        raise TableError(table.file, title.line, f"{text}; {remedy}")
-    return stated[0][1] if stated else "ms"
+        raise _unclear_title(table, [*stated.values()][-1][0] if stated else doubtful[0], remedy)
+    return next((unit for _, unit in stated.values()), "ms")
 
 
-def _split_clauses(title: Label) -> list[Label]:
-    """Return a title without its remarks on other things. One with several units is split after each."""
-    text = _PROSE.sub("", _SETTING.sub("", _OTHER_TIME.sub("", title.text.lstrip("# "))))
-    ends = [word.end() for word in _WORD.finditer(text) if name_key(word[0]) in MILLISECONDS]
-    clauses = [text[begin:end] for begin, end in pairwise([0, *ends[:-1], len(text)])]
-    has_several = sum(bool(_unit_in(each)) for each in clauses) > 1
-    return [title._replace(text=each) for each in (clauses if has_several else [text])]
+def _unclear_title(table: TableFile, title: Label, remedy: str) -> TableError:
+    return TableError(table.file, title.line, f'has the title "{title.text}", which leaves the unit unclear; {remedy}')
 
 
-def _states(clause: Label, unit: str) -> bool:
-    """Return True if `unit` stands where a unit is expected. The default, ms, may stand anywhere."""
-    return _size(unit) == 1 or bool(re.search(rf"{_BEFORE_UNIT}{unit}\b", normalize("NFKC", clause.words)))
+def _without_remarks(title: Label, *, has_times: bool) -> Label:
+    """Remove those words of a title that resemble a unit, but plainly do not concern the delays."""
+    text = _SHORT_UNIT.sub(r"\1 (\2)", _CLOCK.sub("", title.text.lstrip("# ")))
+    text = _TIME_COLUMN.sub("", text) if has_times else text
+    return title._replace(text=_PROSE.sub("", _SETTING.sub("", text)))
+
+
+def _states(title: Label, unit: str, *, has_times: bool) -> bool:
+    """Return True if `unit` stands where a unit is expected, and can only be that of the delays. Any "ms" does."""
+    if _size(unit) == 1:
+        return True
+    if _OTHER_TIME.search(title.words) or (has_times and not _DELAYS.search(title.words)):
+        return False
+    return bool(re.search(rf"{_BEFORE_UNIT}{unit}\b", normalize("NFKC", title.words)))
 
 
 def with_unit(table: TableFile, cells: Sequence[str], unit: str) -> Sequence[str]:
@@ -150,11 +150,14 @@ def _words_in(text: str) -> list[str]:
     return _WORD.findall(_NO_UNIT.sub("", spaced))
 
 
+def _list_units(text: str) -> list[str]:
+    keys = (name_key(word) for word in _words_in(text) if word[0].isalnum())
+    return [key for key in keys if key in MILLISECONDS]
+
+
 def _unit_in(text: str) -> str:
     """Return the time unit that a label mentions: ms if it mentions several, and "" if it mentions none."""
-    keys = (name_key(word) for word in _words_in(text) if word[0].isalnum())
-    units = [key for key in keys if key in MILLISECONDS]
-    return "" if _GARBLED.search(text) else min(units, key=lambda unit: _size(unit) != 1, default="")
+    return "" if _GARBLED.search(text) else min(_list_units(text), key=lambda unit: _size(unit) != 1, default="")
 
 
 def _has_unknown_unit(text: str) -> bool:

@@ -19,11 +19,11 @@ _HEADINGS: Final = {
     column: re.compile(rf"({letters})({_HEMISPHERE}|indicator)?|({stems})({letters}|{_HEMISPHERE}|dir|direction|ref)")
     for column, stems, letters in (
         ("latitude_deg", "lat|latitude", "ns|sn|nors|northsouth"),
-        ("longitude_deg", "lon|lng|long|longitude", "ew|we|eorw|eastwest"),
+        ("longitude_deg", "lon|lng|long|longitude", "ew|we|ow|eorw|eastwest"),
     )
 }
 """Matches the `name_key` of a heading that belongs to one coordinate, such as "N/S" and "lon_dir"."""
-_NEUTRAL: Final = re.compile(r"(dir|direction|ref|unnamed)?\d*")
+_NEUTRAL: Final = re.compile(r"(dir|direction|ref|sign|l[ao][tn]h|unnamed)?\d*")
 """Matches the `name_key` of a heading that says nothing against a hemisphere."""
 _NEGATIVE: Final = ("-", "\N{MINUS SIGN}")
 
@@ -108,5 +108,7 @@ def _find_letters(
 def _has_letters(coordinate: str, cells: Sequence[str], degrees: Sequence[str]) -> bool:
     """Return True if a column has only the letters of `coordinate`, whose `degrees` have no sign of their own."""
     written = set(filter(None, cells))
+    if any(len(cell) == 2 for cell in written):  # SE and NO are also countries
+        return False
     is_signed = any(cell.startswith(_NEGATIVE) or re.search("[NSEWO]", cell) for cell in degrees)
     return bool(written) and all(_letter(cell, coordinate) for cell in written) and not is_signed

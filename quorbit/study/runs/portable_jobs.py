@@ -20,6 +20,7 @@ from quorbit.launch.dask_client import check_same_code
 from quorbit.launch.source_digest import source_digest
 from quorbit.node.contract import error_text
 from quorbit.node.external.process import stop_programs
+from quorbit.node.file_stamps import stamp
 from quorbit.node.protocol_source import unload_modules
 from quorbit.node.worker_process import call_in_new_process
 from quorbit.scenario import ScenarioError, load_scenario
@@ -51,24 +52,28 @@ class PortableJob(msgspec.Struct, frozen=True):
     cross_check: CrossCheckPlan | None = None
     inputs: Mapping[str, str] = {}
     """The stamps of the files on which its code may depend, on the machine that made `key`."""
+    originals: Mapping[str, str] = {}
+    """Those of the data files that are sent with its code."""
 
 
 def pack(job: Job) -> PortableJob:
     """Bundle a job with the files that its scenario refers to."""
-    inputs = code_of(job).list_inputs()
+    code = code_of(job)
+    inputs = code.list_inputs()
+    originals = {str(file): stamp(file) for file in code.list_shareable(for_other_runs=True)}
     text, files = Portable.of(job.scenario, for_other_runs=True)
     provenance = {name: getattr(job.scenario, name) for name in _PROVENANCE}
     names = job.key, job.variant, job.repetition
-    return PortableJob(*names, text, files, provenance, source_digest(), job.cross_check, inputs)
+    return PortableJob(*names, text, files, provenance, source_digest(), job.cross_check, inputs, originals)
 
 
 def run_portable_jobs(parcels: Sequence[PortableJob]) -> list[Row]:
     """Unpack jobs and their bundled files on a cluster worker, run the jobs, and return a result row for each."""
     check_same_code("a worker that joined later", source_digest(), parcels[0].source)
-    inputs = {parcel.key: parcel.inputs for parcel in parcels}
+    by_key = {parcel.key: parcel for parcel in parcels}
     try:
         with _ONE_AT_A_TIME, scratch_folder() as folder:
-            return [_without_folder(row, folder, inputs[row.key]) for row in _run_in(folder, parcels)]
+            return [_without_folder(row, folder, by_key[row.key]) for row in _run_in(folder, parcels)]
     except (OSError, MemoryError) as error:  # such as a full disk
         return [_refused(parcel, error_text(error)) for parcel in parcels]
 
@@ -117,18 +122,15 @@ def _refused(parcel: PortableJob, why: str) -> Row:
     )
 
 
-def _without_folder(row: Row, folder: Path, inputs: Mapping[str, str]) -> Row:
-    """Remove the temporary folder from the names of files in a row. It is gone when the user reads them.
-
-    The `inputs` are the originals of the files in it.
-    """
+def _without_folder(row: Row, folder: Path, parcel: PortableJob) -> Row:
+    """Remove the temporary folder from the names of files in a row. It is gone when the user reads them."""
     separator = re.escape(os.sep)
     prefix = re.compile(rf"[^\s(']*{re.escape(folder.name)}{separator}\w+{separator}({PROTOCOL_FOLDER}{separator})?")
     warnings = [prefix.sub("", warning) for warning in row.warnings]
     used = {**row.files.read, **row.files.unseen}
-    outside = {path: stamp for path, stamp in used.items() if folder.name not in Path(path).parts}
+    outside = {path: each for path, each in used.items() if folder.name not in Path(path).parts}
     output = row.files.output and prefix.sub("", row.files.output)
     copies = tuple(os.sep + prefix.sub("", path) for path in row.files.read if path not in outside)
-    read = {path: stamp for path, stamp in inputs.items() if path.endswith(copies)}
-    files = UsedFiles(read=read, unseen={**outside, **inputs}, written=row.files.written, output=output)
+    read = {path: each for path, each in parcel.originals.items() if path.endswith(copies)}
+    files = UsedFiles(read=read, unseen={**outside, **parcel.inputs}, written=row.files.written, output=output)
     return msgspec.structs.replace(row, error=prefix.sub("", row.error), warnings=warnings, files=files)

@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 
 from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.unseen_files import ALL_FILES
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.scenario.name_lookup import DRAWN, LABORATORY
@@ -118,7 +119,7 @@ class Rows:
         edits = [self._edits[job.key] for job in jobs if job.key in self._edits]
         if not reused and not edits:
             return ""
-        outdated = f"; {len(edits):,} ran again, because {short_path(edits[0])} has changed" if edits else ""
+        outdated = f"; {len(edits):,} ran again, because {_name_edit(edits[0])} has changed" if edits else ""
         return f"reused {reused:,} of {len(jobs):,} runs from {self.file}{outdated}"
 
     def read_new_rows(self) -> None:
@@ -151,6 +152,10 @@ class Rows:
         ]
 
 
+def _name_edit(path: str) -> str:
+    return f"a file in {path.removesuffix(ALL_FILES)}" if path.endswith(ALL_FILES) else short_path(path)
+
+
 def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> Generator[int, None, None]:
     """Run all jobs that have no stored result yet, and yield the number of jobs that are done.
 
@@ -169,7 +174,8 @@ def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execu
     for job in (job for group in groups for job in group):
         for row in rows.of([job]):
             if row.digest or row.files.read or row.files.written:
-                CodeFiles.of(job.scenario).note_run(row.files.read, row.files.written)
+                used = row.files
+                CodeFiles.of(job.scenario).note_run(used.output, used.read, used.written, is_whole=bool(row.digest))
 
 
 def with_edit_warnings(rows: Sequence[Row]) -> list[Row]:

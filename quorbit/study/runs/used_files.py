@@ -5,18 +5,14 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Collection, Mapping, Sequence
-from functools import cache
-from typing import Final
+from functools import cache, partial
 
 import msgspec
 
 from quorbit.node.file_stamps import is_own_output, stamp
 from quorbit.node.file_use import use_of
-from quorbit.node.unseen_files import stamp_input
-from quorbit.result.output_folder import ROWS_FILE
+from quorbit.node.unseen_files import ALL_FILES, stamp_input
 from quorbit.scenario.files.code_files import CodeFiles
-
-_STUDY_FILES: Final = (ROWS_FILE, "study.json", "runs.parquet")
 
 
 class UsedFiles(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -36,7 +32,8 @@ class FileWatch:
 
     def __init__(self, code: CodeFiles) -> None:
         self._began_ns = time.time_ns()
-        self._inputs = code.list_inputs()
+        # The stamp of a whole folder must wait until the run has shown which of its files are outputs.
+        self._inputs = {path: each for path, each in code.list_inputs().items() if not path.endswith(ALL_FILES)}
 
     def finish(self, code: CodeFiles, reported: Collection[str]) -> UsedFiles:
         """`code` is as the run has left it, and `reported` has the written files that earlier rows list."""
@@ -57,15 +54,14 @@ class EditFinder:
         inputs = {path for each in runs for path in each.read}
         self._outputs = {path for each in runs for path in each.written} - inputs
         self._as_written = {(path, each.read[path]) for each in runs for path in each.written if path in each.read}
-        self._stamp = cache(stamp_input)
+        self._stamp = cache(partial(stamp_input, outputs=self._outputs))
 
     def find_edit(self, stamps: Mapping[str, str]) -> str | None:
         """Return a file that has changed, unless it is only an output, or is as one of the runs has left it."""
         changed = (path for path, each in stamps.items() if self._stamp(path) != each)
         edited = (path for path in changed if (path, self._stamp(path)) not in self._as_written)
-        return next((path for path in edited if path not in self._outputs and not _is_ours(path)), None)
+        return next((path for path in edited if path not in self._outputs and not _is_log_of_command(path)), None)
 
 
-def _is_ours(path: str) -> bool:
-    """Return True for this process's log, and for the files of a study that is stored beside the code."""
-    return os.path.basename(path) in _STUDY_FILES or (os.path.isfile(path) and is_own_output(os.stat(path)))
+def _is_log_of_command(path: str) -> bool:
+    return os.path.isfile(path) and is_own_output(os.stat(path))
