@@ -71,6 +71,7 @@ CLOUDPING = json.dumps({"data": {a: dict(zip(HOSTS, row, strict=True)) for a, ro
 REMARKS = ("Latency measured every 10 seconds", "delays, sampled once per 0.5 seconds", "ping timeout=2 seconds")
 REMARKS += ("RTT averaged over sixty seconds", "Unix time in seconds", "window: 5 minutes")
 REMARKS += ("Collected during business hours", "timestamps are in seconds", "Latency us east")
+REMARKS += ("Latency in ms, jitter in us", "RTT in ms (converted from seconds)")
 IN_MICROSECONDS = ("Latency, microseconds", "Latency, us", "RTT (mean us)", "Ping duration (us)", "rtt_us", "unit: us")
 IN_MICROSECONDS += ("RTT (µs), measured every 10 seconds", "Microsecond latencies", "All values are microseconds")
 UNCLEAR_TITLES = ("Ping interval in seconds", "RTT per 10 s window (us)", "Delays after some seconds")

@@ -20,7 +20,9 @@ _CLOCK: Final = re.compile(rf"(?i)\b((unix|epoch)( ?time)?(stamp)?|time ?stamp|a
 _TIME_COLUMN: Final = re.compile(rf"(?i)^time{_UNIT_OF}")
 _OTHER_TIME: Final = re.compile(r"\b(interval|period|window|time ?out|jitter|spacing|wait|between)")
 """Matches another subject to which a title's unit may belong, as in "Ping interval in seconds"."""
-_SHORT_UNIT: Final = re.compile(r"\b((?i:latenc\w+|delays?|rtts?|mean|avg|median|unit))[ ,|=]+(s|us|ns)\b(?![-_ ]?\w)")
+_SHORT_UNIT: Final = re.compile(
+    r"\b((?i:latenc\w+|delays?|rtts?|mean|avg|median|p\d\d|unit))[ ,|=]+(s|us|ns)\b(?![-_ ]?\w)"
+)
 _OTHER_QUANTITY: Final = re.compile(r"(?i)[(\[] ?(km|mi|miles|m|min|h|hops|%|[kmg]bps) ?[)\]]|\b(km|miles)\b")
 _SCALED_UNIT: Final = re.compile(
     r"[(\[] ?[x×]? ?(0[.,]0*1|1/10+|10+) ?[mµμun]s ?[)\]]|(?i:\bunits?( of|:| ?=)) ?(0[.,]0*1|1/10+|10+) ?[mµμun]s\b"
@@ -29,7 +31,7 @@ _OTHER_SCRIPT: Final = re.compile(r"[(\[] ?[^\W\x00-\u024f]+ ?[)\]]")
 _NO_UNIT: Final = re.compile(
     r"\bUS\b|\bU\.S\b|\w+://\S+|(?i:\bus[ _](east|west|central)|\b(?!time|delay|rtt|ping|latency)[a-z]+\(s\))"
     r"|(?<![^\s(\[=])(?!\d{4}\b)\d[\d.,]* ?[^\W\d]+"
-    r"|(?i:\b(every|over|for|during) (?!in )[^\W\d]+ (seconds|minutes|hours)|\b(per|every|each|a|few|several) [^\W\d]+)"
+    r"|(?i:\b(every|over|for|during) (?!in )(?-i:[a-z]+) (seconds|minutes|hours)|\b(per|every|each|a|few|several) [^\W\d]+)"
 )
 """Matches text that resembles the table's unit but is not: "Latency in the US", "us west", "Region(s)", an address,
 "every 10 s" and "per second". It does not match "Time(s)"."""
@@ -98,9 +100,8 @@ def unit_of_titles(table: TableFile, titles: Sequence[Label], remedy: str, *, ha
     stated, doubtful = dict[float, tuple[Label, str]](), list[Label]()
     for title in titles:
         clause = _without_remarks(title, has_times=has_times)
-        units = {_size(unit): unit for unit in _list_units(clause.text)}
         unit = _unit_in(clause.text)
-        if len(units) > 1 or _SCALED_UNIT.search(title.text):
+        if _has_rival_units(clause) or _SCALED_UNIT.search(title.text):
             raise _unclear_title(table, title, remedy)
         if unit and _is_about_delays(clause, unit) and _states(clause, unit, has_times=has_times):
             stated.setdefault(_size(unit), (title, unit))
@@ -120,6 +121,13 @@ def _without_remarks(title: Label, *, has_times: bool) -> Label:
     text = _SHORT_UNIT.sub(r"\1 (\2)", _CLOCK.sub("", title.text.lstrip("# ")))
     text = _TIME_COLUMN.sub("", text) if has_times else text
     return title._replace(text=_PROSE.sub("", _SETTING.sub("", text)))
+
+
+def _has_rival_units(title: Label) -> bool:
+    """Return True for a title with several units, unless one is ms and no other directly follows a word for delays."""
+    sizes = {_size(unit) for unit in _list_units(title.text)}
+    attached = re.finditer(rf"(?:{_DELAYS.pattern}|values)\w* (?:in |[(\[])?(?P<unit>\w+)", title.words)
+    return len(sizes) > 1 and (1 not in sizes or any(_size(name_key(each["unit"])) != 1 for each in attached))
 
 
 def _states(title: Label, unit: str, *, has_times: bool) -> bool:
