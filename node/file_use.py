@@ -9,6 +9,7 @@ import os
 import stat
 import sys
 import sysconfig
+import time
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -22,6 +23,8 @@ from typing import Any, Final, NamedTuple
 from quorbit.node.file_stamps import is_own_output, stamp
 from quorbit.node.run_isolation import is_isolating
 
+STARTED_NS: Final = time.time_ns()
+"""A time before this process started any replica program."""
 LIBRARY_FOLDERS: Final = ("site-packages", "dist-packages")
 _LISTINGS: Final = ("os.listdir", "os.scandir")
 _REMOVALS: Final = ("os.remove", "os.rmdir", "shutil.rmtree")

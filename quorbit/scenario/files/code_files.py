@@ -5,18 +5,16 @@ from __future__ import annotations
 import io
 import os
 import sys
-import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from types import MappingProxyType
-from typing import Final
 
 from quorbit.node.applications.registry import application_source
 from quorbit.node.attack_registry import attack_source
 from quorbit.node.external.command import CommandName
 from quorbit.node.file_stamps import is_own_output, stamp
-from quorbit.node.file_use import LIBRARY_FOLDERS, add_run, module_key, use_of
+from quorbit.node.file_use import LIBRARY_FOLDERS, STARTED_NS, add_run, module_key, use_of
 from quorbit.node.protocol_registry import BUILT_IN, source_of
 from quorbit.node.protocol_source import Source, is_ours, is_script
 from quorbit.node.unseen_files import (
@@ -30,8 +28,6 @@ from quorbit.node.unseen_files import (
 )
 from quorbit.scenario.checks.protocol import attacks_of
 from quorbit.scenario.models import Scenario
-
-_STARTED_NS: Final = time.time_ns()
 
 
 def named_code(scenario: Scenario) -> list[str]:
@@ -65,7 +61,7 @@ class CodeFiles:
         self._modules = {name: entry for source in sources for name, entry in source.files.items()}
         self._texts = {file: strip_unused_text(content) for file, content in self._modules.values()}
         self._program = program
-        self.loaded_ns = min((source.loaded_ns for source in sources), default=_STARTED_NS)
+        self.loaded_ns = min((source.loaded_ns for source in sources), default=STARTED_NS)
         self._loaded = [name for name in (*self._modules, *unrecorded) if name in sys.modules and not is_ours(name)]
         self.modules = {*map(os.path.abspath, self._texts)}
         """The names under which `file_use` records these modules."""

@@ -31,7 +31,8 @@ _OTHER_SCRIPT: Final = re.compile(r"[(\[] ?[^\W\x00-\u024f]+ ?[)\]]")
 _NO_UNIT: Final = re.compile(
     r"\bUS\b|\bU\.S\b|\w+://\S+|(?i:\bus[ _](east|west|central)|\b(?!time|delay|rtt|ping|latency)[a-z]+\(s\))"
     r"|(?<![^\s(\[=])(?!\d{4}\b)\d[\d.,]* ?[^\W\d]+"
-    r"|(?i:\b(every|over|for|during) (?!in )(?-i:[a-z]+) (seconds|minutes|hours)|\b(per|every|each|a|few|several) [^\W\d]+)"
+    r"|(?i:\b(every|over|for|during) (?!in )(?-i:[a-z]+) (seconds|minutes|hours))"
+    r"|(?i:\b(per|every|each|a|few|several) [^\W\d]+)"
 )
 """Matches text that resembles the table's unit but is not: "Latency in the US", "us west", "Region(s)", an address,
 "every 10 s" and "per second". It does not match "Time(s)"."""
