@@ -7,7 +7,7 @@ next proposal, whose proposer is the leader. This needs no help from the protoco
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from concurrent.futures.process import BrokenProcessPool
+from concurrent.futures import BrokenExecutor
 from contextlib import redirect_stdout, suppress
 from dataclasses import replace
 from io import StringIO
@@ -21,7 +21,6 @@ from quorbit.node.log_handlers import muting_handlers
 from quorbit.node.run_isolation import is_isolating
 from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
-from quorbit.node.worker_process import call_in_new_process
 from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
 from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.scenario.mistakes import Mistake, ScenarioError
@@ -117,11 +116,13 @@ class _Trial(NamedTuple):
             no_trace = leaving_no_trace(code, shares_modules=False)
             with suppress(SecondImportError), no_trace, muting_handlers(), isolated():
                 return self.run(world, None, progress, last_resort)
+        from quorbit.node.worker_process import call_in_new_process  # slow to import, and rarely needed
+
         try:
             return call_in_new_process(
                 _run_alone, self, world.scenario, world.leaders, code.modules, are_reruns_asked()
             )
-        except BrokenProcessPool:
+        except BrokenExecutor:
             raise ProtocolError("the process of the trial run that finds the leader has died") from None
 
     def run(
