@@ -50,7 +50,7 @@ def demo() -> str:
         page = Path(file).read_text(encoding="utf-8")
     assert page.index("is faster than") < page.index("<iframe") < page.index("<svg", page.index("</iframe>"))
     assert "committee.0" not in page.partition("<details>")[0]
-    assert following.count("  quorbit ") == 5
+    assert following.count("  quorbit ") == 4
     return f"```\n{sentences}\n\n{table}\n\n{fill(notes, COLUMNS)}\n```"
 
 

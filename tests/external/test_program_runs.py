@@ -165,8 +165,9 @@ def test_opening_a_stored_run_does_not_start_its_program(tmp_path, monkeypatch, 
         load_protocol(stored.scenario.consensus.protocol)
     assert main(["compare", str(run), str(copy)]) == 0
     assert main(["export", str(run), "run.xlsx"]) == 0
+    assert main(["trace", str(copy)]) == 2
     assert not mark.exists()
-    assert main(["trace", str(copy)]) == 0
+    assert main(["trace", str(copy), "--run-protocol"]) == 0
     assert "running the program of this run" in capsys.readouterr().err
     assert mark.exists()
     assert simulate(load_scenario(copy / "scenario.toml")).digest == result.digest

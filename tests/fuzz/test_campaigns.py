@@ -257,7 +257,10 @@ def cut_short() -> bool:
         "network": {"model": "fixed", "delay_ms": 5},
         "consensus": {"protocol": "pbft"},
     }
-    return simulate(make_scenario(tables), observers=[Interrupting()]).partial
+    try:
+        return simulate(make_scenario(tables), observers=[Interrupting()]).partial
+    except KeyboardInterrupt:
+        return True
 
 
 @pytest.mark.validate

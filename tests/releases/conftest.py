@@ -5,8 +5,16 @@ import subprocess
 import pytest
 
 from benchmarks.trees import check_out, last_release
+from quorbit.node.protocol_source import unload_modules
 
 collect_ignore_glob = ["*/*"]
+
+
+@pytest.fixture(autouse=True)
+def _free_module_names(tmp_path_factory):
+    """Several tests load their own copies of the releases' modules."""
+    yield
+    unload_modules(tmp_path_factory.getbasetemp())
 
 
 @pytest.fixture(scope="module")

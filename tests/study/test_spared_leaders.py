@@ -118,15 +118,15 @@ def test_a_run_knows_whether_its_target_led_before_any_fault(protocol, faults, e
 def test_raft_and_pbft_are_compared_only_if_both_lose_their_leader(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "lab.toml").write_text(lab(fault("replica/3"), duration_s=2).toml())
-    study = ["sweep", "lab.toml", "--vary", "consensus.protocol=raft,pbft", "--metric", STALL, "--repeat", "3"]
+    study = ["sweep", "lab.toml", "--vary", "consensus.protocol=raft,pbft", "--repeat", "3"]
 
-    def printed(*options):
-        assert main([*study, "--workers", "1", *options]) == 0
+    def printed(*options, metric=STALL):
+        assert main([*study, "--workers", "1", "--metric", metric, *options]) == 0
         return " ".join(capsys.readouterr().out.split())
 
     numbered = printed("--over", "chance")
     assert "The effect of the protocol on longest pause is unknown" in numbered
     assert "had the lead in 3 of 3 runs with Raft, but in 0 of 3 runs with PBFT" in numbered
-    by_role = printed("--set", "fault.0.target=leader", "--metric", "consensus.view_changes", "--over", "chance")
+    by_role = printed("--set", "fault.0.target=leader", "--over", "chance", metric="consensus.view_changes")
     assert "not compared" not in by_role
     assert "is the same with PBFT as with Raft: 1" in by_role

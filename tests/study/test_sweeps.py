@@ -318,7 +318,7 @@ def test_runs_that_fail_can_be_repeated_and_warnings_are_said(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    short = ["--set", "duration_s=0.5", "--workers", "1", "--repeat", "2"]
+    short = ["--set", "duration_s=0.5", "--workers", "1"]
     assert main(["sweep", "smoke", "--vary", "network.loss=0,1", *short, "--repeat", "4", "--until", "99%"]) == 0
     found = capsys.readouterr()
     text = " ".join(found.out.split())
@@ -327,7 +327,7 @@ def test_runs_that_fail_can_be_repeated_and_warnings_are_said(
     command = next(line for line in found.err.splitlines() if "run of message" in line).partition("quorbit ")[2]
     assert main(command.split()) == 1
     assert main(["report", "studies/smoke"]) == 0
-    assert main(["sweep", "smoke", "--vary", "consensus.delta_ms=1,100", *short]) == 0
+    assert main(["sweep", "smoke", "--vary", "consensus.delta_ms=1,100", *short, "--repeat", "2"]) == 0
     assert not Path("studies/smoke/report.html").exists(), "it was another study's"
     (timeout,) = (line for line in capsys.readouterr().err.splitlines() if line.startswith("warning"))
     assert timeout.startswith("warning: With an assumed delay bound Δ of 1 ms")

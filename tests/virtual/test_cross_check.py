@@ -444,10 +444,10 @@ def test_a_suspect_variant_that_its_slowest_run_clears_is_checked_in_its_fastest
 
 def test_a_study_checks_a_cleared_variant_again_and_names_a_new_leader(command):
     """PBFT's leader keeps its connections busy, so it is checked twice. Minimmit's leaders take turns."""
-    words = ("--vary", "consensus.protocol=pbft,minimmit", "--repeat", "3", "--workers", "1", "--out", "study")
+    words = ("--vary", "consensus.protocol=pbft,minimmit", "--workers", "1", "--out", "study")
     tables = SIMPLEX | {"committee": [{"on": "s1", "count": 7}], "consensus": {"delta_ms": 1000}}
     tables["workload"] = {"block_bytes": 400_000}
-    code, out, warnings = command("sweep", tables, *words)
+    code, out, warnings = command("sweep", tables, *words, "--repeat", "3")
     verdict = json.loads(Path("study/study.json").read_text())["verdict"]
     assert (code, warnings) == (0, [])
     assert "PBFT may be faster than Minimmit if the network has" in verdict
