@@ -7,6 +7,7 @@ import stat
 from contextlib import suppress
 from functools import cache, lru_cache
 from hashlib import blake2b
+from io import FileIO
 from pathlib import Path
 from typing import Final
 
@@ -28,7 +29,8 @@ def stamp(path: str | Path) -> str:
 
 @lru_cache(maxsize=4096)
 def _hash_content(path: str, *version: object) -> str:
-    return blake2b(Path(path).read_bytes(), digest_size=16).hexdigest()
+    with FileIO(path) as file:  # a wrapper of the user's around `open` would be recorded, and so end up here again
+        return blake2b(file.readall(), digest_size=16).hexdigest()
 
 
 def is_own_output(found: os.stat_result) -> bool:

@@ -60,8 +60,9 @@ def test_stations_in_every_form_are_the_same_stations(write, text):
 def test_three_decimals_are_no_thousands_where_semicolons_separate(write):
     ((_, oslo),) = read_stations(write("name;lat;lon\noslo;59,913;10,752\n")).tables
     assert (oslo["latitude_deg"], oslo["longitude_deg"]) == (59.913, 10.752)
-    with pytest.raises(TableError, match='2: latitude_deg "59,913" must be a number; it may be'):
-        read_stations(write("name\tlat\tlon\noslo\t59,913\t10,752\n"))
+    assert read_stations(write("name\tlat\tlon\noslo\t59,913\t10,752\n")).tables[0][1] == oslo  # angles are small
+    with pytest.raises(TableError, match='2: altitude_m "1,250" must be a number; it may be'):
+        read_stations(write("name\tlat\tlon\taltitude_m\noslo\t59\t10\t1,250\n"))
 
 
 @pytest.mark.parametrize(
