@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TypeVar
 
-from quorbit.node.file_use import use_of
 from quorbit.node.fresh_modules import SecondImportError, fresh_modules
 from quorbit.node.log_handlers import logging_once
 from quorbit.node.protocol_source import repeatable_files
 from quorbit.node.run_isolation import is_isolating
+from quorbit.node.user_files.file_use import use_of
 
 _Outcome = TypeVar("_Outcome")
 

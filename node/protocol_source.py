@@ -22,7 +22,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from quorbit.node.file_use import LIBRARY_FOLDERS, watch_files
+from quorbit.node.user_files.file_use import LIBRARY_FOLDERS, watch_files
 
 KEPT: Final = "quorbit_kept-0.dist-info"
 """The name of a marker folder. A folder that contains it is a copy of a protocol that was stored with a run."""

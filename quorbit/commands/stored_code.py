@@ -93,7 +93,7 @@ def _is_own_command(command: "Command", folders: list[Path]) -> bool:
 
 def load_without_writing(scenario: "Scenario") -> None:
     """Do what `load_run_protocol` does, but raise ScenarioError if the code has written a file, or is about to."""
-    from quorbit.node.file_use import RefusedWriteError, refusing_writes
+    from quorbit.node.user_files.file_use import RefusedWriteError, refusing_writes
     from quorbit.report.replay import would_write
     from quorbit.scenario.files.bundle_files import WRITTEN_FILE
     from quorbit.virtual.unasked_runs import are_reruns_asked

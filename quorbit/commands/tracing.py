@@ -125,7 +125,7 @@ def _point_to_races(result: "Result") -> None:
 def _result(run: Path, line: ProgressLine, run_protocol: bool) -> "Result":
     """Read the stored run in a folder or, if `run` is a scenario, simulate it now."""
     from quorbit.example_menu import example_names
-    from quorbit.node.file_use import RefusedWriteError
+    from quorbit.node.user_files.file_use import RefusedWriteError
     from quorbit.report.replay import would_write
     from quorbit.scenario import load_scenario
     from quorbit.scenario.files.code_files import CodeFiles

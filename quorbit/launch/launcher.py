@@ -36,10 +36,10 @@ from quorbit.network.mqtt.connection import BrokerError, ignore_closed_sockets
 from quorbit.network.mqtt.probe import SizeCheck
 from quorbit.node.applications.abci import CONNECT_TIMEOUT_S as APPLICATION_TIMEOUT_S
 from quorbit.node.contract import BreachError, ProtocolError
-from quorbit.node.file_use import RefusedWriteError
 from quorbit.node.process.frame_types import Heartbeat, run_name
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
+from quorbit.node.user_files.file_use import RefusedWriteError
 from quorbit.virtual.leader_search import find_leaders
 from quorbit.virtual.reruns.sample_monitor import SampleMonitor
 from quorbit.virtual.unasked_runs import describe_write

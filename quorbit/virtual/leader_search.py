@@ -14,12 +14,12 @@ from io import StringIO
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorbit.node.contract import ProtocolError
-from quorbit.node.file_use import RefusedWriteError, refusing_writes
 from quorbit.node.fresh_modules import SecondImportError
 from quorbit.node.isolated_calls import isolated
 from quorbit.node.log_handlers import muting_handlers
 from quorbit.node.run_isolation import is_isolating
 from quorbit.node.trace_observers import Observer
+from quorbit.node.user_files.file_use import RefusedWriteError, refusing_writes
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
 from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
 from quorbit.scenario.files.code_files import CodeFiles

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
-from quorbit.node.file_use import RefusedWriteError, refusing_writes
 from quorbit.node.fresh_modules import SecondImportError
+from quorbit.node.user_files.file_use import RefusedWriteError, refusing_writes
 from quorbit.scenario.files.code_files import CodeFiles
 
 NO_RERUNS: Final = "no reruns were made"

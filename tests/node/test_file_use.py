@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from quorbit.node.file_stamps import stamp
-from quorbit.node.file_use import RefusedWriteError, refusing_writes, use_of, watch_files
 from quorbit.node.isolated_calls import call_isolated_if_possible
 from quorbit.node.protocol_source import import_protocol, unload_modules
+from quorbit.node.user_files.file_stamps import stamp
+from quorbit.node.user_files.file_use import RefusedWriteError, refusing_writes, use_of, watch_files
 
 IMPORTS = "import os, shutil, sqlite3, tempfile\nfrom pathlib import Path\nlog = Path('out/log')\n"
 CHANGES = [

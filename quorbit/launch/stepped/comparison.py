@@ -18,8 +18,8 @@ from quorbit.launch.stepped.prediction import VirtualRun
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.contract import ProtocolError, format_seconds
-from quorbit.node.file_use import RefusedWriteError
 from quorbit.node.trace_observers import Observer
+from quorbit.node.user_files.file_use import RefusedWriteError
 from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.unasked_runs import describe_write

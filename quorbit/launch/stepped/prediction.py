@@ -12,9 +12,9 @@ from quorbit.consensus.effects import Effect
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Recovered, StateMachine
 from quorbit.consensus.types import ReplicaId
-from quorbit.node.file_use import RefusedWriteError
 from quorbit.node.host import Host
 from quorbit.node.stepped.orders import Fire, Order, Receive, Start, Step, encode
+from quorbit.node.user_files.file_use import RefusedWriteError
 from quorbit.node.watchdog import watched
 from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.virtual.assemble import Machine

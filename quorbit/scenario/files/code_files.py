@@ -13,11 +13,11 @@ from types import MappingProxyType
 from quorbit.node.applications.registry import application_source
 from quorbit.node.attack_registry import attack_source
 from quorbit.node.external.command import CommandName
-from quorbit.node.file_stamps import is_own_output, stamp
-from quorbit.node.file_use import LIBRARY_FOLDERS, STARTED_NS, add_run, module_key, use_of
 from quorbit.node.protocol_registry import BUILT_IN, source_of
 from quorbit.node.protocol_source import Source, is_ours, is_script
-from quorbit.node.unseen_files import (
+from quorbit.node.user_files.file_stamps import is_own_output, stamp
+from quorbit.node.user_files.file_use import LIBRARY_FOLDERS, STARTED_NS, add_run, module_key, use_of
+from quorbit.node.user_files.unseen_files import (
     has_compiled_code,
     list_named_paths,
     list_possible_inputs,

@@ -13,7 +13,7 @@ from quorbit.consensus.float_sums import sum_in_order
 from quorbit.diagnosis.caveats import NETWORK_KINDS
 from quorbit.diagnosis.cross_check import CrossCheck, Rerun
 from quorbit.diagnosis.timeout_advice import has_short_timeouts
-from quorbit.node.file_use import RefusedWriteError
+from quorbit.node.user_files.file_use import RefusedWriteError
 from quorbit.result.outcome import HEALTHY, UNEVEN
 from quorbit.scenario.assumptions.alternatives import has_hosts_on_stations
 from quorbit.scenario.mistakes import key_text

@@ -15,12 +15,12 @@ from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.applications.registry import load_application
 from quorbit.node.contract import ProtocolError
-from quorbit.node.file_use import RefusedWriteError, use_of
 from quorbit.node.fresh_modules import SecondImportError
 from quorbit.node.handler_timeout import patience_s
 from quorbit.node.isolated_calls import flush_logs, isolated
 from quorbit.node.protocol_source import loaded_source
 from quorbit.node.run_isolation import is_isolating, isolating_runs
+from quorbit.node.user_files.file_use import RefusedWriteError, use_of
 from quorbit.node.worker_process import call_in_new_process
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol

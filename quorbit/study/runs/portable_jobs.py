@@ -20,8 +20,8 @@ from quorbit.launch.dask_client import check_same_code
 from quorbit.launch.source_digest import source_digest
 from quorbit.node.contract import error_text
 from quorbit.node.external.process import stop_programs
-from quorbit.node.file_stamps import stamp
 from quorbit.node.protocol_source import unload_modules
+from quorbit.node.user_files.file_stamps import stamp
 from quorbit.node.worker_process import call_in_new_process
 from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, Portable

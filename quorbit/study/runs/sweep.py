@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.node.unseen_files import ALL_FILES
+from quorbit.node.user_files.unseen_files import ALL_FILES
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.scenario.name_lookup import DRAWN, LABORATORY

@@ -9,9 +9,9 @@ from functools import cache, partial
 
 import msgspec
 
-from quorbit.node.file_stamps import is_own_output, stamp
-from quorbit.node.file_use import use_of
-from quorbit.node.unseen_files import ALL_FILES, stamp_input
+from quorbit.node.user_files.file_stamps import is_own_output, stamp
+from quorbit.node.user_files.file_use import use_of
+from quorbit.node.user_files.unseen_files import ALL_FILES, stamp_input
 from quorbit.scenario.files.code_files import CodeFiles
 
 

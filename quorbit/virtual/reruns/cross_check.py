@@ -26,8 +26,8 @@ from quorbit.diagnosis.timeout_advice import BlockTimes, has_short_timeouts
 from quorbit.measure.block_log import BlockLog
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.arrays import SECOND_NS, FloatArray
-from quorbit.node.file_use import RefusedWriteError
 from quorbit.node.fresh_modules import SecondImportError
+from quorbit.node.user_files.file_use import RefusedWriteError
 from quorbit.result.build_result import block_metrics
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions.network import NO_RESTART, ONE_ANTENNA, TCP_AND_QUEUES, TUNED_TCP, full_model_settings

@@ -20,8 +20,8 @@ from pathlib import Path
 from types import FrameType, ModuleType
 from typing import Any, Final, NamedTuple
 
-from quorbit.node.file_stamps import is_own_output, stamp
 from quorbit.node.run_isolation import is_isolating
+from quorbit.node.user_files.file_stamps import is_own_output, stamp
 
 STARTED_NS: Final = time.time_ns()
 """A time before this process started any replica program."""

@@ -13,8 +13,8 @@ from hashlib import blake2b
 from pathlib import Path
 from typing import Final
 
-from quorbit.node.file_stamps import list_own_outputs, stamp
 from quorbit.node.protocol_source import list_imports
+from quorbit.node.user_files.file_stamps import list_own_outputs, stamp
 
 _SEEN_PACKAGES: Final = (sys.stdlib_module_names - {"ctypes", "dbm", "shelve"}) | {
     *("quorbit", "msgspec", "networkx", "numpy"),

@@ -1,0 +1,1 @@
+"""Finds out which files the user's code reads and writes."""
