@@ -22,6 +22,7 @@ from quorbit.study.output.tables import as_markdown
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.substitutes import Preferences
 from tests.cases import sized
 from tests.laws.harness import rng_for
 
@@ -198,11 +199,11 @@ def test_different_variants_are_never_called_equal_for_lack_of_events(world, met
     population, rng = population_of(world), rng_for("different", world, metric)
     low, high = sorted(population.truth(metric, name) for name in population.names)
     assert high > 1.25 * low
-    called_equal, alike = [], 0
+    called_equal, alike, counted = [], 0, Preferences(wants_count=True)
     for _ in range(STUDIES // 3):
         rows = population.draw(rng)
-        trend = analyse(rows, metric, population.plan.sweep.over, population.plan.design)
-        ranking = analyse(rows, metric, population.plan.sweep.over)
+        trend = analyse(rows, metric, population.plan.sweep.over, population.plan.design, preferences=counted)
+        ranking = analyse(rows, metric, population.plan.sweep.over, preferences=counted)
         alike += trend.variants[0].mean == trend.variants[1].mean
         called_equal.append(bool(EQUALITY.search(f"{trend.verdict} {ranking.verdict} {as_markdown(ranking)}")))
     assert alike, "no study saw the same events in both variants"

@@ -234,7 +234,7 @@ def test_a_run_opens_and_repeats_after_its_protocol_and_its_files_have_gone(tmp_
     (tmp_path / "own.py").write_text("raise RuntimeError('this is another protocol of that name')")
     digest, blocks = python("-c", WITH_LITTLE_MEMORY, "run").stdout.split()
     assert int(blocks) > 0
-    told = python("-m", "quorbit", "trace", "run/scenario.toml")
+    told = python("-m", "quorbit", "trace", "run/scenario.toml", "--run-protocol")
     assert "commit" in told.stdout, digest
     assert "this is not the run that was stored" not in told.stderr
 
