@@ -3,6 +3,8 @@
 #   make test    runs the quick tests; `make validate` runs all the others
 PYTHON ?= python3
 BIN := .venv/bin
+INSTALL_UV := $(BIN)/python -m pip install --quiet --upgrade --target build/uv uv
+UV := build/uv/bin/uv
 
 .PHONY: demo test quick evidence tolerant validate specification mutants lint lowest docs benchmarks pictures studies release clean
 .DEFAULT_GOAL := demo
@@ -43,13 +45,16 @@ validate: .venv/ready build/specification/ready
 	$(BIN)/python -m tests.validate $(MINUTES:%=--minutes %) $(FRESH_MINUTES:%=--fresh-minutes %) $(FUZZ_SEED:%=--seed %)
 
 # Replays the traces of Gasper's fork choice into Ethereum's executable specification; about five CPU-minutes. That pins its
-# dependencies, so it has an environment of its own. The other tests only replay the same traces into Quorbit.
+# dependencies and refuses Python 3.15, so it has an environment of its own. The other tests only replay the same traces
+# into Quorbit.
 specification: .venv/ready build/specification/ready
 	$(BIN)/python -m pytest -n 2 tests/consensus/test_gasper_specification.py
 
-build/specification/ready: tests/consensus/gasper_oracle/requirements.txt
-	$(PYTHON) -m venv --clear build/specification
-	build/specification/bin/python -m pip install --quiet --requirement $<
+ORACLE := tests/consensus/gasper_oracle
+build/specification/ready: $(ORACLE)/requirements.txt $(ORACLE)/.python-version | .venv/product
+	$(INSTALL_UV)
+	$(UV) venv --quiet --clear --no-project --python $$(cat $(ORACLE)/.python-version) build/specification
+	$(UV) pip install --quiet --python build/specification/bin/python --requirement $<
 	touch $@
 
 # Breaks each rule of tests/mutants/catalogue.toml, and shows which of CI's tests notices it. MUTANTS=--sample runs only
@@ -65,9 +70,9 @@ lint: .venv/ready
 
 # The oldest versions that pyproject.toml allows run the examples too, and one of them on nodes; some 50 s.
 lowest: .venv/ready
-	$(BIN)/python -m pip install --quiet --upgrade --target .venv/uv uv
-	.venv/uv/bin/uv venv --quiet --clear --python $(BIN)/python .venv/lowest
-	.venv/uv/bin/uv pip install --quiet --python .venv/lowest/bin/python --resolution lowest-direct --editable .
+	$(INSTALL_UV)
+	$(UV) venv --quiet --clear --python $(BIN)/python .venv/lowest
+	$(UV) pip install --quiet --python .venv/lowest/bin/python --resolution lowest-direct --editable .
 	.venv/lowest/bin/python tests/all_examples.py
 	.venv/lowest/bin/quorbit run smoke --bus mqtt --clock stepped --broker amqtt --set duration_s=1 --out .venv/lowest/run
 
@@ -89,25 +94,26 @@ benchmarks: .venv/ready
 COMPILE := $(BIN)/python -m compileall -qq -j 0 -x '/site-packages/.*/tests/' .venv/lib || true
 
 # Only what users need. What an earlier attempt left unfinished is made anew.
-RECENT := import sys; sys.exit(sys.version_info < (3, 11))
+# Quorbit runs on Python 3.15. An older Python only installs uv, which finds that version or downloads it.
+RECENT := import sys; sys.exit(sys.version_info < (3, 15))
 .venv/product: pyproject.toml
 	@$(BIN)/python -c 'import pip; $(RECENT)' 2>/dev/null || { \
-	$(PYTHON) -c '$(RECENT)' 2>/dev/null || { \
-		echo "Quorbit needs Python 3.11 or later: install it, then say which it is, as in make PYTHON=python3.11" >&2; \
+	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || { \
+		echo "Quorbit needs Python 3.15: install it, then say which it is, as in make PYTHON=python3.15" >&2; \
 		exit 1; }; \
 	$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { \
 		echo "$(PYTHON) lacks its module venv: install it, on Debian and Ubuntu with apt install python3-venv" >&2; \
 		exit 1; }; \
 	$(PYTHON) -m venv --clear .venv; }
+	@$(BIN)/python -c '$(RECENT)' || { $(INSTALL_UV) && $(UV) venv --clear --seed --python 3.15 .venv; }
 	@# Otherwise setuptools warns of folders called quorbit in every folder that one works in.
 	PYTHONWARNINGS="ignore:Editable installation" \
 		$(BIN)/python -m pip install --quiet --no-compile --editable .
 	@$(COMPILE)
 	touch $@
 
-# The developers' tools too. pip 25.1 is the first that installs dependency groups.
+# The developers' tools too.
 .venv/ready: .venv/product
-	$(BIN)/python -m pip install --quiet --upgrade "pip>=25.1"
 	$(BIN)/python -m pip install --quiet --no-compile --group dev
 	@$(COMPILE)
 	touch $@

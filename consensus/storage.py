@@ -86,7 +86,7 @@ class SharedMap:
 
     def get(self, key: Hashable) -> Any:
         """Return the value that is stored under `key`, or None if there is none."""
-        return self[key] if key in self else None  # noqa: SIM401
+        return self[key] if key in self else None
 
 
 class SharedStorage(Storage):

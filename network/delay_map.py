@@ -328,7 +328,8 @@ class DirectRoutes:
     @cached_property
     def places(self) -> IntArray:
         """For each member, a number that it shares with those at the same endpoint."""
-        return np.unique(np.array(self.names), return_inverse=True)[1]
+        places: IntArray = np.unique(np.array(self.names), return_inverse=True)[1]
+        return places
 
     def are_links(self, sources: IntArray, targets: IntArray) -> BoolArray:
         """Mark which of these pairs are among `links`, without listing those."""

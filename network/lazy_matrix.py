@@ -161,7 +161,7 @@ class SharedRows(LazyMatrix):
 
     def whole(self, rows: npt.NDArray[Any], diagonal: float) -> npt.NDArray[Any]:
         """Build the whole matrix that has these `rows` in place of this one's, and the value `diagonal`."""
-        whole = rows.take(self.row_of, axis=0)
+        whole: npt.NDArray[Any] = rows.take(self.row_of, axis=0)
         np.fill_diagonal(whole, diagonal)
         return whole
 

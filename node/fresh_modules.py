@@ -114,7 +114,9 @@ class _RecordedFinder:
         if name not in self._files:
             return None
         file, content = self._files[name]
-        return spec_from_file_location(name, file, loader=_RecordedLoader(name, file, content))
+        loader = _RecordedLoader(name, file, content)
+        # The stubs still ask for `load_module`, which Python has removed.
+        return spec_from_file_location(name, file, loader=loader)  # type: ignore[arg-type]
 
 
 class _RecordedLoader(SourceFileLoader):

@@ -186,7 +186,7 @@ def unload_modules(*folders: Path) -> None:
         spec = getattr(module, "__spec__", None)
         try:
             places = () if spec is None else (spec.origin, *(spec.submodule_search_locations or ()))
-        except KeyError:  # such a package asks its parent for its folders, and is of no use if that is unloaded
+        except ModuleNotFoundError:  # such a package asks its parent for its folders, and is of no use without it
             return True
         return any(str(place).startswith(prefixes) for place in places)
 

@@ -194,8 +194,8 @@ def make(folder: Path, python: str) -> subprocess.CompletedProcess[str]:
 @pytest.mark.parametrize(
     ("python", "sentence"),
     [
-        (TOO_OLD, "Quorbit needs Python 3.11 or later: install it"),
-        ("exit 127", "Quorbit needs Python 3.11 or later: install it"),
+        (TOO_OLD, "Quorbit needs Python 3.15: install it"),
+        ("exit 127", "Quorbit needs Python 3.15: install it"),
         (LACKS_VENV, "lacks its module venv: install it, on Debian and Ubuntu with apt install python3-venv"),
     ],
 )
@@ -211,6 +211,18 @@ def test_make_says_what_to_install_and_works_once_it_is_there(tmp_path: Path, py
     assert make(tmp_path, MAKES_IT).returncode == 0
     assert (tmp_path / ".venv/ready").is_file()
     assert "-m venv --clear .venv" in (tmp_path / "calls").read_text()
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_make_asks_uv_for_python_only_if_the_given_one_is_old(tmp_path: Path, is_old: bool) -> None:
+    for name in ("Makefile", "pyproject.toml"):
+        shutil.copy(ROOT / name, tmp_path)
+    uv = tmp_path / "build/uv/bin/uv"
+    uv.parent.mkdir(parents=True)
+    uv.write_text('#!/bin/sh\necho uv "$@" >> calls\n')
+    uv.chmod(0o755)
+    assert make(tmp_path, f'case "$2" in *"(3, 15)"*) exit {int(is_old)};; esac{MAKES_IT}').returncode == 0
+    assert ("uv venv --clear --seed --python 3.15 .venv" in (tmp_path / "calls").read_text()) == is_old
 
 
 @pytest.mark.parametrize(("target", "has_tools"), [("demo", False), ("test", True)])

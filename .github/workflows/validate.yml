@@ -20,7 +20,10 @@ jobs:
           fetch-depth: 0 # a test checks out the last release
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
       - name: Allow the user namespaces that the tests of emulate need
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: sudo --preserve-env=PATH .ci/install-programs

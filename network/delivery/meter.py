@@ -53,7 +53,7 @@ class Meter:
         if seconds > 1:  # the seconds in between are full, and may be very many
             middle_bytes = int((seconds - 1) * SECOND_NS / ns_per_byte)
             self._sent[member] += middle_bytes
-            self._peaks[member] = max(self._peaks[member], middle_bytes // (seconds - 1))
+            self._peaks[member] = max(int(self._peaks[member]), middle_bytes // (seconds - 1))
             size_bytes -= middle_bytes
         self.send(member, size_bytes, begin_ns)
 

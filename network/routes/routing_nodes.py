@@ -137,7 +137,8 @@ class RoutingNodes:
         """
         isl = propagation_ns(links.isl_km) + self._isl_delay_ns + self._isl_waits_ns(links)
         gsl = propagation_ns(links.gsl_km) + self._access_ns[links.gsl[:, 0]]
-        return np.concatenate((isl, isl, gsl, gsl, self._fibre_ns)) + self._processing_ns
+        delays_ns: IntArray = np.concatenate((isl, isl, gsl, gsl, self._fibre_ns)) + self._processing_ns
+        return delays_ns
 
     def direct(self, links: Links) -> BoolArray | None:
         """Mark the edges that routes must take whatever their delay: the fibres between two sites with `fibre_only`.

@@ -93,7 +93,8 @@ def column_holders(constellation: Constellation, columns: int) -> IntArray:
     _, first, size = np.unique(orbit_of[satellites], return_index=True, return_counts=True)
     place = np.arange(columns)
     plane = place * len(first) // columns if columns < len(first) else place % len(first)
-    return satellites[first[plane] + (place * _GOLDEN_RATIO % 1 * size[plane]).astype(np.int64)]
+    chosen: IntArray = satellites[first[plane] + (place * _GOLDEN_RATIO % 1 * size[plane]).astype(np.int64)]
+    return chosen
 
 
 def columns_left(world: World, coding: Coding, at_s: float) -> IntArray:

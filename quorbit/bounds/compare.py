@@ -353,8 +353,8 @@ def _next_view_change_ns(block_log: BlockLog, rows: IntArray) -> IntArray:
 
     `rows` selects the blocks in `block_log`. The time is `FAR` (never) if there was no such view change.
     """
-    views = np.array(sorted(block_log.view_changes_ns), dtype=np.int64)
-    changed_ns = np.array([*(block_log.view_changes_ns[view] for view in views.tolist()), FAR], dtype=np.int64)
+    views = sorted(block_log.view_changes_ns)
+    changed_ns = np.array([*(block_log.view_changes_ns[view] for view in views), FAR], dtype=np.int64)
     first_ns = np.minimum.accumulate(changed_ns[::-1])[::-1]
     own = [block_log.blocks[row].view for row in rows.tolist()]
     return first_ns[np.searchsorted(views, own, side="right")]

@@ -209,7 +209,7 @@ class PlanArrivals:
         self._graphs: Cache[tuple[int, int], FastestLinks] = Cache(limit=GRAPHS_KEPT)
         self._last_in_flight: dict[int, int] = {}
 
-    def steps(self, times_ns: IntArray) -> IntArray:
+    def steps(self, times_ns: IntArray | np.int64) -> IntArray:
         """Return, for each time, the index of the step (period between delay updates) that contains it."""
         return np.searchsorted(self.begins_ns, times_ns, side="right") - 1
 

@@ -230,7 +230,8 @@ def _final_by(metrics: BlockMetrics, times_ns: IntArray) -> FloatArray:
     _, final_ns = metrics.final_ns
     order = np.argsort(final_ns, kind="stable")
     final = np.concatenate([[0.0], np.cumsum(metrics.final_counts[order])])
-    return final[np.searchsorted(final_ns[order], times_ns, side="right")]
+    counts: FloatArray = final[np.searchsorted(final_ns[order], times_ns, side="right")]
+    return counts
 
 
 def _offered_per_s(pool: _Arrivals, times_ns: IntArray) -> float:

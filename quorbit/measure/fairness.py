@@ -117,7 +117,7 @@ def _ratios(blocks: IntArray, weights: FloatArray, of: BoolArray | None = None) 
     the optional mask `of`, are omitted.
     """
     chosen = weights > 0 if of is None else of & (weights > 0)
-    ratios: FloatArray = blocks[chosen] / max(1, blocks.sum()) / (weights[chosen] / weights.sum())
+    ratios: FloatArray = blocks[chosen] / max(1, int(blocks.sum())) / (weights[chosen] / weights.sum())
     return ratios
 
 

@@ -37,7 +37,7 @@ def pauses_ns(
 def without_lead_in(found_ns: IntArray, until_ns: int, since_ns: int) -> IntArray:
     """Shorten the first of the pauses that `pauses_ns` has found, so that it begins no earlier than `since_ns`."""
     counted_ns = found_ns.copy()
-    counted_ns[0] = min(found_ns[0], max(0, until_ns - since_ns - found_ns[1:].sum()))
+    counted_ns[0] = np.clip(until_ns - since_ns - found_ns[1:].sum(), 0, found_ns[0])
     return counted_ns
 
 

@@ -178,7 +178,7 @@ class CollectedSignatures(Signatures):
         if silent:
             left_ns = np.maximum(self._quorum_ns(backing[view], silent), self._reached_ns(block.parent, silent))
             marks[silent] = self._estimate(silent, left_ns, until_ns, proposer, cast)
-        return marks.tobytes()
+        return bytes(marks)
 
     def _reached_ns(self, block: BlockId, replicas: list[int]) -> IntArray:
         """Return when each of `replicas` reached the height of `block`, by committing its parent."""
@@ -196,7 +196,8 @@ class CollectedSignatures(Signatures):
         is_muted = np.array(list(map(self._voters.is_muted, silent, left_ns.tolist())))
         is_known = ((came_ns != NEVER_NS) & ~is_muted) | (np.array(silent) == proposer)
         marks = np.where(is_known, np.where(came_ns - sent_ns <= spare_ns, SIGNED, MISSED), UNKNOWN)
-        return np.where(spare_ns < 0, MISSED, marks)
+        estimates: IntArray = np.where(spare_ns < 0, MISSED, marks)
+        return estimates
 
     def _stops_collecting_ns(self, block: Block, proposer: ReplicaId, decided_ns: int, proposed_ns: int) -> int:
         """Return the end of the proposer's commit wait, or the time of its proposal if that is earlier."""

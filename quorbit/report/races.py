@@ -138,5 +138,5 @@ class Races:
 
     def _held_ns(self, row: int) -> FloatArray:
         replicas = self._result.committee_size
-        held_ns = self._result.arrivals["held_ns"].slice(row * replicas, replicas).to_numpy()
+        held_ns: FloatArray = self._result.arrivals["held_ns"].slice(row * replicas, replicas).to_numpy()
         return np.where(np.isnan(held_ns), np.inf, held_ns)

@@ -63,7 +63,8 @@ class Forecaster:
     def _row(self, step: int, source: int) -> IntArray:
         (delay_ms,) = self._network.travel_ms(np.array([step * self._table.interval_ns]), np.array([source]))
         delay_ns = np.where(np.isinf(delay_ms), UNREACHABLE, np.rint(delay_ms * 1e6))
-        return delay_ns[: len(self._table.endpoints)].astype("<i8")
+        row: IntArray = delay_ns[: len(self._table.endpoints)].astype("<i8")
+        return row
 
     @cached_property
     def _positions(self) -> HostPositions:

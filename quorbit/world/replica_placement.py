@@ -134,7 +134,7 @@ def select_endpoints(
         indices = compact(block, [names[place] for place in there.tolist()], count)
     else:
         indices = select_indices(scenario.seed, "/".join(map(str, path)), block, count, len(there))
-    return [names[there[index]] for index in indices], []
+    return [names[int(there[index])] for index in indices], []
 
 
 def count_free_endpoints(

@@ -1,4 +1,4 @@
-"""A run is the same in every version of Python, although the built-in `sum` of floats changed in 3.12."""
+"""A run is the same in every version of Python, which does not promise how the built-in `sum` rounds."""
 
 import builtins
 import sys
@@ -37,7 +37,7 @@ def test_each_addition_is_rounded():
     assert sum_in_order([1e100, 1.0, -1e100]) == 0
 
 
-def test_miners_with_fractional_weights_keep_the_digest_of_python_3_11():
+def test_miners_with_fractional_weights_keep_their_digest():
     tables = {
         "duration_s": 3e7,  # long intervals turn a different last bit into whole nanoseconds
         "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 1e6}},

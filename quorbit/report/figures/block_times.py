@@ -36,7 +36,8 @@ def block_times(result: Result) -> BlockTimes:
 
     def since_ms(column: str) -> FloatArray:
         at_ns = result.arrivals[column].to_numpy().astype(np.float64).reshape(shape)
-        return np.where(np.isnan(at_ns), np.inf, (at_ns - proposed_ns[:, None]) / MS)
+        elapsed_ms: FloatArray = np.where(np.isnan(at_ns), np.inf, (at_ns - proposed_ns[:, None]) / MS)
+        return elapsed_ms
 
     return BlockTimes(
         proposed_ns, _counted_replicas(result, proposed_ns), since_ms("held_ns"), since_ms("committed_ns")

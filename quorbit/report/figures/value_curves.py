@@ -49,7 +49,8 @@ class Curve(NamedTuple):
     value: FloatArray
 
     def at(self, times_ns: FloatArray) -> FloatArray:
-        return np.append(np.nan, self.value)[np.searchsorted(self.at_ns, times_ns, side="right")]
+        values: FloatArray = np.append(np.nan, self.value)[np.searchsorted(self.at_ns, times_ns, side="right")]
+        return values
 
 
 @styled
@@ -130,7 +131,7 @@ def choose_named(curves: Mapping[str, Curve], end_ns: float) -> list[str]:
     sampled = np.ma.masked_invalid(
         [curve.at(np.linspace(0, end_ns, 1000, endpoint=False)) for curve in curves.values()]
     )
-    median = np.ma.median(sampled, axis=0)  # type: ignore[no-untyped-call]
+    median = np.ma.median(sampled, axis=0)
     distance = np.ma.filled(abs(sampled - median).sum(axis=1), 0.0)
     farthest = np.argsort(-distance, kind="stable")[: len(SERIES)]
     # A curve that hardly differs from the rest would only hide them.

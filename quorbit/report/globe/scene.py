@@ -389,7 +389,8 @@ def _add_blocks(
 def _milliseconds(column: ChunkedArray) -> FloatArray:
     """Convert a table column of nanoseconds to a float array of milliseconds. Nulls become NaN."""
     known = column.is_valid().to_numpy()
-    return np.where(known, column.fill_null(0).to_numpy() / MILLISECOND_NS, np.nan)
+    values_ms: FloatArray = np.where(known, column.fill_null(0).to_numpy() / MILLISECOND_NS, np.nan)
+    return values_ms
 
 
 def _add_disturbances(

@@ -120,7 +120,10 @@ class Poll:
         self._in_step[steps[~soon], receivers[~soon]] += stake
         receivers, after_ns = receivers[soon], after_ns[soon]
         self.ahead[receivers] += stake
-        return receivers[(self.ahead[receivers] >= self.quorum[receivers]) & (after_ns < self.waking_ns[receivers])]
+        woken: IntArray = receivers[
+            (self.ahead[receivers] >= self.quorum[receivers]) & (after_ns < self.waking_ns[receivers])
+        ]
+        return woken
 
     def go_on(self, now_ns: int) -> IntArray:
         """Advance the vote counts to the millisecond that contains `now_ns`.
