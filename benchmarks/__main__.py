@@ -138,7 +138,7 @@ def main() -> int:
     with TemporaryDirectory() as folder:
         try:
             baseline = check_out(given.baseline or last_release(), Path(folder))
-        except (OSError, CalledProcessError):
+        except OSError, CalledProcessError:
             parser.error(
                 f"{given.baseline or 'the last release'} is not a commit of this clone: try git fetch --unshallow"
             )

@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import TypeVar
-
-Key = TypeVar("Key")
-Value = TypeVar("Value")
 
 
-class BoundedDict(OrderedDict[Key, Value]):
+class BoundedDict[Key, Value](OrderedDict[Key, Value]):
     """A dictionary that evicts its oldest entry when `put` takes it over `limit`. Reading is as fast as a `dict`'s."""
 
     __slots__ = ("limit",)

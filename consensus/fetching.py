@@ -8,7 +8,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from quorbit.consensus.fetcher import MAX_ANSWER_BYTES
 from quorbit.consensus.messages import MIN_ANSWER_BYTES
@@ -21,8 +20,6 @@ MAX_ANSWER_SHARES = 8
 """A replica serves one peer at 1/n of a route, so that all answers together fit, but at no less than 1 in this many."""
 SYNC_SHARES = 3
 """A new voter or a follower depends on a single source, which serves it at 1 in this many parts of the route."""
-
-Item = TypeVar("Item")
 
 
 class RateLimit:
@@ -82,7 +79,7 @@ class AnswerQuota:
         self._served: dict[ReplicaId, tuple[int, int]] = {}
         """The bytes in each peer's bucket, and the time of its last answer."""
 
-    def take(
+    def take[Item](
         self, peer: ReplicaId, now_ns: int, items: Iterable[Item], size: Callable[[Item], int], max_bytes: int
     ) -> tuple[Item, ...]:
         """Return the leading `items` that fit into one answer to `peer`, and deduct their bytes from the peer's quota.

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import reduce
 from types import UnionType
-from typing import Any, Generic, TypeVar, Union, get_args, get_origin
+from typing import Any, Union, get_args, get_origin
 
 import msgspec
 
@@ -38,14 +38,11 @@ from quorbit.consensus.replica import Dag, Recovered, Replica, Seat, always_vali
 from quorbit.consensus.tally import Tally, brought_one_by_one
 from quorbit.consensus.types import Committee, ReplicaId
 
-Inner = TypeVar("Inner", bound=Message)
-"""The messages of the protocol that a group runs."""
-
 GROUP_PREFIX = "group/"
 """The prefix of the timer names and persisted keys of all groups."""
 
 
-class Within(Message, Generic[Inner], frozen=True, array_like=True):
+class Within[Inner: Message](Message, frozen=True, array_like=True):
     """A wrapper for a message sent within a subgroup of the committee that runs its own protocol.
 
     A protocol subclasses this wrapper to declare the subgroup's message types.

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Annotated, Any, Final, NamedTuple, TypeAlias, get_args, get_origin
+from typing import Annotated, Any, Final, NamedTuple, get_args, get_origin
 
 import msgspec
 
@@ -43,7 +43,7 @@ class Exempt:
     reason: str
 
 
-Role: TypeAlias = Varied | Refines | Small | Exempt
+Role = Varied | Refines | Small | Exempt
 
 QUESTION: Final = Exempt("states the question")
 PROTOCOL_RULE: Final = Exempt("selects the protocol or one of its rules")

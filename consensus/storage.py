@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from quorbit.consensus.blocktree import FinalChain
 
-Key_contra = TypeVar("Key_contra", bound=Hashable, contravariant=True)
-Value = TypeVar("Value")
 
-
-class GrowingMap(Protocol[Key_contra, Value]):
+class GrowingMap[Key: Hashable, Value](Protocol):
     """The interface of a dictionary from which nothing is deleted. An implementation may keep old entries on disk.
 
     A lookup may return a copy, so a value that was changed in place must be stored again.
@@ -19,13 +16,13 @@ class GrowingMap(Protocol[Key_contra, Value]):
 
     def __len__(self) -> int: ...
 
-    def __contains__(self, key: Key_contra, /) -> bool: ...
+    def __contains__(self, key: Key, /) -> bool: ...
 
-    def __getitem__(self, key: Key_contra, /) -> Value: ...
+    def __getitem__(self, key: Key, /) -> Value: ...
 
-    def __setitem__(self, key: Key_contra, value: Value, /) -> None: ...
+    def __setitem__(self, key: Key, value: Value, /) -> None: ...
 
-    def get(self, key: Key_contra, /) -> Value | None: ...
+    def get(self, key: Key, /) -> Value | None: ...
 
 
 class Storage:

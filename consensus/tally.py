@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from quorbit.consensus.messages import QuorumCertificate, Timeout, TimeoutCertificate, Vote
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
 _BlockSlot = tuple[str, View, Height, BlockId]
-Slot = TypeVar("Slot")
-VoteValue = TypeVar("VoteValue")
 
 MAX_OPEN_SLOTS = 1024
 """Number of voting slots that one replica may open by voting first. No honest replica stays that far ahead for long."""
@@ -26,7 +24,7 @@ def may_open(places: Collection[Collection[ReplicaId]], sender: ReplicaId) -> bo
     return len(places) < MAX_OPEN_SLOTS or sum(next(iter(voters), None) == sender for voters in places) < MAX_OPEN_SLOTS
 
 
-class Votes(Generic[Slot, VoteValue]):
+class Votes[Slot, VoteValue]:
     """A generic counter of votes on several subjects, such as views. Only a replica's first vote on a subject counts.
 
     `stakes` gives each replica's voting weight. If it is None, all weights are 1.

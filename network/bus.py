@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol, TypeVar, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 import numpy as np
 
@@ -11,11 +11,8 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.forwarding import Forwarding
 from quorbit.network.spreading.dissemination import Dissemination, Receiver
 
-Payload = TypeVar("Payload", contravariant=True)
-"""The type of the payloads (parcels) that a bus carries."""
 
-
-class Bus(Protocol[Payload]):
+class Bus[Payload](Protocol):
     """Interface for sending messages between replicas and clients, whatever the transport."""
 
     def broadcast(self, source: int, size_bytes: int, parcel: Payload, now_ns: int) -> IntArray:

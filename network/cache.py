@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import TypeVar
-
-Key = TypeVar("Key")
-Value = TypeVar("Value")
 
 
-class Cache(OrderedDict[Key, Value]):
+class Cache[Key, Value](OrderedDict[Key, Value]):
     """Holds at most `limit` entries, if they are added with `put`, and evicts them in the order of insertion."""
 
     def __init__(self, *, limit: int = 1) -> None:

@@ -16,7 +16,7 @@ from functools import cache
 from itertools import pairwise
 from pathlib import Path
 from textwrap import dedent
-from typing import Annotated, Literal, TypeVar, get_type_hints
+from typing import Annotated, Literal, get_type_hints
 
 Values = Literal["count", "count or 0", "ms", "ms or 0", "positive share", "file"]
 """The kinds of value that a key can hold: integers from 1 or 0, times, a fraction in (0, 1], or a file path."""
@@ -28,7 +28,6 @@ FromZero = Annotated[int, "count or 0"]
 TimeNs = Annotated[int, "ms or 0"]
 TableFile = Annotated[Path | None, "file"]
 
-_Rules = TypeVar("_Rules")
 _NS_PER_MS = 1e6
 
 
@@ -77,7 +76,7 @@ def optional(key: Key) -> Key:
     return replace(key, default=None, meaning=f"{key.meaning} When left out, it is {key.default:g}.")
 
 
-def rules_from(rules: type[_Rules], value: Callable[[str], object]) -> _Rules:
+def rules_from[Rules](rules: type[Rules], value: Callable[[str], object]) -> Rules:
     """Create an instance of the settings dataclass `rules`, with its fields read from a scenario.
 
     `value(name)` must return the scenario's value for the key `name`. If that is None, the field keeps its default.

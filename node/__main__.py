@@ -10,7 +10,7 @@ import sqlite3
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError, new_event_loop
@@ -22,8 +22,6 @@ from quorbit.node.watchdog import patience_s
 
 DONE, FAILED, MISTAKE = 0, 1, 2
 MAX_CLOCK_OFFSET_MS = 100 * 365 * 86_400_000
-
-E = TypeVar("E", bound=BaseException)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -160,7 +158,7 @@ async def _run_node(assignment: NodeAssignment) -> int:
     return DONE
 
 
-def _first(errors: BaseExceptionGroup[E]) -> E:
+def _first[E: BaseException](errors: BaseExceptionGroup[E]) -> E:
     error: E | BaseExceptionGroup[E] = errors
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]

@@ -106,7 +106,7 @@ def _read_number(file: Path, after: str = "") -> float:
     text = _read_text(file)
     try:
         return float((text.partition(after)[2] if after else text).split()[0])
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return 0.0
 
 

@@ -24,7 +24,7 @@ Four rules are our own and from no paper:
 from __future__ import annotations
 
 from collections.abc import Set
-from typing import Literal, NamedTuple, TypeVar
+from typing import Literal, NamedTuple
 
 import msgspec
 import numpy as np
@@ -37,7 +37,6 @@ SIGNATURE_CACHE_SIZE = 1 << 12
 """Size of the cache of verified signatures: it holds at least this many of the newest, and at most twice as many."""
 _PS_PER_NS = 1000
 
-Size = TypeVar("Size", int, IntArray)
 Verification = Literal["single", "batch", "aggregate"]
 """Methods of verifying a message's signatures: one by one, all in one batch, or one aggregate per certificate."""
 
@@ -117,7 +116,7 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
                 alone.difference_update(signatures)
         return cost_ns + self.verify_ns * len(alone)
 
-    def hashing_ns(self, size_bytes: Size) -> Size:
+    def hashing_ns[Size: (int, IntArray)](self, size_bytes: Size) -> Size:
         """Return the cost of hashing `size_bytes`, to the nearest nanosecond."""
         return (self.hash_ps_per_byte * size_bytes + _PS_PER_NS // 2) // _PS_PER_NS
 

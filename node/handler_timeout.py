@@ -30,7 +30,7 @@ def unqueued_time_s(process: int, native_thread: int) -> float:
     try:
         _, queued_ns, *_ = Path(f"/proc/{process}/task/{native_thread}/schedstat").read_bytes().split()
         return time.monotonic() - int(queued_ns) / 1e9
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return time.monotonic()
 
 

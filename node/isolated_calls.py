@@ -6,15 +6,12 @@ import gc
 import io
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import TypeVar
 
 from quorbit.node.fresh_modules import SecondImportError, fresh_modules
 from quorbit.node.log_handlers import logging_once
 from quorbit.node.protocol_source import repeatable_files
 from quorbit.node.run_isolation import is_isolating
 from quorbit.node.user_files.file_use import use_of
-
-_Outcome = TypeVar("_Outcome")
 
 
 @contextmanager
@@ -34,7 +31,7 @@ def isolated() -> Iterator[None]:
             flush_logs()
 
 
-def call_isolated_if_possible(run: Callable[[], _Outcome]) -> _Outcome:
+def call_isolated_if_possible[Outcome](run: Callable[[], Outcome]) -> Outcome:
     """Return `run()`, with the loaded modules if they allow no other import. The caller must check the run's digest."""
     with suppress(SecondImportError), isolated():
         return run()

@@ -267,7 +267,7 @@ def _kept_entries(folder: Path | None) -> list[EntryPoint]:
     kept = distributions(path=[str(folder)]) if folder is not None and is_kept(folder) else ()
     try:
         return [entry for each in kept for entry in each.entry_points.select(group=ENTRY_POINT_GROUP)]
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return []
 
 

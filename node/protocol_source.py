@@ -327,7 +327,7 @@ def list_imports(module: str, file: Path, content: bytes) -> Iterator[str]:
     """List the names that a module imports anywhere in its text, also in functions. Some may not be modules."""
     try:
         nodes = list(ast.walk(ast.parse(content))) if file.suffix == ".py" else []
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return
     package = module if file.name == "__init__.py" else module.rpartition(".")[0]
     for node in nodes:

@@ -35,7 +35,7 @@ class SigningKey:
 
         try:
             key = load_pem_private_key(pem, password=None)
-        except (ValueError, TypeError, UnsupportedAlgorithm):
+        except ValueError, TypeError, UnsupportedAlgorithm:
             raise ValueError("must be a private key in PEM, without a passphrase") from None
         if not isinstance(key, Ed25519PrivateKey):
             raise ValueError("must be an Ed25519 key")

@@ -8,14 +8,12 @@ observers keep.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Concatenate, NamedTuple, ParamSpec
+from typing import Concatenate, NamedTuple
 
 from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
 from quorbit.node.wire import Envelope
-
-Details = ParamSpec("Details")
 
 
 class Execution(NamedTuple):
@@ -196,7 +194,7 @@ class Trace(Observer):
             observe(now_ns, replica)
 
 
-def _overriding(
+def _overriding[**Details](
     event: Callable[Concatenate[Observer, Details], None], observers: Sequence[Observer]
 ) -> tuple[Callable[Details, None], ...]:
     """Return the bound methods of those `observers` that override the `Observer` method `event`."""

@@ -13,7 +13,7 @@ from multiprocessing import resource_tracker
 from multiprocessing.context import BaseContext
 from multiprocessing.util import Finalize
 from threading import Thread
-from typing import Final, TypeVar
+from typing import Final
 
 from quorbit.node.capacity import usable_cores
 from quorbit.node.contract import end_process
@@ -22,7 +22,6 @@ from quorbit.node.fresh_modules import RecordedCode
 from quorbit.node.run_isolation import is_isolating
 from quorbit.node.signal_handlers import handling
 
-_Outcome = TypeVar("_Outcome")
 _MOST_ON_WINDOWS: Final = 61
 """Largest pool that `ProcessPoolExecutor` allows on Windows."""
 _PROBE: Final = "quorbit-probe"
@@ -145,7 +144,7 @@ def _begin_with(code: RecordedCode | None, begin: Callable[[], None] | None) -> 
         begin()
 
 
-def call_in_new_process(function: Callable[..., _Outcome], *arguments: object) -> _Outcome:
+def call_in_new_process[Outcome](function: Callable[..., Outcome], *arguments: object) -> Outcome:
     """Return `function(*arguments)` from a process that has not imported the user's modules yet.
 
     Raises what it raises, or `BrokenProcessPool` if the process dies.

@@ -76,7 +76,7 @@ def parse_seconds(text: str) -> float:
     named = {each.name: each.s for _, each in UNITS} | {"": 1.0, "day": 86_400.0}
     try:
         length_s = float(number) * named[unit]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         length_s = math.nan
     if not 0 <= length_s < math.inf:
         raise ValueError(f"{text}: must be seconds, 0 or more, or a time such as 40min or 2.5h")

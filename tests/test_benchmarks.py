@@ -84,7 +84,7 @@ def test_the_ending_counts_only_what_was_compared():
 def test_the_baseline_runs_its_own_code(tmp_path):
     try:
         release = last_release()
-    except (OSError, CalledProcessError):
+    except OSError, CalledProcessError:
         pytest.skip("this copy lacks the history")
     tree = check_out(release, tmp_path / "tree")
     printed, cpu_s = tree.python("-c", "import quorbit.consensus.types as it; print(it.__file__)", folder=tmp_path)

@@ -36,7 +36,7 @@ def state_of_checkout():
     """Return the commit, with a hash of any uncommitted changes. Without git, no two calls have the same state."""
     try:
         commit = git("rev-parse", "--short=8", "HEAD").decode().strip()
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         print("This is not a git checkout, so the next call will start from the beginning.")
         return f"unknown-{time.time_ns()}"
     changes = git("diff", "--binary", "HEAD")

@@ -165,7 +165,7 @@ class Assembler(Byzantine):
         view = self._choose_view()
         try:
             made = self._build_value(self._messages[habit.says], "", view, {})
-        except (LookupError, ValueError):
+        except LookupError, ValueError:
             return
         hearers = self._choose_recipients(habit, view)
         copies = [self._with_random_ids(made) if habit.invents else made for _ in range(habit.copies)]

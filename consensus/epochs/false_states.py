@@ -73,7 +73,7 @@ def near_copies(value: Any) -> Iterator[Any]:
         yield from (value + 10**9,) if value < 2**62 else ()
 
 
-def _other_lengths(text: AnyStr) -> Sequence[AnyStr]:
+def _other_lengths[AnyStr: (bytes, str)](text: AnyStr) -> Sequence[AnyStr]:
     return (text[:0], text[1:], text[:-1], text + text[-1:]) if text else ()
 
 

@@ -40,7 +40,7 @@ def decode_votes(body: bytes) -> tuple[SignedVotes, ...] | None:
     """Return the votes in a block's body, or None if it is malformed."""
     try:
         return _DECODER.decode(body) if body else ()
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return None
 
 

@@ -404,7 +404,7 @@ class MonadBft(ChainedReplica):
             return certificate.phase == PHASE and super()._sound(certificate)
         assert isinstance(certificate, TipCertificate), "there are no others"
         tip, high = certificate.tip, certificate.high
-        highest = max(map(rank, certificate.high_views, certificate.tip_views), default=None)
+        highest = max(map(rank, certificate.high_views, certificate.tip_views, strict=False), default=None)
         if not super()._sound(certificate) or highest != rank(high.view, View(0) if tip is None else tip.block.view):
             return False
         return self._sound(high) if tip is None else tip.justify == high and self._fault_in_tip(tip) is None

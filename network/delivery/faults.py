@@ -19,7 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
-from quorbit.network.clock import Actions, Cargo
+from quorbit.network.clock import Actions
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 from quorbit.network.key_declarations import Key
@@ -648,7 +648,7 @@ class DuplicatingForwarding(Forwarding):
         self._inner = inner
         self._faults = faults
 
-    def carry(
+    def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         """Send a message and its random duplicates. Return the arrival times of the first copies."""

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 import numpy as np
 
 from quorbit.network.arrays import NEVER_NS, IntArray
-from quorbit.network.clock import Actions, Cargo, VirtualClock
+from quorbit.network.clock import Actions, VirtualClock
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.meter import Meter
 
@@ -33,7 +33,7 @@ class Forwarding(ABC):
     """Delivers messages from one endpoint to others."""
 
     @abstractmethod
-    def carry(
+    def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         """Send a copy of the message `parcel` to each target, and return the arrival times.
@@ -42,7 +42,7 @@ class Forwarding(ABC):
         that is lost at once, and `UNDER_WAY` marks one whose outcome is not known yet.
         """
 
-    def carry_few(
+    def carry_few[Cargo](
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
         """Send `parcel` to a few targets, and list the arrival times. Override this to avoid numpy's overhead."""
@@ -50,13 +50,13 @@ class Forwarding(ABC):
         due_ns: list[int] = self.carry(source, few, size_bytes, parcel, actions, now_ns).tolist()
         return due_ns
 
-    def carry_one(
+    def carry_one[Cargo](
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
         """Send the payload `parcel` to one target and return the arrival time."""
         return self.carry_few(source, (target,), size_bytes, parcel, actions, now_ns)[0]
 
-    def announce(
+    def announce[Cargo](
         self,
         source: int,
         targets: Sequence[int],
@@ -110,7 +110,7 @@ class Direct(Forwarding):
         self._idle_below_bytes = idle_below_bytes
         self._all_up_until_ns = all_up_until_ns
 
-    def carry(
+    def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         """Schedule a message's deliveries and count the traffic. Return the arrival times or `Drop` codes."""
@@ -131,7 +131,7 @@ class Direct(Forwarding):
     def note_unforeseen(self, parcel: object, copies: int) -> None:
         """Do nothing. A subclass learns here that further `copies` of a broadcast were sent in another way."""
 
-    def _bring(self, targets: IntArray, due_ns: IntArray, parcel: Cargo, actions: Actions[Cargo]) -> None:
+    def _bring[Cargo](self, targets: IntArray, due_ns: IntArray, parcel: Cargo, actions: Actions[Cargo]) -> None:
         """Schedule the delivery of every copy that was not dropped."""
         order = due_ns.argsort(kind="stable")
         times_ns = due_ns[order].tolist()
@@ -140,7 +140,7 @@ class Direct(Forwarding):
             order, times_ns = order[dropped:], times_ns[dropped:]
         self._clock.schedule(times_ns, [actions[target] for target in targets[order].tolist()], parcel)
 
-    def carry_few(
+    def carry_few[Cargo](
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
         """Do what `carry` does for a few targets, without numpy, and return a list."""
@@ -172,7 +172,7 @@ class Direct(Forwarding):
         if self._count is not None and due_ns:
             self._count(source, targets, due_ns, size_bytes, now_ns)
 
-    def carry_one(
+    def carry_one[Cargo](
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
         """Do what `carry` does for one target."""
@@ -192,7 +192,7 @@ class Direct(Forwarding):
             self._clock.schedule_one(due_ns, actions[target], parcel)
         return due_ns
 
-    def announce(
+    def announce[Cargo](
         self,
         source: int,
         targets: Sequence[int],
@@ -244,7 +244,7 @@ class HopByHop(Forwarding):
         self._channel = channel
         self._meter = meter
 
-    def carry(
+    def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         """Send a copy to each target. Return `UNDER_WAY` for each, or a `Drop` code if it reaches no link."""
@@ -255,7 +255,7 @@ class HopByHop(Forwarding):
             self._fabric.when(enter_ns, self._enter, (source, some.tolist(), size_bytes, parcel, actions))
         return entered(enters_ns)
 
-    def _enter(self, copies: tuple[int, list[int], int, Cargo, Actions[Cargo]], now_ns: int) -> None:
+    def _enter[Cargo](self, copies: tuple[int, list[int], int, Cargo, Actions[Cargo]], now_ns: int) -> None:
         source, targets, size_bytes, parcel, actions = copies
         send = self._fabric.send
         for target in targets:

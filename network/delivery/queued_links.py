@@ -34,7 +34,7 @@ from typing import Literal
 import numpy as np
 
 from quorbit.network.arrays import NEVER_NS, NOWHERE, UNREACHABLE, IntArray
-from quorbit.network.clock import Action, Actions, Cargo, VirtualClock
+from quorbit.network.clock import Action, Actions, VirtualClock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.direct_links import DirectLinks
 from quorbit.network.delivery.hazards import Hazards
@@ -146,7 +146,7 @@ class Fabric:
                 self.counters.refuse(Drop(enter_ns).name.lower(), int((enters_ns == enter_ns).sum()))
         return [(enter_ns, targets[enters_ns == enter_ns]) for enter_ns in times_ns if enter_ns >= 0]
 
-    def when(self, at_ns: int, action: Action[Cargo], parcel: Cargo) -> None:
+    def when[Cargo](self, at_ns: int, action: Action[Cargo], parcel: Cargo) -> None:
         """Call `action` with `parcel` at `at_ns`, or at once if that time has been reached."""
         # `at_ns` is in the future when a busy replica sends, because its local time runs ahead of the clock.
         if at_ns <= self._clock.now_ns:
@@ -154,7 +154,7 @@ class Fabric:
         else:
             self._clock.at(at_ns, action, parcel)
 
-    def send(
+    def send[Cargo](
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> None:
         """Route a message between two endpoints. On arrival, call `actions[target]` with `parcel` and the time."""
@@ -172,7 +172,7 @@ class Fabric:
         else:
             self._route(flight, node, now_ns)
 
-    def spread(
+    def spread[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> None:
         """Multicast a message to several endpoints along a shortest-path tree, with one copy per link."""
@@ -183,7 +183,7 @@ class Fabric:
         self.counters.entered += len(targets) - len(alone)
         self._branch(MessageInFlight(parcel, size_bytes, actions, now_ns, branches=branches), node, now_ns)
 
-    def hop(self, link: Link, size_bytes: int, parcel: Cargo, action: Action[Cargo], now_ns: int) -> None:
+    def hop[Cargo](self, link: Link, size_bytes: int, parcel: Cargo, action: Action[Cargo], now_ns: int) -> None:
         """Send an entire message over one link. On arrival, call `action` with `parcel` and the time."""
         self.counters.entered += 1
         # The copy has no receiver. `NOWHERE` is -1, so `actions[member]` finds the only action.

@@ -13,7 +13,7 @@ from heapq import heappop, heappush
 import numpy as np
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.clock import Actions, Cargo, Clock
+from quorbit.network.clock import Actions, Clock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 
@@ -46,7 +46,7 @@ class InTimeOrder(Forwarding):
         self._held_ns: defaultdict[int, list[int]] = defaultdict(list)
         """For each sender, a heap of the times of its held messages."""
 
-    def carry(
+    def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         if not self._must_wait(source, now_ns):
@@ -54,7 +54,7 @@ class InTimeOrder(Forwarding):
         self._hold(source, targets, size_bytes, parcel, actions, now_ns)
         return np.full(len(targets), UNDER_WAY, np.int64)
 
-    def carry_few(
+    def carry_few[Cargo](
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
         if not self._must_wait(source, now_ns):
@@ -62,7 +62,7 @@ class InTimeOrder(Forwarding):
         self._hold(source, list(targets), size_bytes, parcel, actions, now_ns)
         return [UNDER_WAY] * len(targets)
 
-    def carry_one(
+    def carry_one[Cargo](
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
         if not self._must_wait(source, now_ns):
@@ -70,7 +70,7 @@ class InTimeOrder(Forwarding):
         self._hold(source, [target], size_bytes, parcel, actions, now_ns)
         return UNDER_WAY
 
-    def announce(
+    def announce[Cargo](
         self,
         source: int,
         targets: Sequence[int],
@@ -92,7 +92,7 @@ class InTimeOrder(Forwarding):
         held_ns = self._held_ns[source]
         return bool(held_ns) and held_ns[0] <= now_ns
 
-    def _hold(
+    def _hold[Cargo](
         self,
         source: int,
         targets: IntArray | list[int],
@@ -106,7 +106,7 @@ class InTimeOrder(Forwarding):
         heappush(self._held_ns[source], at_ns)
         self._clock.at(at_ns, self._send, (source, targets, size_bytes, parcel, actions))
 
-    def _send(self, held: tuple[int, IntArray | list[int], int, Cargo, Actions[Cargo]], now_ns: int) -> None:
+    def _send[Cargo](self, held: tuple[int, IntArray | list[int], int, Cargo, Actions[Cargo]], now_ns: int) -> None:
         source, targets, size_bytes, parcel, actions = held
         self.held_copies -= len(targets)
         heappop(self._held_ns[source])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import MqttLink, Receive, new_event_loop
@@ -13,8 +13,6 @@ from quorbit.network.mqtt.connection import MqttLink, Receive, new_event_loop
 TICK_S: Final = 0.1
 """The usual length of one wait. Timeouts count ticks, so that a suspension of this process counts as only one."""
 _POLL_S: Final = 0.001
-
-T = TypeVar("T")
 
 
 class Mailbox:
@@ -29,7 +27,7 @@ class Mailbox:
         self.run(self.link.subscribe(*topics))
         self._connection = self._runner.get_loop().create_task(self.link.run())
 
-    def run(self, work: Coroutine[None, None, T]) -> T:
+    def run[T](self, work: Coroutine[None, None, T]) -> T:
         return self._runner.get_loop().run_until_complete(work)
 
     def wait(self, done: Callable[[], object], timeout_s: float = TICK_S) -> bool:

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from heapq import heappop, heappush
 
-from quorbit.network.clock import Action, Cargo, KeptAction
+from quorbit.network.clock import Action, KeptAction
 
 _LINGER_NS = 250_000_000
 """Grace period in wall time after the end, for late messages that were due before the end."""
@@ -59,7 +59,7 @@ class RealTimeClock:
         """Convert a wall-clock duration to emulated time."""
         return round(wall_ns / self._scale)
 
-    def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
+    def at[Cargo](self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
         """Schedule `action(parcel, due_ns)` for `due_ns`, or for as soon as possible if that has passed."""
         self._serial += 1
         heappush(self._heap, (due_ns, self._serial, action, parcel))

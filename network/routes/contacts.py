@@ -95,7 +95,7 @@ class ContactFinder:
 
     def _schedule(self, gsl: LinkPeriods) -> GroundSchedule:
         columns = gsl.carries_ns, *gsl.pairs.T, gsl.end_ns, gsl.longest_km
-        in_view = booked = list(map(GroundWindow, *(column.tolist() for column in columns)))
+        in_view = booked = list(map(GroundWindow, *(column.tolist() for column in columns), strict=True))
         if self._bookings is not None:
             booked = list(keep_booked(in_view, self._bookings, self._choices.interval_ns or 0))
         return GroundSchedule(in_view, booked, list(assign_antennas(booked, self._stations)))
@@ -107,7 +107,7 @@ def _as_contacts(columns: Sequence[npt.NDArray[Any]]) -> Iterator[Contact]:
     for first in range(0, len(order), _ROWS_AT_ONCE):
         rows = order[first : first + _ROWS_AT_ONCE]
         distinct = (np.unique(column[rows], return_inverse=True) for column in columns)
-        yield from map(Contact, *(values.astype(object)[index] for values, index in distinct))
+        yield from map(Contact, *(values.astype(object)[index] for values, index in distinct), strict=True)
 
 
 def _reusing(known: Iterable[Contact], contacts: Iterable[Contact]) -> Iterator[Contact]:

@@ -88,7 +88,7 @@ class SourceRoutes:
                 to_each = np.bincount(targets[own], amount[own], len(self.receivers)).astype(np.float64)
                 load[tree.edges] += tree.edge_loads(to_each)
         few = np.flatnonzero(~np.isin(sources, to_many))
-        routes = list(map(self.edges, sources[few].tolist(), targets[few].tolist()))
+        routes = list(map(self.edges, sources[few].tolist(), targets[few].tolist(), strict=True))
         edges = np.frombuffer(b"".join(routes), np.intc)  # type: ignore[arg-type]
         hops = np.array([len(each) for each in routes], dtype=np.int64)
         for load, amount in zip(loads, amounts, strict=True):
@@ -199,7 +199,7 @@ class RouteMatrix(LazyMatrix):
         if np.ndim(sources) and np.ndim(targets) and not routes.by_pair:
             return self._dense[key]
         sources, targets = np.broadcast_arrays(sources, targets)
-        entries = map(self.item, sources.ravel().tolist(), targets.ravel().tolist())
+        entries = map(self.item, sources.ravel().tolist(), targets.ravel().tolist(), strict=True)
         return np.fromiter(entries, self._per_edge.dtype, sources.size).reshape(sources.shape)[()]
 
     def item(self, *index: Any) -> Any:

@@ -20,7 +20,7 @@ from typing import NamedTuple
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.network.clock import Actions, Cargo
+from quorbit.network.clock import Actions
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 from quorbit.network.delivery.message_rng import MessageRng
 
@@ -42,7 +42,7 @@ class RelayedBlock(NamedTuple):
     """Marks the replicas that have the complete block."""
 
 
-CompactMessage = tuple[int, int, RelayedBlock, Cargo, Actions[Cargo]]
+type CompactMessage[Cargo] = tuple[int, int, RelayedBlock, Cargo, Actions[Cargo]]
 """One copy: its sender, the number of bytes omitted, its block, the full message, and each receiver's callback."""
 
 
@@ -109,7 +109,7 @@ class Compact(Forwarding):
         copies = sum(self.rules[target] is not None for target in targets)
         return copies * self.sizes(parcel, size_bytes)[1]
 
-    def carry(
+    def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         """Send the message `parcel` to each target, and return the arrival times.
@@ -120,7 +120,7 @@ class Compact(Forwarding):
         some = targets.tolist()
         return np.array(self.carry_few(source, some, size_bytes, parcel, actions, now_ns), dtype=np.int64)
 
-    def carry_few(
+    def carry_few[Cargo](
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
         """Do what `carry` does for a few targets, and return a list."""
@@ -131,7 +131,7 @@ class Compact(Forwarding):
             return self._forwarding.carry_few(source, targets, size_bytes, copy, self._take_complete, now_ns)
         return [self.carry_one(source, target, size_bytes, parcel, actions, now_ns) for target in targets]
 
-    def carry_one(
+    def carry_one[Cargo](
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
         """Do what `carry` does for one target. A block is compact only if both ends support that."""
@@ -144,7 +144,7 @@ class Compact(Forwarding):
         due_ns = self._forwarding.carry_one(source, target, compact_bytes, copy, self._take_header, now_ns)
         return UNDER_WAY if due_ns >= 0 else due_ns
 
-    def _on_header(self, me: int, copy: CompactMessage[Cargo], now_ns: int) -> None:
+    def _on_header[Cargo](self, me: int, copy: CompactMessage[Cargo], now_ns: int) -> None:
         source, _, block, _, _ = copy
         rules = self.rules[me]
         assert rules is not None, "only who has rules is sent compact messages"
@@ -154,7 +154,7 @@ class Compact(Forwarding):
             question = me, copy
             self._forwarding.carry_one(me, source, rules.request_bytes, question, self._take_request, now_ns)
 
-    def _on_request(self, me: int, question: tuple[int, CompactMessage[Cargo]], now_ns: int) -> None:
+    def _on_request[Cargo](self, me: int, question: tuple[int, CompactMessage[Cargo]], now_ns: int) -> None:
         asker, copy = question
         if not self._up(me):
             return
@@ -164,7 +164,7 @@ class Compact(Forwarding):
         share = rules.missing[int(self._draw(block, asker, _HOW_MUCH) * len(rules.missing))]
         self._forwarding.carry_one(me, asker, round(left_out_bytes * share), copy, self._take_complete, now_ns)
 
-    def _on_complete(self, me: int, copy: CompactMessage[Cargo], now_ns: int) -> None:
+    def _on_complete[Cargo](self, me: int, copy: CompactMessage[Cargo], now_ns: int) -> None:
         _, _, block, parcel, actions = copy
         if self._up(me):
             block.have[me] = True

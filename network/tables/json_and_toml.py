@@ -98,7 +98,7 @@ def _parse(parse: Callable[[], object]) -> Any:
         value = parse()
     except RecursionError:
         raise NestingError(_TOO_DEEP) from None
-    except (json.JSONDecodeError, tomllib.TOMLDecodeError):
+    except json.JSONDecodeError, tomllib.TOMLDecodeError:
         raise
     except ValueError:  # Python's own limit on the digits of an integer
         raise NestingError(_TOO_LONG) from None

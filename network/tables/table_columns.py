@@ -9,10 +9,10 @@ from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from functools import cached_property
 from itertools import zip_longest
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple
 from unicodedata import normalize
 
-Units: TypeAlias = Mapping[str, float]
+type Units = Mapping[str, float]
 """The size of each unit, by its `name_key`. The first is the unit in which values are returned, and has size 1."""
 
 

@@ -12,14 +12,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
 from operator import attrgetter, itemgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import numpy as np
 
 from quorbit.network.tables.json_and_toml import NestingError, parse_joined_json
 from quorbit.network.tables.table_columns import ALTITUDE, Header
 
-Row: TypeAlias = tuple[int, list[str]]
+type Row = tuple[int, list[str]]
 """A line number, from 1, and the cells on that line without surrounding spaces."""
 
 FORMATS: Final = "tables are read from CSV, TSV, Markdown, JSON and GeoJSON"
@@ -257,7 +257,7 @@ def _holds_rows(value: object) -> bool:
     return isinstance(value, list) and any(isinstance(item, dict | list) for item in value)
 
 
-_Fields: TypeAlias = Sequence[tuple[str, Any]]
+type _Fields = Sequence[tuple[str, Any]]
 
 
 def _flatten(record: _Object) -> _Fields:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, wraps
 from pathlib import Path
-from typing import Final, TypeAlias, TypeVar, TypeVarTuple
+from typing import Final
 from unicodedata import normalize
 
 import webencodings
@@ -40,12 +40,8 @@ _MOST_LINES: Final = 10
 _FILES_KEPT: Final = 4
 """Number of files that each parser caches. A catalogue of 10,000 satellites takes about 10 MB."""
 
-Files: TypeAlias = Path | tuple[Path, ...]
+Files = Path | tuple[Path, ...]  # no `type` statement, which would give it a name of its own in the scenario's schema
 """One file, or several that are read as one, such as the pages of an export."""
-
-_Files = TypeVar("_Files", bound=Files)
-_More = TypeVarTuple("_More")
-_Found = TypeVar("_Found")
 
 
 class EncodingError(ValueError):
@@ -153,18 +149,20 @@ def name_among(file: Path, files: Files) -> str:
     return str(next((file.relative_to(folder) for folder in file.parents if folder in shared), file))
 
 
-def cached_by_file(read: Callable[[_Files, *_More], _Found]) -> Callable[[_Files, *_More], _Found]:
+def cached_by_file[SomeFiles: Files, *More, Found](
+    read: Callable[[SomeFiles, *More], Found],
+) -> Callable[[SomeFiles, *More], Found]:
     """Decorate a parser of one file or several to cache its result until a size or modification time changes.
 
     All callers share the cached object, and must not modify it. Errors are not cached.
     """
 
     @lru_cache(maxsize=_FILES_KEPT)
-    def version(files: _Files, stamps: tuple[tuple[int, int], ...], *more: *_More) -> _Found:
+    def version(files: SomeFiles, stamps: tuple[tuple[int, int], ...], *more: *More) -> Found:
         return read(files, *more)
 
     @wraps(read)
-    def latest(files: _Files, /, *more: *_More) -> _Found:
+    def latest(files: SomeFiles, /, *more: *More) -> Found:
         try:
             found = [file.stat() for file in each_file(files)]
         except OSError:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.clock import Actions, Cargo
+from quorbit.network.clock import Actions
 from quorbit.network.delivery.forwarding import Forwarding
 from quorbit.network.transport.connections import Connections
 
@@ -21,13 +21,13 @@ class ByLane(Forwarding):
         self._connections = connections
         self._lane_of = lane_of
 
-    def carry(
+    def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         self._connections.lane = self._lane_of(parcel)
         return self._inner.carry(source, targets, size_bytes, parcel, actions, now_ns)
 
-    def carry_few(
+    def carry_few[Cargo](
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
         self._connections.lane = self._lane_of(parcel)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from heapq import heapify, heappop, heappush
 from itertools import count
-from typing import Final, TypeVar
+from typing import Final
 
 from quorbit.network.arrays import AFTER_ANY_RUN_NS
 from quorbit.network.clock import KeptAction, VirtualClock
@@ -15,8 +15,6 @@ from quorbit.network.transport.uplinks import Uplinks
 
 LONGEST_PRIORITY_NS: Final = 50e6
 """The backlog of reserved time from which single packets must share too. A flood of them would starve the others."""
-
-Flow = TypeVar("Flow")
 
 
 @dataclass(eq=False, slots=True)
@@ -74,7 +72,7 @@ class SharedUplinks(Uplinks):
             self._pause_flows((source, takes_ns), now_ns)
         return super().reserve(source, size_bytes, takes_ns, now_ns, small=small)
 
-    def serve(
+    def serve[Flow](
         self, source: int, size_bytes: int, ns_per_byte: float, done: Callable[[Flow, int], None], flow: Flow
     ) -> None:
         """Give `flow` a share of the uplink until it has sent `size_bytes`, and then call `done(flow, now_ns)`."""

@@ -17,7 +17,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.clock import Actions, Cargo, VirtualClock
+from quorbit.network.clock import Actions, VirtualClock
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.forwarding import UNDER_WAY, Count, Direct
 from quorbit.network.delivery.meter import Meter
@@ -85,14 +85,14 @@ class ShortcutTransport(LinkTransport):
         light_delivered = self._clock.delivered - self.fabric.counters.delivered - self._light_delivered
         return sent + self._direct.copies, delivered + light_delivered, under_way + self._clock.flying
 
-    def carry(
+    def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         if len(targets) < self._arrays_from:
             return np.array(self._send_few(source, targets.tolist(), size_bytes, parcel, actions, now_ns), np.int64)
         return self._send_many(source, targets, size_bytes, parcel, actions, now_ns)
 
-    def carry_few(
+    def carry_few[Cargo](
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
         if len(targets) < self._arrays_from:
@@ -100,7 +100,7 @@ class ShortcutTransport(LinkTransport):
         due_ns: list[int] = self._send_many(source, np.array(targets), size_bytes, parcel, actions, now_ns).tolist()
         return due_ns
 
-    def _send_many(
+    def _send_many[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         self.fabric.apply_postponed_change()
@@ -122,7 +122,7 @@ class ShortcutTransport(LinkTransport):
         self._queue(source, in_bursts.tolist(), size_bytes, parcel, actions, now_ns)
         return due_ns
 
-    def _send_few(
+    def _send_few[Cargo](
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
         self.fabric.apply_postponed_change()

@@ -14,7 +14,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.clock import Actions, Cargo, VirtualClock
+from quorbit.network.clock import Actions, VirtualClock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 from quorbit.network.delivery.meter import Meter
@@ -72,13 +72,13 @@ class StreamTransport(Forwarding):
         waiting = sum(action in (self._accept, self._deliver) for action, _ in self._clock.pending())
         return self.sent, self.delivered, waiting + sum(len(stream.undelivered) for stream in self._streams.values())
 
-    def carry(
+    def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         self._queue(source, targets.tolist(), size_bytes, parcel, actions, now_ns)
         return np.full(len(targets), UNDER_WAY, np.int64)
 
-    def _queue(
+    def _queue[Cargo](
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> None:
         """Hand a copy of a message to the stream of each target."""
@@ -104,7 +104,7 @@ class StreamTransport(Forwarding):
             else:
                 self._clock.at(accepted_ns, self._accept, (stream, message))
 
-    def _split(
+    def _split[Cargo](
         self,
         direct: Forwarding,
         in_streams: Collection[int],

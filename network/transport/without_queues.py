@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.clock import Actions, Cargo, VirtualClock
+from quorbit.network.clock import Actions, VirtualClock
 from quorbit.network.delivery.forwarding import UNDER_WAY, Direct
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.traffic import Traffic
@@ -52,7 +52,7 @@ class QueuelessTransport(StreamTransport):
         delivered += self._clock.delivered - self._light_delivered
         return sent + self._direct.copies, delivered, under_way + self._clock.flying
 
-    def carry(
+    def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         listed = targets.tolist()
@@ -60,7 +60,7 @@ class QueuelessTransport(StreamTransport):
             return np.array(self.carry_few(source, listed, size_bytes, parcel, actions, now_ns), np.int64)
         return self._direct.carry(source, targets, size_bytes, parcel, actions, now_ns)
 
-    def carry_few(
+    def carry_few[Cargo](
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
         in_streams = self._in_streams(source, targets, size_bytes, now_ns)
@@ -68,7 +68,7 @@ class QueuelessTransport(StreamTransport):
             return self._direct.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
         return self._split(self._direct, in_streams, source, targets, size_bytes, parcel, actions, now_ns)
 
-    def carry_one(
+    def carry_one[Cargo](
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
         if not self._in_streams(source, (target,), size_bytes, now_ns):
@@ -76,7 +76,7 @@ class QueuelessTransport(StreamTransport):
         self._queue(source, (target,), size_bytes, parcel, actions, now_ns)
         return UNDER_WAY
 
-    def announce(
+    def announce[Cargo](
         self,
         source: int,
         targets: Sequence[int],

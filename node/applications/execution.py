@@ -20,7 +20,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from hashlib import blake2b
 from traceback import FrameSummary, extract_tb
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -36,7 +36,6 @@ from quorbit.node.random_streams import python_random
 from quorbit.node.store import Archive
 from quorbit.node.trace_observers import Execution, Trace
 
-Answer = TypeVar("Answer")
 _encode = msgspec.msgpack.Encoder().encode
 _KEPT_SNAPSHOTS = 8
 """Number of the newest checkpoints whose snapshots are kept: those of one epoch, and the end of the one before."""
@@ -60,7 +59,7 @@ class ApplicationCaller:
         self.now_ns = 0
         self._subject = f"application {config.name}, {who}"
 
-    def call(self, name: str, method: Callable[..., Answer], *arguments: object) -> Answer:
+    def call[Answer](self, name: str, method: Callable[..., Answer], *arguments: object) -> Answer:
         """Call the application's `method` with `arguments`. `name` describes the call in errors."""
         self.handling = [name]
         try:
@@ -72,7 +71,7 @@ class ApplicationCaller:
         finally:
             self.handling = None
 
-    def expect(self, name: str, answer: Answer, valid: bool, wanted: str) -> Answer:
+    def expect[Answer](self, name: str, answer: Answer, valid: bool, wanted: str) -> Answer:
         """Return `answer` if `valid`, else raise `ApplicationError`. `wanted` is a phrase such as "bytes"."""
         if not valid:
             raise self.blame([name], f"returned {short_repr(answer)}, which is not {wanted}")
@@ -218,7 +217,7 @@ class Executor(ApplicationCaller):
         assert instance is not None, "the replica is up"
         try:
             transfer = msgspec.msgpack.decode(state, type=StateTransfer)
-        except (msgspec.DecodeError, RecursionError):
+        except msgspec.DecodeError, RecursionError:
             return False
         self.apply_through(self.history.length, now_ns)
         own, matches = self._take_snapshot(instance), False

@@ -75,7 +75,7 @@ class Fields:
                     read_exactly(stream.read, 8 if kind == _FIXED_64 else 4)
                 else:
                     raise ValueError(f"a field has the unknown wire type {kind}")
-        except (EOFError, OverflowError):
+        except EOFError, OverflowError:
             raise ValueError("a field is cut short") from None
 
     def integer(self, number: int) -> int:

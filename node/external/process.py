@@ -101,7 +101,7 @@ class ProgramProcess:
             self._record(line, False)
         try:
             answer = self._write_and_read(line, None if timeout_s is None else time.monotonic() + timeout_s)
-        except (OverdueError, TimeoutError):
+        except OverdueError, TimeoutError:
             if self._process.poll() is not None:
                 self._fail_at_exit()
             within = "in time" if timeout_s is None else f"within {timeout_s:g} s"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Collection
-from typing import ClassVar, Final, TypeVar
+from typing import ClassVar, Final
 
 import msgspec
 
@@ -43,7 +43,6 @@ _SHORT_TIMERS_HINT: Final = 10
 _MESSAGE_EVENT: Final = b'{"event":"message","seat":%d,"now_ns":%d,"from":%d,"message":%b}\n'
 """A `lines.MessageEvent` as a template, so that a broadcast is encoded only once."""
 _encode = msgspec.json.Encoder().encode
-_Line = TypeVar("_Line")
 _decode: msgspec.json.Decoder[list[lines.AnyAction] | lines.Question] = msgspec.json.Decoder(
     list[lines.AnyAction] | lines.Question
 )
@@ -195,7 +194,7 @@ class ProgramReplica(Replica):
             self.emit(Broadcast(message, None if to is None else tuple(map(self._reader.replica, to))))
 
 
-def decode_line(decoder: msgspec.json.Decoder[_Line], line: bytes) -> _Line:
+def decode_line[Line](decoder: msgspec.json.Decoder[Line], line: bytes) -> Line:
     """Decode a program's line. As in JSON Schema, a number such as 2.0 or 1e9 counts as an integer."""
     try:
         return decoder.decode(line)

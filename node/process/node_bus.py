@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from quorbit.network.arrays import IntArray
-from quorbit.network.clock import Actions, Cargo
+from quorbit.network.clock import Actions
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.forwarding import Forwarding
 from quorbit.node.process.frame_types import ALL
@@ -47,21 +47,21 @@ class NodeBus(Forwarding):
         self._request_flush = request_flush
         self._outgoing: list[tuple[int, tuple[int, ...], bytes, bool]] = []
 
-    def carry(
+    def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         due_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         self._queue_copies(source, targets.tolist(), due_ns.tolist(), size_bytes, parcel, actions, now_ns)
         return due_ns
 
-    def carry_few(
+    def carry_few[Cargo](
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
         due_ns = self._channel.carry_few(source, targets, size_bytes, now_ns)
         self._queue_copies(source, targets, due_ns, size_bytes, parcel, actions, now_ns)
         return due_ns
 
-    def carry_one(
+    def carry_one[Cargo](
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
         due_ns = self._channel.carry_one(source, target, size_bytes, now_ns)

@@ -94,7 +94,7 @@ def total(several: Iterable[NodeCounters]) -> NodeCounters:
         result.slow_handlers_ns += counters.slow_handlers_ns
         result.resent += counters.resent
         result.transport.add(counters.transport)
-        result.gossip = GossipCounters(*map(add, astuple(result.gossip), astuple(counters.gossip)))
+        result.gossip = GossipCounters(*map(add, astuple(result.gossip), astuple(counters.gossip), strict=True))
         result.cpu_s += counters.cpu_s
         refused.update(counters.refused)
         affected.update(counters.affected)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from quorbit.consensus.effects import Effect
 from quorbit.consensus.messages import Message
 from quorbit.consensus.types import ReplicaId
-from quorbit.node.host import Answer, Details, Event, Host, Timer
+from quorbit.node.host import Event, Host, Timer
 from quorbit.node.wire import Envelope
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ class TimedHost(Host):
             super()._fire(timer, due_ns)
             self._worked.append((began_ns, self._real_clock.passed_ns))
 
-    def _call(
+    def _call[**Details, Answer](
         self, event: Event, handler: Callable[Details, Answer], *details: Details.args, **more: Details.kwargs
     ) -> Answer:
         self._began = self._real_clock.passed_ns, self._now_ns

@@ -7,7 +7,7 @@ belongs to one replica.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 import numpy as np
@@ -20,9 +20,6 @@ from quorbit.node.trace_observers import Execution, Observer, Trace
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.wire import Envelope
 
-SomeMessage = TypeVar("SomeMessage", bound=Message)
-"""The union of a protocol's message types. Decoding a log needs a decoder built for that protocol."""
-
 
 class TraceRecord(msgspec.Struct, frozen=True, array_like=True):
     """One event of one replica's trace, and when it happened."""
@@ -33,7 +30,7 @@ class TraceRecord(msgspec.Struct, frozen=True, array_like=True):
         """Pass the event to the observers of `trace`. Records that only the launcher reads do nothing."""
 
 
-class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True, tag=0):
+class SentRecord[SomeMessage: Message](TraceRecord, frozen=True, array_like=True, tag=0):
     """The record of a replica sending a message (`Observer.sent`). `to` is the receiver, or None for a broadcast."""
 
     taken_ns: int
@@ -61,7 +58,7 @@ class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True
         return envelope
 
 
-class ProposedRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True, tag=1):
+class ProposedRecord[SomeMessage: Message](TraceRecord, frozen=True, array_like=True, tag=1):
     message: SomeMessage
 
     def __post_init__(self) -> None:

@@ -181,7 +181,7 @@ async def _read_body(request: web.BaseRequest) -> bytes:
                 await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
             while len(body) <= MAX_BODY_BYTES and (chunk := await request.content.readany()):
                 body += chunk
-    except (TimeoutError, HttpProcessingError, web.RequestPayloadError):
+    except TimeoutError, HttpProcessingError, web.RequestPayloadError:
         raise RpcError("error reading request body: it is incomplete or malformed", INVALID_REQUEST) from None
     if len(body) > MAX_BODY_BYTES:
         detail = f"error reading request body: http: request body too large (limit: {MAX_BODY_BYTES} bytes)"

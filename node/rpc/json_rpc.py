@@ -167,7 +167,7 @@ def _json_arguments(method: Method, given: object) -> Json:
 def _decode(key: str, value: object, decode: Callable[[Any], object], expected: str, source: str) -> object:
     try:
         return decode(value)
-    except (ValueError, TypeError, msgspec.DecodeError):
+    except ValueError, TypeError, msgspec.DecodeError:
         detail = f"error converting {source} params to arguments: {key} must be {expected}"
         raise RpcError(detail, INVALID_PARAMS) from None
 

@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from functools import cache
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -24,7 +24,6 @@ from quorbit.node.rpc.json_rpc import BASE64, BOOLEAN, HEX, INTEGER, TEXT, Json,
 from quorbit.node.rpc.settings import LOOPBACK, NOT_ADMITTED, RpcSettings
 from quorbit.node.transactions.client_intake import Admission
 
-Item = TypeVar("Item")
 PER_PAGE, MAX_PER_PAGE = 30, 100
 MAX_SEARCHED_BLOCKS: Final = 1000
 """Limit on the heights of one search, because the replica waits while the node reads them."""
@@ -337,7 +336,7 @@ def _checked_height(height: int | None, latest: int, lowest: int = 1) -> int:
     return height
 
 
-def _page(items: Sequence[Item], page: int, per_page: int) -> Sequence[Item]:
+def _page[Item](items: Sequence[Item], page: int, per_page: int) -> Sequence[Item]:
     """Return the items on `page`, which counts from 1. Raises `RpcError` if there is no such page."""
     size = min(per_page, MAX_PER_PAGE) if per_page > 0 else PER_PAGE
     pages = max(1, -(-len(items) // size))

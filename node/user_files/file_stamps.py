@@ -23,7 +23,7 @@ def stamp(path: str | Path) -> str:
         if not stat.S_ISREG(found.st_mode) or found.st_size > _MOST_HASHED_BYTES:
             return metadata
         return _hash_content(os.fspath(path), metadata, found.st_ctime_ns)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 

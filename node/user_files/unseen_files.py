@@ -88,7 +88,7 @@ def strip_unused_text(content: bytes) -> bytes:
     """Remove comments, docstrings and the part for scripts from Python source. Other text stays as it is."""
     try:
         tree = ast.parse(content)
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return content
     tree.body = [each for each in tree.body if not _is_for_scripts(each)]
     for node in ast.walk(tree):

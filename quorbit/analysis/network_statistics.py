@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby, pairwise
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import numpy as np
 
@@ -24,17 +24,15 @@ MINUTE_NS: Final = 60 * SECOND_NS
 MOST_READ: Final = 2000
 """Maximum number of network changes for which a route is sampled at every change."""
 
-_Step = TypeVar("_Step")
-
 
 class Steps(Protocol):
     """The type of a function that wraps a sequence to show progress while it is iterated, as `tqdm` does."""
 
-    def __call__(self, steps: Sequence[_Step], doing: str) -> Iterable[_Step]:
+    def __call__[Step](self, steps: Sequence[Step], doing: str) -> Iterable[Step]:
         """Return an iterable over `steps` that may show progress as it is consumed. `doing` is the label to show."""
 
 
-def unwatched(steps: Sequence[_Step], doing: str) -> Iterable[_Step]:
+def unwatched[Step](steps: Sequence[Step], doing: str) -> Iterable[Step]:
     """Return `steps` unchanged, without reporting progress."""
     return steps
 

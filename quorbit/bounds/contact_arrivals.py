@@ -35,7 +35,7 @@ class ContactArrivals:
         asked, which = np.unique(message, return_inverse=True)
         senders, when = np.divmod(asked, len(times_ns))
         left_ns = times_ns[when, None]
-        found = list(map(self._delays.from_member, senders.tolist(), times_ns[when].tolist()))
+        found = list(map(self._delays.from_member, senders.tolist(), times_ns[when].tolist(), strict=True))
         delay_ns = np.array(found, dtype=np.int64).reshape(len(asked), self._members)  # also if there are no messages
         rows = np.where((delay_ns == UNREACHABLE) | (left_ns >= FAR), FAR, left_ns + delay_ns)
         arrivals: IntArray = rows[which.reshape(message.shape), target]

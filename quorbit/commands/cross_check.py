@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 
-def cross_checked(result: "Result", wanted: bool | None) -> "Result":
+def cross_checked(result: Result, wanted: bool | None) -> Result:
     """Return a run's result with its cross-check. If `wanted` is None, the cost decides."""
     from quorbit.virtual.reruns.cross_check import with_cross_check
 
@@ -30,7 +30,7 @@ def cross_checked(result: "Result", wanted: bool | None) -> "Result":
     return checked
 
 
-def _list_omissions(result: "Result") -> list[str]:
+def _list_omissions(result: Result) -> list[str]:
     if parts := [each for each in (result.cross_check, result.limit) if each is not None]:
         return [f"--cross-check: {reason}" for reason in dict.fromkeys(each.skipped for each in parts) if reason]
     if result.fault_costs:

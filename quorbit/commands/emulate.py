@@ -121,12 +121,12 @@ def _emulate_programs(
     return _print_result(result, folder, as_json)
 
 
-def _store(folder: Path, result: "EmulationResult", *, running: bool = False) -> None:
+def _store(folder: Path, result: EmulationResult, *, running: bool = False) -> None:
     with report_write_errors(folder, "--out"):
         result.write(folder, running=running)
 
 
-def _print_result(result: "EmulationResult", folder: Path, as_json: bool) -> int:
+def _print_result(result: EmulationResult, folder: Path, as_json: bool) -> int:
     """Print an emulation's summary, and any problems on stderr. Returns the command's exit code."""
     if as_json:
         print_json(result.to_dict())

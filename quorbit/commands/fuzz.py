@@ -212,7 +212,7 @@ def _fuzz_engine(
     return FAILED
 
 
-def _exit_code(campaign: "Campaign") -> int:
+def _exit_code(campaign: Campaign) -> int:
     """Return the exit code for a fuzzing session that found no failure. Prints a note if Ctrl-C stopped the session."""
     if not campaign.interrupted:
         return DONE
@@ -220,7 +220,7 @@ def _exit_code(campaign: "Campaign") -> int:
     return INTERRUPTED
 
 
-def _load_fuzzable(protocol: str) -> "type[Replica]":
+def _load_fuzzable(protocol: str) -> type[Replica]:
     """Load `protocol`. Raises `typer.BadParameter` if it is unknown or has a parameter without a default."""
     from quorbit.node.protocol_registry import load_protocol, protocol_names
     from quorbit.scenario.load import advise_on_folder
@@ -239,7 +239,7 @@ def _load_fuzzable(protocol: str) -> "type[Replica]":
 
 
 @contextmanager
-def _show_progress(runs: int | None, minutes: float | None) -> "Iterator[Callable[[Campaign], None] | None]":
+def _show_progress(runs: int | None, minutes: float | None) -> Iterator[Callable[[Campaign], None] | None]:
     """Show a progress line, and yield the callback that updates it. Yield None if stderr is not a terminal."""
     if not sys.stderr.isatty():
         yield None
@@ -247,13 +247,13 @@ def _show_progress(runs: int | None, minutes: float | None) -> "Iterator[Callabl
     began_s = time.monotonic()
     with ProgressLine("fuzzing") as line:
 
-        def watch(campaign: "Campaign") -> None:
+        def watch(campaign: Campaign) -> None:
             line.text = lambda: format_progress(campaign, runs, minutes, time.monotonic() - began_s)
 
         yield watch
 
 
-def format_progress(campaign: "Campaign", runs: int | None, minutes: float | None, passed_s: float) -> str:
+def format_progress(campaign: Campaign, runs: int | None, minutes: float | None, passed_s: float) -> str:
     """Format the status line of a fuzzing session, such as `12 / 150 scenarios   96 blocks   1.2 min`.
 
     `runs` and `minutes` are the session's limits, if any. `passed_s` is the elapsed time.

@@ -164,7 +164,7 @@ def _of_schedules(played: Enumeration, rounds: int) -> dict[str, object]:
     }
 
 
-def campaign_table(campaign: Campaign, features: Sequence[str] = FEATURES) -> "Group":
+def campaign_table(campaign: Campaign, features: Sequence[str] = FEATURES) -> Group:
     """Build the terminal summary of a fuzzing session, which shows how many cases each strategy tried."""
     # The counts keep a short session without failures from being mistaken for a thorough one.
     from rich.console import Group
@@ -213,7 +213,7 @@ def _nothing_failed(campaign: Campaign, schedules: int) -> str:
     return f"Nothing failed in {' and '.join([*filter(None, [', '.join(others)]), last])}."
 
 
-def _step_table(title: str, steps: StepResults, features: Sequence[str]) -> "Table":
+def _step_table(title: str, steps: StepResults, features: Sequence[str]) -> Table:
     from rich.table import Table
 
     table = Table(box=None)
@@ -226,7 +226,7 @@ def _step_table(title: str, steps: StepResults, features: Sequence[str]) -> "Tab
     return table
 
 
-def _schedule_table(campaign: Campaign) -> "Table":
+def _schedule_table(campaign: Campaign) -> Table:
     from rich.table import Table
 
     table, both = Table(box=None), (campaign.twins, campaign.aimed)
@@ -240,7 +240,7 @@ def _schedule_table(campaign: Campaign) -> "Table":
     return table
 
 
-def _search_table(campaign: Campaign) -> "Table":
+def _search_table(campaign: Campaign) -> Table:
     from rich.table import Table
 
     table = Table(box=None)
@@ -251,7 +251,7 @@ def _search_table(campaign: Campaign) -> "Table":
     return table
 
 
-def _scenario_table(campaign: Campaign, features: Sequence[str]) -> "Table":
+def _scenario_table(campaign: Campaign, features: Sequence[str]) -> Table:
     from rich.table import Table
 
     table = Table(box=None)

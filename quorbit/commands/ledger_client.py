@@ -148,7 +148,7 @@ def _call(node: str, method: str, **parameters: str) -> dict[str, Any]:
         raise NoNodeError(why, param_hint="--node") from None
     except ConnectionError:
         raise NodeRefusedError("the node closed the connection") from None
-    except (OSError, HTTPException, ValueError, LookupError, TypeError):
+    except OSError, HTTPException, ValueError, LookupError, TypeError:
         raise typer.BadParameter(f"{node}: {host}:{port} does not answer as a node", param_hint="--node") from None
     finally:
         connection.close()

@@ -113,7 +113,7 @@ def plot(
     return DONE
 
 
-def _draw_or_list(result: "Result", file: Path | None, width_mm: float | None, *, for_other_figure: bool) -> int:
+def _draw_or_list(result: Result, file: Path | None, width_mm: float | None, *, for_other_figure: bool) -> int:
     """Draw the usual figure into `file` if the run and the options allow it, and otherwise list the run's figures.
 
     Options that ask for another figure are no mistake, because releases exit with 0 for them.
@@ -143,7 +143,7 @@ def _check_folder_of(file: Path) -> None:
 
 
 def _draw(
-    result: "Result", name: str, file: Path, width_mm: float | None, block: str | None, value_name: str | None
+    result: Result, name: str, file: Path, width_mm: float | None, block: str | None, value_name: str | None
 ) -> None:
     from quorbit.report.figures.canvas import FULL_IN
     from quorbit.report.figures.registry import FIGURES, figures_of, standalone_figure
@@ -166,7 +166,7 @@ def _draw(
 
 
 def _draw_study(
-    study: "Findings", out: Path | None, width_mm: float | None, x_scale: str | None, y_scale: str | None
+    study: Findings, out: Path | None, width_mm: float | None, x_scale: str | None, y_scale: str | None
 ) -> int:
     from quorbit.study.design.factors import AxisScale
     from quorbit.study.output.chart import chart, is_drawable
@@ -183,7 +183,7 @@ def _draw_study(
     return DONE
 
 
-def _save(figure: "Figure", file: Path) -> None:
+def _save(figure: Figure, file: Path) -> None:
     """Save a figure, warn about characters that no font has, and print the file's path."""
     from quorbit.report.figures.canvas import save_figure
 
@@ -222,7 +222,7 @@ def _distinct_runs(words: Sequence[str], figures: Collection[str]) -> list[Path]
     return list(runs.values())
 
 
-def _list_figures(result: "Result") -> int:
+def _list_figures(result: Result) -> int:
     from quorbit.report.figures.registry import FIGURES, figures_of
 
     names = figures_of(result)
@@ -246,7 +246,7 @@ def _width_mm(width: str) -> float:
     return width_mm
 
 
-def _block_row(result: "Result", name: str) -> int:
+def _block_row(result: Result, name: str) -> int:
     """Return the row in `result.blocks` of the block whose height or hash prefix is `name`."""
     from quorbit.report.trace.excerpts import find_blocks
 

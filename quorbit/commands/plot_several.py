@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from quorbit.virtual.event_loop import Progress
 
 
-def draw_runs(runs: Sequence[Path], name: str, width_in: float) -> "Figure":
+def draw_runs(runs: Sequence[Path], name: str, width_in: float) -> Figure:
     """Draw the figure `name` with a curve for each stored run. Raises BadParameter."""
     from quorbit.report.figures.several_runs import MOST_CURVES, SHARED_FIGURES, LabelledRun
     from quorbit.study.design.run_labels import label_runs
@@ -53,7 +53,7 @@ def draw_runs(runs: Sequence[Path], name: str, width_in: float) -> "Figure":
     return _draw(labelled, name, width_in, notes)
 
 
-def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *, run_protocol: bool) -> "Figure":
+def draw_variants(folder: Path, study: Findings, name: str, width_in: float, *, run_protocol: bool) -> Figure:
     """Repeat the first run of a study's variants, and draw the figure `name`. Raises BadParameter or ScenarioError."""
     from quorbit.report.figures.several_runs import SHARED_FIGURES, LabelledRun
     from quorbit.report.number_format import counted
@@ -91,7 +91,7 @@ def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *
     return _draw(runs, name, width_in, notes)
 
 
-def _read_first_runs(folder: Path, study: "Findings") -> "list[Row]":
+def _read_first_runs(folder: Path, study: Findings) -> list[Row]:
     """Return the first run of each variant that has one, in the order of the varied values."""
     from quorbit.study.output.stored_study import TABLE_FILE, has_mismatched_runs, read_run_table
     from quorbit.study.runs.first_runs import FIRST_RUNS, first_runs_in
@@ -107,11 +107,11 @@ def _read_first_runs(folder: Path, study: "Findings") -> "list[Row]":
     return sorted(rows, key=lambda row: study.design.variants[row.variant])
 
 
-def _incomplete(folder: Path, study: "Findings", part: str) -> typer.BadParameter:
+def _incomplete(folder: Path, study: Findings, part: str) -> typer.BadParameter:
     return incomplete_study(f"{folder}: lacks {part}", study)
 
 
-def _choose_rows(rows: "Sequence[Row]", metric: str) -> "Sequence[Row]":
+def _choose_rows(rows: Sequence[Row], metric: str) -> Sequence[Row]:
     """Return all `rows` if they fit into a figure. Otherwise keep the first, and others over the range of `metric`."""
     from quorbit.report.figures.canvas import evenly_spaced_indices
     from quorbit.report.figures.several_runs import MOST_CURVES
@@ -123,7 +123,7 @@ def _choose_rows(rows: "Sequence[Row]", metric: str) -> "Sequence[Row]":
     return [rows[0], *(row for row in rows if row.variant in kept)]
 
 
-def _load_scenarios(folder: Path, study: "Findings", rows: "Sequence[Row]", *, run_protocol: bool) -> "list[Scenario]":
+def _load_scenarios(folder: Path, study: Findings, rows: Sequence[Row], *, run_protocol: bool) -> list[Scenario]:
     """Read the scenarios of `rows`, and check them all before any run starts."""
     from quorbit.scenario import ScenarioError, stored_scenario
     from quorbit.study.runs.first_runs import FIRST_RUNS, check_repeatable, find_first_run
@@ -134,7 +134,7 @@ def _load_scenarios(folder: Path, study: "Findings", rows: "Sequence[Row]", *, r
             raise _incomplete(folder, study, f"a scenario in {FIRST_RUNS}/")
         try:
             scenario = stored_scenario(file)
-        except (ScenarioError, ValueError, TypeError, AttributeError, RecursionError):
+        except ScenarioError, ValueError, TypeError, AttributeError, RecursionError:
             raise _incomplete(folder, study, f"a readable {file.name}") from None
         if run_protocol:
             load_run_protocol(scenario)
@@ -143,9 +143,7 @@ def _load_scenarios(folder: Path, study: "Findings", rows: "Sequence[Row]", *, r
     return scenarios
 
 
-def _repeat(
-    study: "Findings", rows: "Sequence[Row]", scenarios: "Sequence[Scenario]", name: str
-) -> "list[LabelledRun]":
+def _repeat(study: Findings, rows: Sequence[Row], scenarios: Sequence[Scenario], name: str) -> list[LabelledRun]:
     from quorbit.report.figures.several_runs import LabelledRun
     from quorbit.study.design.names import as_line
     from quorbit.study.design.run_labels import label_variant
@@ -170,11 +168,11 @@ def _repeat(
     return runs
 
 
-def _show_progress(line: ProgressLine, doing: str, progress: "Progress") -> None:
+def _show_progress(line: ProgressLine, doing: str, progress: Progress) -> None:
     line.say(f"{doing}   {progress_text(progress)}")
 
 
-def _draw(runs: "Sequence[LabelledRun]", name: str, width_in: float, notes: Sequence[str]) -> "Figure":
+def _draw(runs: Sequence[LabelledRun], name: str, width_in: float, notes: Sequence[str]) -> Figure:
     from quorbit.report.figures.several_runs import SHARED_FIGURES, describe_missing, several_runs
 
     if all(run.curve is None for run in runs):

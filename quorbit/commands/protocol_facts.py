@@ -51,7 +51,7 @@ def _meaning(parameters: type[msgspec.Struct], field: Parameter) -> str:
     allowed = f"One of {', '.join(map(json.dumps, values))}." if values else ""
     try:
         said = field_docstring(parameters, field.name)
-    except (KeyError, OSError, TypeError, SyntaxError):
+    except KeyError, OSError, TypeError, SyntaxError:
         said = ""
     return f"{said} {allowed}".strip()
 

@@ -38,7 +38,7 @@ def _run_page(run: Path, run_protocol: bool) -> str:
         return report_page(result, resolve_run_folder(run), line)
 
 
-def _study_page(study: "Findings", folder: Path) -> str:
+def _study_page(study: Findings, folder: Path) -> str:
     from quorbit.study.output.stored_study import TABLE_FILE, has_mismatched_runs
     from quorbit.study.output.study_page import study_page
 

@@ -85,7 +85,7 @@ def _select_names(ids: Sequence[str]) -> Sequence[str]:
     return ids or known
 
 
-def _measure(experiment: "Experiment", workers: int | None) -> tuple["Estimate", list[float | None]]:
+def _measure(experiment: Experiment, workers: int | None) -> tuple[Estimate, list[float | None]]:
     """Simulate a published experiment, and return Quorbit's mean value and its deviations from the publication.
 
     The deviations are percentages, one per cell of the published table. The list is empty if only one number was
@@ -103,7 +103,7 @@ def _measure(experiment: "Experiment", workers: int | None) -> tuple["Estimate",
     return experiment.summarise(rows)
 
 
-def _as_json(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]:
+def _as_json(experiment: Experiment, estimate: Estimate) -> dict[str, Any]:
     """Return an experiment's published value and Quorbit's measured `estimate`, as a dictionary for JSON output."""
     published = experiment.published
     ends = {"from": estimate.low, "to": estimate.high} if estimate.count > 1 else {"from": None, "to": None}
@@ -131,7 +131,7 @@ def _as_json(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]:
     }
 
 
-def _format_experiment(experiment: "Experiment", estimate: "Estimate", errors: Sequence[float | None]) -> str:
+def _format_experiment(experiment: Experiment, estimate: Estimate, errors: Sequence[float | None]) -> str:
     """Format a table row that compares an experiment's published value with the measured `estimate`.
 
     Notes below the row cite the publication and say what is known about a miss.

@@ -29,7 +29,7 @@ STUDIES: Final = Path("studies")
 LATEST_RUN: Final = RUNS / LATEST
 
 
-def run_folder(name: str, scenario: "Scenario", bus: str) -> Path:
+def run_folder(name: str, scenario: Scenario, bus: str) -> Path:
     """Return a run's default folder, `runs/NAME-seedN-HASH`, where eight digits of HASH identify the inputs."""
     # The hash covers the resolved scenario, the files that it refers to, the code that it names, and the bus.
     from quorbit.scenario.files.bundle_files import input_files
@@ -41,7 +41,7 @@ def run_folder(name: str, scenario: "Scenario", bus: str) -> Path:
     return RUNS / f"{name}-seed{scenario.seed}-{digest.hexdigest()}"
 
 
-def check_run_folder(folder: Path, scenario: "Scenario") -> None:
+def check_run_folder(folder: Path, scenario: Scenario) -> None:
     """Raise BadParameter if a run of `scenario` cannot be stored in `folder`."""
     from quorbit.result.model import FILES
 
@@ -50,7 +50,7 @@ def check_run_folder(folder: Path, scenario: "Scenario") -> None:
         FILES.check_folder(folder, scenario)
 
 
-def store_run(result: "Result", folder: Path) -> None:
+def store_run(result: Result, folder: Path) -> None:
     """Write a finished run. If a file of the user's has come in its way since it began, write it into a subfolder.
 
     Raises BadParameter in that case too, so that no script reads the folder as this run's.
@@ -82,7 +82,7 @@ def link_latest(folder: Path) -> None:
     try:
         try:
             fresh.symlink_to(folder.name, target_is_directory=True)
-        except (OSError, NotImplementedError):
+        except OSError, NotImplementedError:
             fresh.write_text(folder.name, encoding="utf-8")
         if sys.platform == "win32" and latest.is_symlink():  # Windows cannot replace a link to a folder
             latest.unlink()
@@ -113,7 +113,7 @@ def tell_newer_study(run: Path, command: str) -> None:
         print(f"{taken}for the latest study: {command_line('quorbit', command, newest.parent)}", file=sys.stderr)
 
 
-def read_run(folder: Path) -> "Result":
+def read_run(folder: Path) -> Result:
     """Read the stored run that a RUN argument refers to. Raises BadParameter if there is no readable run."""
     from quorbit.emulate.emulation_result import EMULATION_FILE
     from quorbit.result.model import Result
@@ -146,7 +146,7 @@ def import_matplotlib() -> None:
             import_module("quorbit.report.figures.canvas")
 
 
-def read_emulation_in(folder: Path) -> "EmulationResult | None":
+def read_emulation_in(folder: Path) -> EmulationResult | None:
     """Read the emulation in a folder, or return None if it has none. Raises BadParameter if it is unreadable."""
     from quorbit.emulate.emulation_result import EMULATION_FILE, EmulationResult
 
@@ -160,7 +160,7 @@ def read_emulation_in(folder: Path) -> "EmulationResult | None":
         raise typer.BadParameter(f"{folder}: cannot be read: {error.strerror}", param_hint="RUN") from None
 
 
-def read_study_in(folder: Path) -> "Findings | None":
+def read_study_in(folder: Path) -> Findings | None:
     """Read the findings of the study in a folder, or return None if the folder has no study.
 
     Raises BadParameter if the study is corrupt, unfinished, or was written by a later release.
@@ -178,7 +178,7 @@ def read_study_in(folder: Path) -> "Findings | None":
     return study
 
 
-def select_in_study(folder: Path, study: "Findings", metrics: str | None, x: str | None = None) -> "Findings":
+def select_in_study(folder: Path, study: Findings, metrics: str | None, x: str | None = None) -> Findings:
     """Reanalyse a stored study with the metrics from `--metric` and the x-axis from `--x`.
 
     Raises BadParameter if a key is unknown or the study's stored runs are missing.

@@ -74,7 +74,7 @@ def serve(
     world = build_with_progress(loaded)
     serving = _choose_serving(world, port, location)
 
-    def store(result: "Result") -> int:
+    def store(result: Result) -> int:
         folder = out or run_folder(scenario.stem, result.scenario, "serve")
         return print_and_store(result, folder, out, as_json=False, report=False, verbose=False)
 
@@ -94,7 +94,7 @@ def serve(
                 store(result)
 
 
-def _load_to_serve(file: Path, settings: "tuple[str, ...]", location: str | None) -> "Scenario":
+def _load_to_serve(file: Path, settings: tuple[str, ...], location: str | None) -> Scenario:
     """Load a scenario for `quorbit serve`, which runs until Ctrl-C and has no simulated clients.
 
     If `location` names a city, a ground station is added there.
@@ -114,7 +114,7 @@ def _load_to_serve(file: Path, settings: "tuple[str, ...]", location: str | None
     return scenario if location is None or scenario.network.laboratory else with_cities(scenario, [location])
 
 
-def _choose_serving(world: "World", first_port: int, location: str | None) -> "Serving":
+def _choose_serving(world: World, first_port: int, location: str | None) -> Serving:
     """Choose an RPC port for each replica, and the place from which the user's requests enter the network.
 
     `first_port` is the value of `--port`, and `location` is the value of `--from`.
@@ -138,13 +138,13 @@ def _choose_serving(world: "World", first_port: int, location: str | None) -> "S
 class _Announcement:
     """A progress callback that prints the nodes' URLs once the chain has started, and each new warning."""
 
-    def __init__(self, serving: "Serving") -> None:
+    def __init__(self, serving: Serving) -> None:
         self.warned: list[str] = []
         self._serving = serving
         self._printed = False
         self._calls = 0
 
-    def __call__(self, progress: "NodesProgress") -> None:
+    def __call__(self, progress: NodesProgress) -> None:
         from quorbit.node.rpc.settings import url_of
 
         warn(new := progress.warnings[len(self.warned) :])

@@ -148,7 +148,7 @@ def sky(
 
 def _load_for_times(
     file: Path, settings: tuple[str, ...], at_s: tuple[float, ...], *, domains: bool
-) -> "tuple[Scenario, tuple[str, ...], tuple[float, ...]]":
+) -> tuple[Scenario, tuple[str, ...], tuple[float, ...]]:
     """Load a scenario whose run covers the times of flight `at_s`. Return it, its settings and the times to show."""
     from quorbit.scenario.load import load_scenario
     from quorbit.scenario.merge.run_length import given_limit_s
@@ -187,7 +187,7 @@ def _seconds_of(written: Sequence[str]) -> tuple[float, ...]:
 
 
 def _show_network(
-    scenario: "Scenario",
+    scenario: Scenario,
     at_s: Sequence[float],
     between: Sequence[str],
     delays: Path | None,
@@ -243,7 +243,7 @@ def _show_network(
         print_table(route_tables(found, rows) if between else sky_tables(found))
 
 
-def _names_in_file(world: "World") -> dict[str, str]:
+def _names_in_file(world: World) -> dict[str, str]:
     """Return the name that a contact plan or a table of delays has for each endpoint, such as lab/4."""
     network = world.scenario.network
     if network.delay_file is None:
@@ -252,7 +252,7 @@ def _names_in_file(world: "World") -> dict[str, str]:
     return {f"lab/{number}": name for number, name in enumerate(matrix.labels)} if matrix.labelled else {}
 
 
-def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
+def _check_span(scenario: Scenario, until_s: float, *, delays: bool) -> None:
     """Raise an error if computing the network from time 0 to `until_s` would be too expensive.
 
     If `delays` is set, the cost of computing the delays is included.
@@ -271,7 +271,7 @@ def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
     require_resources(scenario, change_needs(scenario, until_s, delays=delays))
 
 
-def _contacts(world: "World") -> dict[str, object]:
+def _contacts(world: World) -> dict[str, object]:
     from quorbit.bounds.run_setup import contact_row
     from quorbit.node.protocol_registry import protocol_of
 
@@ -288,17 +288,17 @@ def times_until(until_s: float) -> tuple[float, ...]:
     return tuple(float(step * step_s) for step in range(int(until_s / step_s) + 1))
 
 
-def _usual_delays(world: "World") -> "DelayMap":
+def _usual_delays(world: World) -> DelayMap:
     """Return the delays between all replicas, or between all ground stations if the scenario has no replicas."""
     return world.delays if world.delays.endpoints else world.delays_between(world.stations)
 
 
-def _check_senders(delays: "DelayMap", option: str) -> None:
+def _check_senders(delays: DelayMap, option: str) -> None:
     if not delays.endpoints:
         raise typer.BadParameter("needs a committee or ground stations", param_hint=option)
 
 
-def _delays_between(world: "World", names: Sequence[str]) -> "DelayMap":
+def _delays_between(world: World, names: Sequence[str]) -> DelayMap:
     try:
         delays = world.delays_between(names)
     except ValueError as error:
@@ -309,7 +309,7 @@ def _delays_between(world: "World", names: Sequence[str]) -> "DelayMap":
     return delays
 
 
-def _histories(delays: "DelayMap", until_s: float, line: ProgressLine) -> list[dict[str, object]]:
+def _histories(delays: DelayMap, until_s: float, line: ProgressLine) -> list[dict[str, object]]:
     from quorbit.analysis.network_statistics import route_histories
 
     pairs = list(combinations(range(len(delays.endpoints)), 2))
@@ -322,7 +322,7 @@ def _histories(delays: "DelayMap", until_s: float, line: ProgressLine) -> list[d
     ]
 
 
-def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence[str], as_json: bool) -> None:
+def _show_arrivals(scenario: Scenario, at_s: Sequence[float], places: Sequence[str], as_json: bool) -> None:
     """Print how long a block from each endpoint in `places` takes to reach all satellites."""
     from quorbit.analysis.block_propagation import arrival_rows
     from quorbit.world.build import build_world
@@ -346,7 +346,7 @@ def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence
         print_table(arrival_tables(rows))
 
 
-def _export_delays(scenario: "Scenario", at_s: Sequence[float], form: str) -> None:
+def _export_delays(scenario: Scenario, at_s: Sequence[float], form: str) -> None:
     """Print the delays between replicas as input for another testbed. `form` names that testbed, such as "netem".
 
     `at_s` gives the start and the end of the period to export. The end defaults to the end of the run.

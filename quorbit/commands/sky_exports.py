@@ -57,7 +57,7 @@ def write_delays(file: Path, rows: Iterable[DelayRow]) -> None:
         write_csv(stream, chain([DelayRow._fields], ([*row.exported().values()] for row in rows)))
 
 
-def write_links(file: Path, world: "World", at_s: float) -> None:
+def write_links(file: Path, world: World, at_s: float) -> None:
     """Write all satellites, stations and links at `at_s` as a GraphML file."""
     from quorbit.analysis.link_graph import link_graph, write_graph
 
@@ -69,7 +69,7 @@ def write_links(file: Path, world: "World", at_s: float) -> None:
         write_graph(unfinished, link_graph(world.topology, at_s, world.links_at(at_s)))
 
 
-def write_view(file: Path, scenario: "Scenario", at_s: Sequence[float], show: bool) -> None:
+def write_view(file: Path, scenario: Scenario, at_s: Sequence[float], show: bool) -> None:
     """Write an HTML page that shows the constellation on a globe. With `show`, open it in the browser."""
     from quorbit.analysis.network_statistics import span_s
     from quorbit.report.globe.page import render_scene_page

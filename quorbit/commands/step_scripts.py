@@ -40,7 +40,7 @@ def run_script(file: Path, out: Path | None, as_json: bool, save_lines: Path | N
     return FAILED if trial.failed else DONE
 
 
-def play_script(file: Path, save_lines: Path | None = None, **unused: object) -> "tuple[Excerpt, Trial]":
+def play_script(file: Path, save_lines: Path | None = None, **unused: object) -> tuple[Excerpt, Trial]:
     """Replay a script that the fuzzer saved, and return the event log and the outcome of the checks.
 
     `save_lines` is a folder in which to record an external protocol program's input and output. Raises BadParameter if

@@ -35,7 +35,7 @@ def check_stored_file(file: Path, run_protocol: bool) -> None:
         check_own_code(stored_scenario(file))
 
 
-def check_own_code(scenario: "Scenario") -> None:
+def check_own_code(scenario: Scenario) -> None:
     """Raise ScenarioError unless all code that a stored scenario would load equals the user's own files."""
     from quorbit.node.applications.registry import application_needs_import
     from quorbit.node.attack_registry import attack_needs_import
@@ -80,7 +80,7 @@ def _is_original(own: Path, stored: Path, run: Path) -> bool:
     return False
 
 
-def _is_own_command(command: "Command", folders: list[Path]) -> bool:
+def _is_own_command(command: Command, folders: list[Path]) -> bool:
     """Return True if a scenario in `folders` has this command line, which is code too."""
     import tomllib
 
@@ -91,7 +91,7 @@ def _is_own_command(command: "Command", folders: list[Path]) -> bool:
     return False
 
 
-def load_without_writing(scenario: "Scenario") -> None:
+def load_without_writing(scenario: Scenario) -> None:
     """Do what `load_run_protocol` does, but raise ScenarioError if the code has written a file, or is about to."""
     from quorbit.node.user_files.file_use import RefusedWriteError, refusing_writes
     from quorbit.report.replay import would_write
@@ -110,7 +110,7 @@ def load_without_writing(scenario: "Scenario") -> None:
         raise would_write(error.path) from None
 
 
-def load_run_protocol(scenario: "Scenario") -> None:
+def load_run_protocol(scenario: Scenario) -> None:
     """Load a stored run's protocol, attacks and application, after naming their files. Raises ScenarioError."""
     from quorbit.node.applications.registry import application_needs_import, load_application
     from quorbit.node.attack_registry import attack_needs_import, load_attack

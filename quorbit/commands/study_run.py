@@ -33,20 +33,20 @@ class StudyRun:
     """One run of the study in `folder`: what the study recorded of its result, and its scenario."""
 
     folder: Path
-    row: "Row"
-    stored: "StoredTables"
+    row: Row
+    stored: StoredTables
 
     @property
     def name(self) -> str:
         """The beginning of the name of the repeated run's folder."""
         return f"{self.folder.resolve().name}-repetition{self.row.repetition}"
 
-    def load(self, settings: Sequence[str]) -> "Scenario":
+    def load(self, settings: Sequence[str]) -> Scenario:
         from quorbit.scenario import make_scenario
 
         return make_scenario(self.stored.tables, settings, folder=self.stored.folder)
 
-    def tell_if_same(self, result: "Result") -> None:
+    def tell_if_same(self, result: Result) -> None:
         """Say on stderr whether `result` is the run that the study counted."""
         if result.partial or result.engine.in_real_time:
             why = "it was stopped before its end" if result.partial else "it followed the wall clock"
@@ -89,7 +89,7 @@ def _also_names_scenario(folder: Path) -> bool:
     return Path(f"{folder}.toml").is_file() or folder.as_posix() in example_names()
 
 
-def _choose_variant(folder: Path, study: "Findings", asked: str | None) -> str:
+def _choose_variant(folder: Path, study: Findings, asked: str | None) -> str:
     """Return the name of the variant that has `asked` as its name, or else as its label in tables."""
     from difflib import get_close_matches
 
@@ -108,7 +108,7 @@ def _choose_variant(folder: Path, study: "Findings", asked: str | None) -> str:
     raise typer.BadParameter(f"{what}: {listed}", param_hint="--variant")
 
 
-def _find_row(folder: Path, study: "Findings", variant: str, repetition: int) -> "Row":
+def _find_row(folder: Path, study: Findings, variant: str, repetition: int) -> Row:
     from quorbit.study.output.stored_study import TABLE_FILE, read_rows
 
     rows = {row.repetition: row for row in read_rows(folder, study) if row.variant == variant}
@@ -119,7 +119,7 @@ def _find_row(folder: Path, study: "Findings", variant: str, repetition: int) ->
     return rows[repetition]
 
 
-def _read_tables(folder: Path, study: "Findings", row: "Row") -> "StoredTables":
+def _read_tables(folder: Path, study: Findings, row: Row) -> StoredTables:
     from quorbit.study.runs.run_draws import DRAWS_FILE, read_run_tables
 
     try:
@@ -132,7 +132,7 @@ def _read_tables(folder: Path, study: "Findings", row: "Row") -> "StoredTables":
     raise incomplete_study(f"{folder}: lacks the scenario of this run: {why}", study)
 
 
-def incomplete_study(problem: str, study: "Findings") -> typer.BadParameter:
+def incomplete_study(problem: str, study: Findings) -> typer.BadParameter:
     """Return the error for a study's folder that lacks something, with the command that makes the study anew."""
     from quorbit.network.tables.text_files import without_controls
 

@@ -13,7 +13,7 @@ from contextvars import ContextVar
 from functools import wraps
 from io import TextIOWrapper
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, ParamSpec, TextIO
+from typing import TYPE_CHECKING, Any, Final, TextIO
 
 import typer
 
@@ -24,7 +24,6 @@ from quorbit.node.signal_handlers import handling
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-Arguments = ParamSpec("Arguments")
 WIDE = 120
 DONE, FAILED, MISTAKE, INVALID, INTERRUPTED = 0, 1, 2, 3, 130
 """The exit codes of all commands; `quorbit.cli` says what they mean."""
@@ -53,7 +52,7 @@ def enable_ascii_fallback(stream: object) -> None:
         stream.reconfigure(errors="quorbit.plain")
 
 
-def report_user_errors(command: Callable[Arguments, int]) -> Callable[Arguments, int]:
+def report_user_errors[**Arguments](command: Callable[Arguments, int]) -> Callable[Arguments, int]:
     """Decorate a command so that errors in a scenario or protocol are printed without a traceback, with exit code 2.
 
     While the command runs, anything that a protocol prints is redirected to stderr.
@@ -142,7 +141,7 @@ def print_page(file: Path, show: bool) -> None:
         webbrowser.open(file.resolve().as_uri())
 
 
-def print_table(renderable: "RenderableType") -> None:
+def print_table(renderable: RenderableType) -> None:
     """Print a rich renderable on stdout, `WIDE` characters wide for a file or a pipe, and flush."""
     from quorbit.commands.literal_console import LiteralConsole
 

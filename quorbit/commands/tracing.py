@@ -97,7 +97,7 @@ def trace(
     return DONE
 
 
-def _print_trace(found: "Excerpt", race: "Race | None", replicas: frozenset[int], as_json: bool) -> None:
+def _print_trace(found: Excerpt, race: Race | None, replicas: frozenset[int], as_json: bool) -> None:
     from quorbit.report.race_tables import race_as_json
 
     warn([found.doubt] if found.doubt else [])
@@ -113,7 +113,7 @@ def _print_trace(found: "Excerpt", race: "Race | None", replicas: frozenset[int]
         print(f"{more:,} more lines; --between, --block and --replica show less, --json all", file=sys.stderr)
 
 
-def _point_to_races(result: "Result") -> None:
+def _point_to_races(result: Result) -> None:
     from quorbit.report.race_tables import list_heights
     from quorbit.report.races import Races
 
@@ -122,7 +122,7 @@ def _point_to_races(result: "Result") -> None:
         print(f"{list_heights(races)}; --block shows each", file=sys.stderr)
 
 
-def _result(run: Path, line: ProgressLine, run_protocol: bool) -> "Result":
+def _result(run: Path, line: ProgressLine, run_protocol: bool) -> Result:
     """Read the stored run in a folder or, if `run` is a scenario, simulate it now."""
     from quorbit.example_menu import example_names
     from quorbit.node.user_files.file_use import RefusedWriteError
@@ -149,13 +149,13 @@ def _result(run: Path, line: ProgressLine, run_protocol: bool) -> "Result":
 
 
 def _excerpt(
-    result: "Result",
+    result: Result,
     block: str | None,
     replicas: frozenset[int],
     window_s: tuple[float, float] | None,
     around: bool,
     line: ProgressLine,
-) -> "tuple[Excerpt, Race | None]":
+) -> tuple[Excerpt, Race | None]:
     """Return the events of a run that the options of `quorbit trace` select, and the race of `block`, if any.
 
     If no option is set, return the events that led to the run's failure. If the run did not fail, return the events of
@@ -188,13 +188,13 @@ def _excerpt(
     return excerpt(RunReplayer(result, progress=line), Selection(blocks, replicas, window_s), about), race
 
 
-def _explain_missing_violation(result: "Result") -> str:
+def _explain_missing_violation(result: Result) -> str:
     if result.ok:
         return "nothing failed in this run"
     return f"no single event made this run fail: {'; '.join(result.safety.violations)}"
 
 
-def _race_tables(race: "Race", replicas: frozenset[int]) -> "RenderableType":
+def _race_tables(race: Race, replicas: frozenset[int]) -> RenderableType:
     """Build the tables of a race's blocks, and of their receptions by `replicas`, or else by a sample."""
     from rich.console import Group
     from rich.text import Text
@@ -211,7 +211,7 @@ def _race_tables(race: "Race", replicas: frozenset[int]) -> "RenderableType":
     return Group(*parts, "")
 
 
-def _headed_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> "RenderableType":
+def _headed_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> RenderableType:
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False)
@@ -222,7 +222,7 @@ def _headed_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> "Render
     return table
 
 
-def _table(found: "Excerpt") -> "RenderableType":
+def _table(found: Excerpt) -> RenderableType:
     """Build a table of event times and descriptions that wraps at the terminal's width."""
     from rich.console import Group
     from rich.table import Table

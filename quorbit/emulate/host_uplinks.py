@@ -12,7 +12,7 @@ import numpy as np
 
 from quorbit.emulate.packet_forwarder import Packet
 from quorbit.network.arrays import IntArray
-from quorbit.network.clock import Actions, Cargo, VirtualClock
+from quorbit.network.clock import Actions, VirtualClock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 from quorbit.network.transport.uplinks import HostLimits
@@ -60,14 +60,14 @@ class HostUplinks(Forwarding):
         self._connection_ns_per_byte = limits.connection_ns_per_byte
         self._arrivals = count()
 
-    def carry(
+    def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
         """Queue the packet `parcel` for each target. Return `UNDER_WAY` for each."""
         each = [self.carry_one(source, target, size_bytes, parcel, actions, now_ns) for target in targets.tolist()]
         return np.array(each, dtype=np.int64)
 
-    def carry_one(
+    def carry_one[Cargo](
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
         """Queue the packet `parcel` for `target`. Return `UNDER_WAY`; `lost` counts it if it is dropped."""

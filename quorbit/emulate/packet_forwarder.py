@@ -18,7 +18,7 @@ import numpy as np
 
 from quorbit.emulate.packet_counters import PacketCounters
 from quorbit.network.arrays import IntArray
-from quorbit.network.clock import Action, Cargo, VirtualClock
+from quorbit.network.clock import Action, VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 
@@ -113,7 +113,7 @@ class PacketForwarder:
         """Set time 0 of the emulation to now."""
         self._began_ns = time.monotonic_ns()
 
-    def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
+    def at[Cargo](self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
         """Schedule the call `action(parcel, due_ns)` for the emulation time `due_ns`. `parcel` can be any value."""
         self._clock.at(due_ns, action, parcel)
 

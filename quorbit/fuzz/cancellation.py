@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from ctypes import c_bool
 from itertools import takewhile
-from typing import TypeVar
 
-Item = TypeVar("Item")
 _flags: list[c_bool] = []
 
 
@@ -20,5 +18,5 @@ def is_cancelled() -> bool:
     return any(flag.value for flag in _flags)
 
 
-def until_cancelled(runs: Iterable[Item]) -> Iterator[Item]:
+def until_cancelled[Item](runs: Iterable[Item]) -> Iterator[Item]:
     return takewhile(lambda _: not is_cancelled(), runs)

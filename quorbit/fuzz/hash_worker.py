@@ -55,7 +55,7 @@ class HashWorker:
             pickle.dump(tables, questions)
             questions.flush()
             trial: Trial = pickle.load(answers)
-        except (EOFError, OSError):
+        except EOFError, OSError:
             self._process = self._start()
             return GONE
         return trial

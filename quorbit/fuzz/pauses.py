@@ -78,7 +78,7 @@ def _play(tables: Tables, protocol: type[Replica]) -> tuple[float, dict[str, str
     scenario, pause = make_scenario(tables), _LongestPause()
     try:
         result = simulate(scenario, protocol=protocol, observers=[pause], patience_s=patience_s(os.environ))
-    except (KeyboardInterrupt, MemoryError):
+    except KeyboardInterrupt, MemoryError:
         raise
     except Exception as error:  # any exception of a protocol is a finding
         return 0.0, {f"error: {type(error).__name__}": f"{type(error).__name__}: {error}"}

@@ -219,7 +219,7 @@ def _play(tables: Tables, protocol: type[Replica]) -> ShortRun:
         with gc_disabled(), watched(machine.hosts, patience_s(os.environ)):
             while machine.clock.delivered < MAX_DELIVERIES and machine.clock.run(end_ns, MAX_DELIVERIES // 8):
                 pass
-    except (KeyboardInterrupt, MemoryError):
+    except KeyboardInterrupt, MemoryError:
         raise
     except Exception:  # an exception counts as a stall; the longer run then reports it
         return ShortRun(0, math.inf, 0)

@@ -8,12 +8,11 @@ from copy import deepcopy
 from functools import reduce
 from itertools import chain
 from operator import getitem
-from typing import Any, TypeVar
+from typing import Any
 
 from quorbit.fuzz.draw import Tables, committee_size
 
 _NAMES = ("target", "victims")
-Item = TypeVar("Item")
 _LEFT_ALONE = ("title", "seed", "duration_s", "consensus", "committee", "fault", "expect")
 """Top-level keys that `_without_keys` keeps, because they are required or are shrunk by other rules."""
 MAX_CANDIDATES = 300
@@ -131,7 +130,7 @@ def _weaken_fault(fault: Tables) -> Iterator[Tables]:
         yield {**fault, "window_s": [middle_s, window[1]]}
 
 
-def _without(listed: Sequence[Item], number: int, *instead: Item) -> list[Item]:
+def _without[Item](listed: Sequence[Item], number: int, *instead: Item) -> list[Item]:
     return [*listed[:number], *instead, *listed[number + 1 :]]
 
 

@@ -149,7 +149,7 @@ def attempt(tables: Tables, protocol: type[Replica] | None = None) -> Trial:
             enough=observed.all_recovered,
             patience_s=patience_s(os.environ),
         )
-    except (KeyboardInterrupt, MemoryError):
+    except KeyboardInterrupt, MemoryError:
         raise
     except Exception as error:  # any exception of a protocol is a finding
         return Trial((f"error: {type(error).__name__}",), (f"{type(error).__name__}: {error}",))

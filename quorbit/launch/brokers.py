@@ -90,7 +90,7 @@ def listening_address(host: str) -> str:
         with socket.socket() as probe:
             probe.bind((host, 0))
             address: str = probe.getsockname()[0]
-    except (OSError, TypeError):
+    except OSError, TypeError:
         raise ValueError(f"{host}: is not an IPv4 address or a name of this machine") from None
     if address == "0.0.0.0":
         raise ValueError(f"{host}: must be the one address at which the other machines reach this one")

@@ -104,7 +104,7 @@ def last_exit_code(log: Path) -> int | None:
     """
     try:
         return int(Path(f"{log}{EXIT_SUFFIX}").read_text(encoding="ascii"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from distributed import Client
 from distributed.comm.core import CommClosedError
@@ -43,8 +43,6 @@ POLL_INTERVAL_S: Final = 1.0
 """Interval at which the launcher copies new trace records from each worker, which also renews the lease."""
 OPEN_TIMEOUT_S: Final = 60.0
 """Time that a worker may take to import Quorbit and unpack the scenario."""
-
-Answer = TypeVar("Answer")
 
 
 class WorkerLostError(LaunchError):
@@ -121,7 +119,7 @@ class Cluster:
         reports = await asyncio.wrap_future(self._on_each(self._used, _Worker.report))
         return [replace(each, loss=None) for each in reports] if complete else reports
 
-    def _on_each(
+    def _on_each[Answer](
         self, workers: Iterable[_Worker], step: Callable[[_Worker], Coroutine[None, None, Answer]]
     ) -> Future[list[Answer]]:
         """Run the coroutine function `step` for all `workers` concurrently, and return a future of the results.
@@ -143,7 +141,7 @@ def _event_loop(client: Client) -> asyncio.AbstractEventLoop:
     return loop
 
 
-async def _within(timeout_s: float | None, call: Awaitable[Answer]) -> Answer:
+async def _within[Answer](timeout_s: float | None, call: Awaitable[Answer]) -> Answer:
     """Await `call`, or raise TimeoutError. A suspension of this machine does not use up the time."""
     answer, stopwatch = asyncio.ensure_future(call), Stopwatch()
     try:
@@ -174,7 +172,7 @@ class _Worker:
         self._copying = asyncio.Lock()
         self._poller: asyncio.Task[None] | None = None
 
-    def submit(self, coroutine: Coroutine[None, None, Answer]) -> Future[Answer]:
+    def submit[Answer](self, coroutine: Coroutine[None, None, Answer]) -> Future[Answer]:
         """Run `coroutine` on the Dask client's event loop. This may be called from any thread."""
         return asyncio.run_coroutine_threadsafe(coroutine, _event_loop(self._client))
 

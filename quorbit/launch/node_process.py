@@ -140,7 +140,7 @@ class LocalProcess:
     async def read_cpu_ns(self) -> int | None:
         try:
             return int(Path(f"/proc/{self.pid}/schedstat").read_bytes().split()[0])
-        except (OSError, IndexError):
+        except OSError, IndexError:
             return None
 
     async def read_log(self, *, complete: bool = False) -> str:

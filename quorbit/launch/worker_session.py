@@ -172,5 +172,5 @@ class WorkerSession:
         stores = {replica: each.stores[replica] for each in self._processes.values() for replica in each.stores}
         try:
             return {replica: await asyncio.to_thread(read_trace, stores[replica], after[replica]) for replica in after}
-        except (KeyError, sqlite3.Error):
+        except KeyError, sqlite3.Error:
             return None

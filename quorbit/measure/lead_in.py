@@ -6,14 +6,13 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, is_dataclass, replace
 from itertools import zip_longest
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
 from quorbit.network.traffic_statistics import CopyCounts, LinkUse, NetworkUsage
 from quorbit.node.cpu import Work
 
-_Counts = TypeVar("_Counts")
 _NOT_SUMS: Final = frozenset(
     {"kind", "utilisation", "longest_wait_ns", "longest_queueing_ns", "queued_max_ns", "silences"}
 )
@@ -84,7 +83,7 @@ def _copies_since(whole: CopyCounts | None, before: CopyCounts | None) -> CopyCo
     return CopyCounts(sent, whole.delivered - before.delivered, whole.dropped - before.dropped, whole.under_way)
 
 
-def _minus(after: _Counts, before: Any) -> _Counts:
+def _minus[Counts](after: Counts, before: Any) -> Counts:
     """Subtract numbers, or lists or records of numbers."""
     found: Any = after
     if after is None or before is None:

@@ -205,7 +205,7 @@ class Recorder(Observer):
         view = -1 if named is None else named
         try:
             return view, self.block_log.row(getattr(message, "block", GENESIS.id))
-        except (KeyError, TypeError):  # the block was never proposed, or `block` is not a block id
+        except KeyError, TypeError:  # the block was never proposed, or `block` is not a block id
             return view, -1
 
     def _arrivals_ns(self, sent: Sent) -> IntArray:

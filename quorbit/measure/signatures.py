@@ -193,7 +193,7 @@ class CollectedSignatures(Signatures):
         """Return the marks of replicas that did not vote, and could have done so at `left_ns`."""
         times_ns = self.vote_log.arrivals_ns(cast, [proposer, *silent])[:, proposer]
         sent_ns, came_ns, spare_ns = times_ns[0], times_ns[1:], until_ns - left_ns
-        is_muted = np.array(list(map(self._voters.is_muted, silent, left_ns.tolist())))
+        is_muted = np.array(list(map(self._voters.is_muted, silent, left_ns.tolist(), strict=True)))
         is_known = ((came_ns != NEVER_NS) & ~is_muted) | (np.array(silent) == proposer)
         marks = np.where(is_known, np.where(came_ns - sent_ns <= spare_ns, SIGNED, MISSED), UNKNOWN)
         estimates: IntArray = np.where(spare_ns < 0, MISSED, marks)

@@ -139,7 +139,7 @@ def list_pauses(lengths_ns: IntArray, until_ns: int) -> list[Period]:
     begins_ns = until_ns - lengths_ns[::-1].cumsum()[::-1]
     counts = lengths_ns > SIMULTANEOUS_NS
     counts[-1] = True
-    return list(map(Period, begins_ns[counts].tolist(), (begins_ns + lengths_ns)[counts].tolist()))
+    return list(map(Period, begins_ns[counts].tolist(), (begins_ns + lengths_ns)[counts].tolist(), strict=True))
 
 
 def find_stalls(pauses: Sequence[Period], unfinished: Period | None, evidence: StallEvidence) -> Stalls:

@@ -39,7 +39,7 @@ def _converted(name: object, folder: Path) -> object:
     try:
         text = _decode_as_guessed((folder / name).read_bytes()) if (folder / name).is_file() else None
         return name if text is None else str(_write_copy(name, text.encode()))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return name
 
 

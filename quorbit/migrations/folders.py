@@ -65,7 +65,7 @@ def find_unlisted_files(folder: Path) -> UnlistedFiles:
 def _read_json(file: Path) -> dict[str, Any]:
     try:
         content = json.loads(file.read_bytes())
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return {}
     return content if isinstance(content, dict) else {}
 
@@ -82,7 +82,7 @@ def _is_table_of(file: Path, kind: str) -> bool:
         return False
     try:
         return read_parquet_metadata(file).get(b"schema", b"").startswith(f"quorbit/{kind}/".encode())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 
@@ -99,7 +99,7 @@ def _find_inputs(folder: Path, as_run: object) -> tuple[list[str], list[str]]:
     """
     try:
         stored = dict(_list_texts(tomllib.loads((folder / "scenario.toml").read_text(encoding="utf-8-sig"))))
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return [], []
     copies, originals = list[str](), list[str]()
     if "protocol" in (stored.get(".consensus.protocol_folder"), stored.get(".application.folder")):

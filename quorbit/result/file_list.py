@@ -42,7 +42,7 @@ class FileList(msgspec.Struct, frozen=True):
         """Return a folder's list, or None if it is missing, damaged, or names anything outside the folder."""
         try:
             found = msgspec.json.decode((folder / LIST_FILE).read_bytes(), type=cls)
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             return None
         paths = map(Path, (*found.files, *found.attached))
         if any(path.anchor or not path.parts or ".." in path.parts for path in paths):

@@ -294,5 +294,5 @@ def _is_scenario(file: Path) -> bool:
         return True
     try:
         return file.stat().st_size < _LARGEST_SCENARIO_BYTES and bool(tomllib.loads(file.read_text("utf-8-sig")))
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return False

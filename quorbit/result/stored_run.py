@@ -206,7 +206,7 @@ class RunFiles(msgspec.Struct, frozen=True):
         file = folder / self.numbers
         try:
             found = json.loads(file.read_text(encoding="utf-8"))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             found = None
         if not isinstance(found, dict):
             raise self.damage_error(folder, f"{self.numbers} is truncated or is not JSON")

@@ -124,7 +124,7 @@ def _distance_km(*stations: Mapping[str, Any]) -> float:
             GroundStation("", each["latitude_deg"], (each["longitude_deg"] + 180) % 360 - 180) for each in stations
         ]
         return float(great_circle_km(places)[0, 1])
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return 0.0
 
 

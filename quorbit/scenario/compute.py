@@ -102,7 +102,7 @@ class Compute(Table):
     variants. A second core then executes other proposers' blocks one at a time, so that relaying, other messages and
     timers do not wait."""
 
-    def for_group(self, own: "GroupCompute | None") -> "Compute":
+    def for_group(self, own: GroupCompute | None) -> Compute:
         """Return the times of a `[[committee]]` table's replicas, given the table's own `compute`."""
         return self if own is None else self.model_copy(update={key: each for key, each in own if each is not None})
 

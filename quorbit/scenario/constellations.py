@@ -9,12 +9,12 @@ from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from quorbit.example_menu import FOLDER, Example
 from quorbit.scenario.key_path import KeyPath
 
-ShellTable: TypeAlias = dict[str, Any]
+type ShellTable = dict[str, Any]
 ALL_SHELLS: Final = "orbit"
 """The value of `committee.on` that stands for all shells."""
 _GEOMETRY: Final = ("altitude_km", "inclination_deg", "planes", "satellites_per_plane")

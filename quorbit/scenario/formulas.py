@@ -25,7 +25,7 @@ class Formula:
         try:
             self._tree = ast.parse(text.strip(), mode="eval").body
             self.names = frozenset(_names(self._tree))
-        except (SyntaxError, ValueError, RecursionError, MemoryError):
+        except SyntaxError, ValueError, RecursionError, MemoryError:
             raise ValueError('must be names and numbers with + - * / // % and brackets, as "slot * 12"') from None
 
     def value(self, known: Mapping[str, str | float]) -> str | float:

@@ -1,6 +1,4 @@
 """The address of a value among a scenario's nested tables."""
 
-from typing import TypeAlias
-
-KeyPath: TypeAlias = tuple[str | int, ...]
+type KeyPath = tuple[str | int, ...]
 """The path of a value in a TOML document, such as `("shell", 0, "planes")`."""

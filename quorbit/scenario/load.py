@@ -163,7 +163,7 @@ def make_scenario(
     """
     try:
         tables = dict(tables)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         wanted = f"make_scenario takes a dictionary of tables, not {type(tables).__name__}"
         raise TypeError(f"{wanted}; load_scenario reads a file or an example") from None
     settings = [*_read_settings(overrides), *settings_of(set or {}, seed)]

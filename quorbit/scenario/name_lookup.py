@@ -150,7 +150,7 @@ class Places:
             from quorbit.network.space.elements import median_epoch
 
             plane_of = fleet_at(shell.file, self.draft.start or median_epoch(files)).planes.plane_of
-        except (ValueError, OSError):
+        except ValueError, OSError:
             raise UnreadableError("file") from None  # the file has its own check
         return tuple(np.bincount(plane_of[plane_of != NO_PLANE]).tolist())
 
@@ -375,7 +375,7 @@ def _catalogue_numbers(shell: Elements) -> tuple[str, ...]:
         from quorbit.network.space.elements import read_elements
 
         return tuple(dict.fromkeys(read_elements(shell.file).names))
-    except (ValueError, OSError):
+    except ValueError, OSError:
         raise UnreadableError("file") from None  # the file has its own check
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime, time
 from difflib import get_close_matches
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal, TypeVar, get_args
+from typing import Annotated, Any, Final, Literal, get_args
 
 from pydantic import (
     AfterValidator,
@@ -39,16 +39,13 @@ def mistake(text: str) -> PydanticCustomError:
     return PydanticCustomError(MISTAKE, "{text}", {"text": text})
 
 
-_Item = TypeVar("_Item")
-
-
 def did_you_mean(word: str, menu: tuple[str, ...], likeness: float = 0.6) -> str:
     """Return a hint such as `, did you mean "plus_grid"?` if an entry of `menu` resembles `word`, else ""."""
     close = get_close_matches(word, menu, n=1, cutoff=likeness)
     return f', did you mean "{close[0]}"?' if close else ""
 
 
-def in_short(items: Sequence[_Item], most: int, text: Callable[[_Item], str] = str) -> str:
+def in_short[Item](items: Sequence[Item], most: int, text: Callable[[Item], str] = str) -> str:
     """List the first `most` items and count the others: `a, b and 3 more`."""
     more = f" and {len(items) - most:,} more" if len(items) > most else ""
     return ", ".join(map(text, items[:most])) + more

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from quorbit.scenario.merge.origin import TABLE
 from quorbit.scenario.models import Scenario
 
-JsonSchema: TypeAlias = dict[str, Any]
+type JsonSchema = dict[str, Any]
 """A JSON Schema, or a part of one: keywords and their values."""
 _FORMAT: Final = "The format in which Quorbit has stored this scenario. Only a stored scenario has this key."
 _ORIGIN: Final = "The values that Quorbit, and not the user, has chosen. Only a stored scenario has this table."

@@ -90,7 +90,7 @@ def _parse(line: bytes) -> object:
     """Parse a line of JSON, to compare lines regardless of key order. Invalid JSON is returned as is."""
     try:
         return msgspec.json.decode(line)
-    except (ValueError, msgspec.MsgspecError, RecursionError):
+    except ValueError, msgspec.MsgspecError, RecursionError:
         return line
 
 

@@ -120,7 +120,7 @@ class World:
         scenario = with_named_leaders(self.scenario, self.leaders)
         return episodes_for_routes(scenario, self.directory, self.topology, self.episodes)
 
-    def with_leaders(self, leaders: FaultLeaders) -> "World":
+    def with_leaders(self, leaders: FaultLeaders) -> World:
         """Return a copy of this network in which the faults on the leader hit the replicas in `leaders`."""
         scenario = self.scenario
         episodes = episodes_of(with_named_leaders(scenario, leaders), self.directory, self.constellation, to_run=False)
@@ -133,7 +133,7 @@ class World:
         delays, all_delays = _delay_maps(scenario, self.hosts, len(self.committee_tables), self.topology, outages)
         return replace(world, delays=delays, all_delays=all_delays)
 
-    def without_outages(self) -> "World":
+    def without_outages(self) -> World:
         """Return this network with the routes that it would have without faults."""
         if not outages_of(self.scenario, self._routed_episodes):
             return self
@@ -150,11 +150,11 @@ class World:
         """The network model that delivers messages between all replicas and clients."""
         return network_model_of(self.scenario, self.all_delays)
 
-    def over(self, delays: DelayMap) -> "World":
+    def over(self, delays: DelayMap) -> World:
         """Return a copy of this network with other delays, and a replica at each of their endpoints."""
         return replace(self, delays=delays, all_delays=delays, membership=None)
 
-    def with_voters_at(self, at_s: float) -> "World":
+    def with_voters_at(self, at_s: float) -> World:
         """Return a copy of this network whose replicas are the voters that are scheduled for the time `at_s`.
 
         A warning in the copy says which epoch that is. Without `[consensus.epochs]`, the network itself is returned.

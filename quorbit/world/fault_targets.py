@@ -31,7 +31,7 @@ class Target:
     pairs: frozenset[tuple[int, int]] = frozenset()
     clients: frozenset[int] = frozenset()
 
-    def __or__(self, other: "Target") -> "Target":
+    def __or__(self, other: Target) -> Target:
         return Target(
             self.replicas | other.replicas,
             self.endpoints | other.endpoints,

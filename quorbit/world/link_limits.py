@@ -43,7 +43,7 @@ class _Network:
         self.topology = topology
         self._scenario, self._members, self._outages = scenario, members, outages
 
-    def under(self, rules: LinkRules) -> "_Network":
+    def under(self, rules: LinkRules) -> _Network:
         topology = Topology(self.topology.constellation, self.topology.stations, rules)
         return _Network(self._scenario, topology, self._members, self._outages)
 
@@ -65,7 +65,7 @@ class _Network:
     def _delays(self, members: Sequence[str]) -> DelayMap:
         return build_delay_map(self._scenario, members, self.topology, self._outages)
 
-    def slowdown(self, freer: "_Network") -> float:
+    def slowdown(self, freer: _Network) -> float:
         """Return the ratio of the mean delay to that of `freer`, over the routes that both have."""
         routes = self.sample.at(0), freer.sample.at(0)
         both = routes[0].reachable & routes[1].reachable

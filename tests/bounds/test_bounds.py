@@ -217,7 +217,7 @@ def test_all_to_all_is_the_luckiest_of_all_quorums(delay_ns: IntArray, data: st.
     for _ in range(n):
         # A replica forwards the certificate only once it has the block.
         certified = [min(max(held[i], certified[i]) + int(ways_ns[i, j]) for i in range(n)) for j in range(n)]
-    expected = brute_phase(list(map(max, held, certified)), delay_ns.tolist(), quorum)
+    expected = brute_phase(list(map(max, held, certified, strict=True)), delay_ns.tolist(), quorum)
     assert all_to_all(over(delay_ns), block(0, [leader], n), committee, 2, relayed=True).tolist() == [expected]
 
 

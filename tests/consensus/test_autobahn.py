@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 import pytest
 
@@ -53,8 +52,6 @@ from quorbit.protocol import (
 )
 from tests.consensus.stage import DELTA_NS, seat, tell
 
-Said = TypeVar("Said", bound=Message)
-
 
 def member(me: int = 0, store: dict | None = None, **parameters: object) -> Autobahn:
     replica = Autobahn(seat(me, AutobahnParameters(**parameters)))
@@ -62,7 +59,7 @@ def member(me: int = 0, store: dict | None = None, **parameters: object) -> Auto
     return replica
 
 
-def said(effects: Sequence[Effect], kind: type[Said]) -> list[Said]:
+def said[Said: Message](effects: Sequence[Effect], kind: type[Said]) -> list[Said]:
     return [
         effect.message
         for effect in effects

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -44,7 +44,6 @@ DEPTH: Final = 5_000
 """Deeper than any interpreter recurses."""
 _ALIEN = 1
 """Incarnation of members here: nodes' own are Unix times in ns, so there is an older one still, 0."""
-T = TypeVar("T")
 
 
 class Parcel(NamedTuple):
@@ -480,7 +479,7 @@ class Mill:
     def _key(self) -> SigningKey:
         return SigningKey(self._random.randbytes(32))
 
-    def _pick(self, choices: Sequence[T]) -> T:
+    def _pick[T](self, choices: Sequence[T]) -> T:
         return self._random.choice(choices)
 
     def _pick_body(self, *choices: Body) -> Body:

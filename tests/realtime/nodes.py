@@ -97,7 +97,7 @@ def processes() -> Iterator[tuple[int, int, str]]:
             try:
                 words = (entry / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace")
                 state, parent = (entry / "stat").read_text().rpartition(")")[2].split()[:2]
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 continue
             if state != "Z":
                 yield int(entry.name), int(parent), words

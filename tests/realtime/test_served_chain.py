@@ -38,7 +38,7 @@ def get(url, target):
         try:
             connection.request("GET", target)
             return json.load(connection.getresponse()).get("result")
-        except (ConnectionError, HTTPException):
+        except ConnectionError, HTTPException:
             return None
 
 

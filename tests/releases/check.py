@@ -53,7 +53,7 @@ def main(arguments):
         parser.error(f"{unknown[0]}: must be one of {', '.join(STEPS)}")
     try:
         commit = WORKING.commit
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         parser.error("a release is a commit: run this in a clone of the repository")
     if " " in commit:
         parser.error("a release is a commit: commit your changes first")

@@ -24,7 +24,7 @@ def release(tmp_path_factory):
     def checked_out(commit=None):
         try:
             return check_out(commit or last_release(), tmp_path_factory.mktemp("release"))
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             pytest.skip("needs the project's git history")
 
     return checked_out

@@ -258,7 +258,7 @@ def signature(name, function, skip=0):
     """A line for each argument, and one for those that must be given."""
     try:
         arguments = list(inspect.signature(function).parameters.values())[skip:]
-    except (TypeError, ValueError):  # such as a subclass of a built-in type
+    except TypeError, ValueError:  # such as a subclass of a built-in type
         return
     needed = []
     for number, argument in enumerate(arguments, 1):

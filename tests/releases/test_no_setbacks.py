@@ -45,12 +45,12 @@ def setback(before, now):
 def setbacks(earlier, later, scenarios, folder):
     """Return the scenarios that `later` sets back, each with the reason, and how many committed with `earlier`."""
     before = progress(earlier, scenarios, folder)
-    found = zip(scenarios, map(setback, before, progress(later, scenarios, folder)), strict=True)
+    found = zip(scenarios, map(setback, before, progress(later, scenarios, folder), strict=True), strict=True)
     confirmed = []
     for tables, why in found:
         # Releases may draw different random numbers, so bad luck with one seed is not a setback.
         again = [tables | {"seed": tables["seed"] + more} for more in (1, 2)]
-        if why and all(map(setback, progress(earlier, again, folder), progress(later, again, folder))):
+        if why and all(map(setback, progress(earlier, again, folder), progress(later, again, folder), strict=True)):
             confirmed.append((tables, why))
     return confirmed, sum(bool(each.get("heights")) for each in before)
 

@@ -315,7 +315,7 @@ def accepts(address, key):
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=60) as plain, context.wrap_socket(plain) as stream:
             return bool(stream.recv(1))
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return False
 
 

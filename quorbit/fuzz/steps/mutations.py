@@ -120,7 +120,7 @@ def mutate(message: Message, field: str, change: str, known: Sequence[Message]) 
             for path, _, value in fields:
                 if path == wanted or (field[0] == "*" and path[-1] == wanted[-1] and value == old):
                     message = _replaced(message, path, new)
-        except (LookupError, TypeError, ValueError, AttributeError):  # also from a struct that validates its fields
+        except LookupError, TypeError, ValueError, AttributeError:  # also from a struct that validates its fields
             return None
     return replace(message, signature=b"")
 

@@ -259,7 +259,7 @@ class Run(Cluster):
         try:
             wrapping = Wrapping(certificate, ReplicaId(me), [*chain(*self.known.values())])
             message = wrapping.build(kind, step.kind.split(".")[1:])
-        except (LookupError, TypeError, ValueError):  # also from a struct that validates its fields
+        except LookupError, TypeError, ValueError:  # also from a struct that validates its fields
             return
         if (forged := self.sign_changed(message, step)) is not None:
             self._send_forged(step.replica, forged)

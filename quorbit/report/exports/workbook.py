@@ -9,7 +9,7 @@ import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from io import BytesIO
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from xlsxwriter import Workbook
 
@@ -34,7 +34,7 @@ _WIDEST: Final = 50
 _FIXED_DATE: Final = datetime(2000, 1, 1)
 """Fixed creation date, which makes the file reproducible."""
 
-Row: TypeAlias = Sequence[object]
+type Row = Sequence[object]
 
 
 def workbook_of(result: Result, tables: Iterable[str]) -> bytes:

@@ -9,7 +9,7 @@ from functools import partial, wraps
 from io import BytesIO
 from itertools import pairwise, product
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 from warnings import catch_warnings, filterwarnings
 
 import numpy as np
@@ -30,8 +30,6 @@ if TYPE_CHECKING:
 
     from quorbit.result.model import FaultReport
 
-Arguments = ParamSpec("Arguments")
-Drawn = TypeVar("Drawn")
 
 MOST_FAULT_SPANS: Final = 100
 """More shaded spans than this would hide a plot's data, and thousands take minutes to draw."""
@@ -125,7 +123,7 @@ class Drawing(Figure):
         return file.getvalue(), {"width": width, "height": height}
 
 
-def styled(draw: Callable[Arguments, Drawn]) -> Callable[Arguments, Drawn]:
+def styled[**Arguments, Drawn](draw: Callable[Arguments, Drawn]) -> Callable[Arguments, Drawn]:
     """Decorate a function so that it draws or saves in `STYLE`, and restore matplotlib's settings afterwards."""
 
     @wraps(draw)

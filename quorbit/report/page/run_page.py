@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, Template
 from markupsafe import Markup, escape
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
     from quorbit.virtual.event_loop import Progress
 
-Part = TypeVar("Part")
 _HERE: Final = Path(__file__).parent
 _STYLES: Final = ("../figures/figures.css", "report.css")
 _OPENING: Final = ("timeline", "race")
@@ -85,7 +84,7 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
     )
 
 
-def build_if_possible(make: Callable[[], Part], lacking: dict[str, None]) -> Part | None:
+def build_if_possible[Part](make: Callable[[], Part], lacking: dict[str, None]) -> Part | None:
     """Call `make` to build an optional part of the report page. Returns None if the call raises ScenarioError.
 
     The error messages are collected as the keys of `lacking`.

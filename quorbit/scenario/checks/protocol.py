@@ -81,7 +81,7 @@ def try_load_protocol(tables: Mapping[str, object], folder: Path) -> type[Replic
     place = folder / own if isinstance(own, str) else None
     try:
         return protocol_of(name, place) if _name_mistake(name, place) is None else None
-    except (LookupError, OSError):
+    except LookupError, OSError:
         return None
 
 
@@ -91,7 +91,7 @@ def try_read_pace(consensus: object, protocol: type[Replica]) -> Pace | None:
     try:
         parameters = msgspec.convert(keys.get("parameters", {}), protocol.Parameters, strict=False)
         return pace_of(protocol, parameters, msgspec.convert(keys.get("delta_ms", DEFAULT_DELTA_MS), float))
-    except (msgspec.ValidationError, ValueError, OverflowError):
+    except msgspec.ValidationError, ValueError, OverflowError:
         return None
 
 

@@ -82,7 +82,7 @@ def read_contacts(path: Path, start: datetime | None = None) -> ContactFile:
 def _read_plan(path: Path, start_ns: int | None) -> ContactFile:
     try:
         read = read_text(path)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         read = Text("")  # the table reader reports the reason
     text = read.text
     if (text and path.suffix == ".ionrc") or (not JSON_START.match(text) and ION_COMMAND.search(text)):

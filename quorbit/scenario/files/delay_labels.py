@@ -53,7 +53,7 @@ class Label(NamedTuple):
     text: str
 
     @classmethod
-    def of(cls, row: Row) -> "Label":
+    def of(cls, row: Row) -> Label:
         return cls(row[0], " ".join(filter(None, row[1])))
 
     @property

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
 from operator import itemgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.tables.table_columns import MILLISECONDS, SECONDS, Column, Header, Layout, name_key
@@ -65,7 +65,7 @@ _LEAST_FILLED_NS: Final = NS_PER_MS
 """A round trip of 0 may be a rounded measurement if half of the reverse one is at most this."""
 _PAIRS_OF_TRIANGLE: Final = 3
 
-Pairs: TypeAlias = dict[tuple[str, str], tuple[int, int]]
+type Pairs = dict[tuple[str, str], tuple[int, int]]
 """(source, target) -> (minimum delay, mean jitter), both in ns."""
 
 

@@ -222,7 +222,7 @@ class _IonPlan:
                 time_ns, absolute = (origin_ns or 0) + self._offset_ns + round(float(word) * 1e9), origin_ns is not None
             else:
                 time_ns, absolute = parse_timestamp_ns(word), True
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             time_ns, absolute = -1, False
         if not 0 <= time_ns < LAST_UNIX_S * SECOND_NS:
             raise self._refusal("time", word, "+SECONDS or yyyy/mm/dd-hh:mm:ss")

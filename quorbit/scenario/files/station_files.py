@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from quorbit.network.tables.table_columns import (
     ALTITUDE,
@@ -130,7 +130,7 @@ class StationRows:
         return [(row.line, row.keys) for row in self.rows if row.is_used]
 
 
-_Cells: TypeAlias = dict[str, str]
+type _Cells = dict[str, str]
 """The cells of a row that have a value, by their column."""
 
 

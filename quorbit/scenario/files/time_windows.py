@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from itertools import chain, islice, pairwise
 from pathlib import Path
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.tables.table_columns import SECONDS, Column, Header
@@ -215,7 +215,7 @@ class TimeReader:
             time_ns, absolute = self._parse(line, name, cell)
         except TableError:
             raise
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             wanted = "seconds from the start, 0 or more, or a date and time such as 2026-03-20T00:04:13Z"
             if zone := _NAMED_ZONE.fullmatch(cell):  # such names are ambiguous: IST is in India, Ireland and Israel
                 wanted = f'in UTC, or have an offset such as +01:00 in place of "{zone[1]}"'
@@ -323,21 +323,18 @@ class Window(Protocol):
     def end_ns(self) -> int: ...
 
 
-_Window = TypeVar("_Window", bound=Window)
-
-
-def check_overlaps(
-    file: Path | Callable[[_Window], Path],
-    windows: Iterable[_Window],
-    link: Callable[[_Window], Hashable],
-    describe: Callable[[_Window], str],
+def check_overlaps[SomeWindow: Window](
+    file: Path | Callable[[SomeWindow], Path],
+    windows: Iterable[SomeWindow],
+    link: Callable[[SomeWindow], Hashable],
+    describe: Callable[[SomeWindow], str],
 ) -> None:
     """Raise TableError if two time windows of the same link overlap.
 
     `link(window)` returns the link that a window belongs to. `describe(window)` returns text for the error message,
     such as "contact from 1 to 2". If the windows come from several files, `file(window)` returns a window's.
     """
-    by_link: dict[Hashable, list[_Window]] = {}
+    by_link: dict[Hashable, list[SomeWindow]] = {}
     for window in windows:
         by_link.setdefault(link(window), []).append(window)
     for same in by_link.values():

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -26,8 +26,6 @@ from quorbit.scenario.validation.key_hints import (
 )
 from quorbit.scenario.validation.table_types import SHELL_KINDS, key_types, single_table, table_in_array
 from quorbit.scenario.validation.usual_keys import list_usual_keys
-
-AnyTable = TypeVar("AnyTable", bound=Table)
 
 MISSING = {
     "on": 'missing; "orbit", "ground", "terrestrial", "laboratory" or the name of a shell',
@@ -60,7 +58,7 @@ class Reader:
         self._tables = tables
         return self.table(Scenario, tables, ())
 
-    def table(self, model: type[AnyTable], keys: Mapping[str, object], path: KeyPath) -> AnyTable:
+    def table[AnyTable: Table](self, model: type[AnyTable], keys: Mapping[str, object], path: KeyPath) -> AnyTable:
         """Validate the `keys` of one TOML table, and return them as an instance of `model`.
 
         Invalid keys are recorded as mistakes and left unset. `path` is the table's location in the scenario.

@@ -222,7 +222,7 @@ class Metric:
         formula, parts = self._formula
         try:
             value = float(formula.value({name: numbers[part.key] for name, part in parts.items()}))
-        except (KeyError, ArithmeticError, RecursionError):
+        except KeyError, ArithmeticError, RecursionError:
             return None
         return value if math.isfinite(value) else None
 

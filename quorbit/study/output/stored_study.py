@@ -77,7 +77,7 @@ def has_mismatched_runs(folder: Path, study: Findings) -> bool:
         return False
     try:
         about = read_parquet_metadata(folder / TABLE_FILE)
-    except (OSError, ArrowException):
+    except OSError, ArrowException:
         return True
     return bool(about.get(b"runs") != study.runs.encode())
 
@@ -95,7 +95,7 @@ def read_rows(folder: Path, study: Findings) -> list[Row]:
         return []
     try:
         return rows_in_table(read_run_table(folder), study.design)
-    except (OSError, ArrowException, KeyError, TypeError, msgspec.ValidationError):
+    except OSError, ArrowException, KeyError, TypeError, msgspec.ValidationError:
         return []
 
 
@@ -128,7 +128,7 @@ def _is_continued(folder: Path, study: Findings, runs: Table) -> bool:
         earlier = json.loads((folder / STUDY_FILE).read_bytes())
         is_same_question = (earlier["quorbit"], earlier["asked"]) == (installed_version(), study.asked)
         return is_same_question and _identify_runs(read_parquet(folder / TABLE_FILE)) <= _identify_runs(runs)
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return False
 
 

@@ -170,7 +170,7 @@ def read_row(line: bytes, file: Path) -> Row | None:
         return None
     try:
         return msgspec.convert(ROW.current({**found}, file), Row)
-    except (TypeError, KeyError, msgspec.ValidationError):
+    except TypeError, KeyError, msgspec.ValidationError:
         raise ValueError(f"{file}: contains lines that are not runs of a study") from None
 
 

@@ -156,7 +156,7 @@ def _name_edit(path: str) -> str:
     return f"a file in {path.removesuffix(ALL_FILES)}" if path.endswith(ALL_FILES) else short_path(path)
 
 
-def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> Generator[int, None, None]:
+def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> Generator[int]:
     """Run all jobs that have no stored result yet, and yield the number of jobs that are done.
 
     It is yielded at once, and then whenever `execute` yields.

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from statistics import fmean
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -46,8 +46,6 @@ _DRAINING: Final = "No steady state: the backlog from the start is still drainin
 _EXCESS: Final = 0.02
 """The share by which throughput may exceed the offered load in a steady state. A margin for random arrivals
 is added."""
-
-_Found = TypeVar("_Found")
 
 
 def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> None:
@@ -127,11 +125,11 @@ def _name_load(variant: str, share: float) -> str:
     return f"{variant} load {share:g}"
 
 
-def _run_searches(
-    sweep: Sweep, searches: Mapping[tuple[int, str], Search[_Found]], run: Callable[[Sequence[Job]], Sequence[Row]]
-) -> dict[tuple[int, str], _Found]:
+def _run_searches[Found](
+    sweep: Sweep, searches: Mapping[tuple[int, str], Search[Found]], run: Callable[[Sequence[Job]], Sequence[Row]]
+) -> dict[tuple[int, str], Found]:
     """Run a search for each (repetition, variant). They advance in lockstep, so that their runs can be parallel."""
-    found: dict[tuple[int, str], _Found] = {}
+    found: dict[tuple[int, str], Found] = {}
     answers: dict[tuple[int, str], Row | None] = dict.fromkeys(searches)
     while answers:
         waiting: dict[int, dict[str, Scenario]] = {}

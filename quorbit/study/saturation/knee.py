@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from collections.abc import Generator
 from dataclasses import dataclass, replace
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -37,8 +37,7 @@ _PAST_FAULTS: Final = 4
 _MARGIN: Final = 1.2
 """Runs are lengthened by this factor more than they lack, so that the next one does not lack a little again."""
 
-_Found = TypeVar("_Found")
-Search: TypeAlias = Generator[Scenario, Row, _Found]
+type Search[Found] = Generator[Scenario, Row, Found]
 """A generator that yields each scenario to run, receives that run's results as a `Row`, and returns what it found."""
 
 

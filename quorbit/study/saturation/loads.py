@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.scenario import Scenario
 from quorbit.scenario.base import Table
 
 RATE: Final = "workload.transactions_per_s"
-
-_Table = TypeVar("_Table", bound=Table)
 
 
 def round_rate(rate: float) -> float:
@@ -62,7 +60,7 @@ def _with_workload(scenario: Scenario, **keys: float | None) -> Scenario:
     return scenario.model_copy(update={"workload": workload})
 
 
-def scale_keys(table: _Table, keys: Collection[str], factor: float, prefix: str = "") -> _Table:
+def scale_keys[SomeTable: Table](table: SomeTable, keys: Collection[str], factor: float, prefix: str = "") -> SomeTable:
     """Return a copy of `table` in which the dotted `keys` are multiplied, in every entry of an array."""
 
     def scaled(key: str, value: Any) -> object:

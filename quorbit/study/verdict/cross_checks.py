@@ -67,7 +67,7 @@ def with_network_notes(
         warnings = [each for each in row.warnings if each not in gone]
         return msgspec.structs.replace(row, caveats=caveats, warnings=warnings)
 
-    return list(map(revise, rows, guesses))
+    return list(map(revise, rows, guesses, strict=True))
 
 
 def _untested_caveats(row: Row, check: CrossCheck | None) -> list[RunCaveat]:

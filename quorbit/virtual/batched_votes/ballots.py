@@ -32,7 +32,7 @@ from quorbit.consensus.tally import Ballot, MakeBallots, MakeTally, Tally, broug
 from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.network.arrays import BoolArray, IntArray
 from quorbit.network.cache import Cache
-from quorbit.network.clock import Actions, Cargo, KeptAction, VirtualClock
+from quorbit.network.clock import Actions, KeptAction, VirtualClock
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.forwarding import Count, Direct
 from quorbit.network.delivery.meter import Meter
@@ -505,6 +505,6 @@ class CountingDirect(Direct):
     def note_unforeseen(self, parcel: object, copies: int) -> None:
         self._ballots.note_unforeseen(parcel, copies)
 
-    def _bring(self, targets: IntArray, due_ns: IntArray, parcel: Cargo, actions: Actions[Cargo]) -> None:
+    def _bring[Cargo](self, targets: IntArray, due_ns: IntArray, parcel: Cargo, actions: Actions[Cargo]) -> None:
         if not self._ballots.take(parcel, targets, due_ns, actions):
             super()._bring(targets, due_ns, parcel, actions)

@@ -5,10 +5,9 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from typing import Final, Literal, NamedTuple, TypeVar
+from typing import Final, Literal, NamedTuple
 
 SampleStage = Literal["sent", "evaluated"]
-_Step = TypeVar("_Step")
 
 
 class SampleProgress(NamedTuple):
@@ -37,7 +36,7 @@ class SampleMonitor:
         if self.is_interrupted():
             raise SamplesStoppedError
 
-    def checking(self, steps: Iterable[_Step]) -> Iterator[_Step]:
+    def checking[Step](self, steps: Iterable[Step]) -> Iterator[Step]:
         """Yield the items of `steps`, with a `check` before each."""
         for step in steps:
             self.check()

@@ -65,7 +65,7 @@ class Replay:
                 self._add_block(step)
             elif "vote" in step:
                 spec.on_attestation(store, self._attestation(*step["vote"]), is_from_block=step["in_block"])
-        except (AssertionError, KeyError):  # how the specification refuses
+        except AssertionError, KeyError:  # how the specification refuses
             answer["refused"] = True
         names, head = {root: name for name, root in self._roots.items()}, spec.get_head(store)
         answer["head"] = names[head.root]
