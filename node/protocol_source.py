@@ -62,6 +62,10 @@ class Source:
                     self.specs[name] = sys.modules[name].__spec__
                 waiting += list_imports(name, *self.files[name])
 
+    def imports_lazily(self, package: str) -> bool:
+        """Return True if a `lazy import` awaits one of these files in `package`. Anybody's code may resolve that."""
+        return any(name.partition(".")[0] == package for name in self.files.keys() & sys.lazy_modules)
+
     def is_current(self) -> bool:
         """Return True if no module has been reloaded or unloaded since its source was recorded."""
         return all(getattr(sys.modules.get(name), "__spec__", None) is spec for name, spec in self.specs.items())
@@ -356,7 +360,8 @@ class _LaterImports:
             frame = frame.f_back
         importer, spec = frame.f_globals.get("__name__"), None
         for module, source in list(_SOURCES.items()):
-            if importer not in source.files or name in sys.stdlib_module_names or not source.is_current():
+            is_own = importer in source.files or source.imports_lazily(name)
+            if not is_own or name in sys.stdlib_module_names or not source.is_current():
                 continue
             if path is None:
                 if not is_kept(source.root) and _is_elsewhere(name, source.root):

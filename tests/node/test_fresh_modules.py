@@ -38,6 +38,8 @@ def write(tmp_path, monkeypatch):
 
 LAYOUTS = {
     "beside": ("top", {"mine/top.py": "import state", "mine/state.py": "SEEN = []"}),
+    "lazy": ("top", {"mine/top.py": "lazy import state", "mine/state.py": "SEEN = []"}),
+    "lazy namespace": ("top", {"mine/top.py": "lazy from pack import state", "mine/pack/state.py": "SEEN = []"}),
     "working directory": ("top", {"mine/top.py": "import state", "state.py": "SEEN = []"}),
     "circular": ("top", {"mine/top.py": "import state", "mine/state.py": "import top\nSEEN = []"}),
     "package": (
