@@ -20,17 +20,19 @@ if sys.argv[:1] == ["-m"] and not sys.flags.safe_path:
     if _main.partition(".")[0] == __name__ and sys.path[0] != os.path.dirname(__path__[0]):
         del sys.path[0]
 
+# Lazy, so that quick commands do not have to load numpy and pydantic.
+lazy from quorbit.network.clock import TimeStandsStillError
+lazy from quorbit.node.contract import ProtocolError
+lazy from quorbit.node.trace_observers import Observer
+lazy from quorbit.result.model import Result
+lazy from quorbit.scenario import Scenario, ScenarioError, load_scenario, make_scenario
+lazy from quorbit.study.study_result import StudyResult, load_study, run_study
+lazy from quorbit.virtual.simulation import simulate
+
 TYPE_CHECKING = False  # for type checkers it is True; `typing` takes longer to load than all the rest of this
 
 if TYPE_CHECKING:
     from quorbit import protocol as protocol
-    from quorbit.network.clock import TimeStandsStillError
-    from quorbit.node.contract import ProtocolError
-    from quorbit.node.trace_observers import Observer
-    from quorbit.result.model import Result
-    from quorbit.scenario import Scenario, ScenarioError, load_scenario, make_scenario
-    from quorbit.study.study_result import StudyResult, load_study, run_study
-    from quorbit.virtual.simulation import simulate
 
     __version__: str
 
@@ -50,35 +52,18 @@ __all__ = [
     "simulate",
 ]
 
-_HOMES = {
-    "Observer": "quorbit.node.trace_observers",
-    "ProtocolError": "quorbit.node.contract",
-    "Result": "quorbit.result.model",
-    "Scenario": "quorbit.scenario",
-    "ScenarioError": "quorbit.scenario",
-    "TimeStandsStillError": "quorbit.network.clock",
-    "load_scenario": "quorbit.scenario",
-    "make_scenario": "quorbit.scenario",
-    "StudyResult": "quorbit.study.study_result",
-    "load_study": "quorbit.study.study_result",
-    "run_study": "quorbit.study.study_result",
-    "simulate": "quorbit.virtual.simulation",
-}
-
 
 if not TYPE_CHECKING:  # checkers must still see a misspelt name as an error
 
     def __getattr__(name: str) -> object:
-        """Import public names on first use, so that quick commands do not have to load numpy and pydantic."""
+        """Find the subpackage and the version on first use."""
         from importlib import import_module
 
         if name == "protocol":
             return import_module("quorbit.protocol")
         if name == "__version__":
             return import_module("importlib.metadata").version("quorbit")
-        if name not in _HOMES:
-            raise AttributeError(f"module 'quorbit' has no attribute {name!r}")
-        return getattr(import_module(_HOMES[name]), name)
+        raise AttributeError(f"module 'quorbit' has no attribute {name!r}")
 
 
 def __dir__() -> list[str]:

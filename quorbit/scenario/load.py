@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 from os import PathLike
 from pathlib import Path
+from tomllib import TOMLDecodeError
 from typing import TypeGuard
 
 import msgspec
@@ -109,7 +110,7 @@ def load_scenario(
         tables, lines = parse_toml(text), index_lines(text)
     except NestingError as error:
         raise ScenarioError([f"{path}: {error}"]) from None
-    except ValueError as error:
+    except TOMLDecodeError as error:
         raise ScenarioError([_syntax_error_message(path, text, error)]) from None
     if isinstance(tables.get("study"), dict) and "committee" not in tables:
         raise ScenarioError([_study_message(path)])
@@ -559,8 +560,8 @@ def _read_text(path: Path) -> str:
         raise ScenarioError([f"{path}: not TOML: it {error}"]) from None
 
 
-def _syntax_error_message(path: Path, text: str, error: ValueError) -> str:
-    """Format the error message for a TOML syntax error. Python 3.11 gives the position only in the exception's text."""
+def _syntax_error_message(path: Path, text: str, error: TOMLDecodeError) -> str:
+    """Format the error message for a TOML syntax error, or say what else the file is."""
     if _ELEMENT_SET.search(text):
         how = f'[[shell]] with pattern = "elements" and file = "{path.name}"'
         return f"{path}: holds element sets, not a scenario; a scenario can name them: {how}"
@@ -568,13 +569,11 @@ def _syntax_error_message(path: Path, text: str, error: ValueError) -> str:
         scenario = path.with_name("scenario.toml")
         how = f"use {command_line(scenario)}" if scenario.is_file() else "a scenario names it in consensus.protocol"
         return f"{path}: is Python, not a scenario; {how}"
-    why = re.sub(r" \(at .*\)$", "", str(error))
-    found = re.search(r"at line (\d+), column (\d+)", str(error))
-    line, column = found.groups() if found else (str(text.count("\n") + 1), "")
-    where = f" (column {column})" if column else " (at the end of the file)"
-    return (
-        f"{path}:{line}: not TOML: {why[:1].lower()}{why[1:]}{where}{_odd_character(text, int(line), int(column or 1))}"
-    )
+    why = error.msg[:1].lower() + error.msg[1:]
+    at_end = error.pos >= len(error.doc)
+    where = "at the end of the file" if at_end else f"column {error.colno}"
+    odd = _odd_character(text, error.lineno, 1 if at_end else error.colno)
+    return f"{path}:{error.lineno}: not TOML: {why} ({where}){odd}"
 
 
 def _odd_character(text: str, line: int, column: int) -> str:

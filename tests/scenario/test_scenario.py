@@ -343,6 +343,10 @@ when = 1979-05-27 07:32:00
 name = "q\\"]"
   [[shell.deep]]
   z = inf
+  spread = {  # TOML 1.1
+    first = "\\e\\x41",
+    second = 07:32,
+  }
 '''
 
 
@@ -362,6 +366,7 @@ def test_the_line_index_follows_everything_that_toml_allows():
         ("shell", 1): 19,
         ("shell", 1, "name"): 20,
         ("shell", 1, "deep", 0, "z"): 22,
+        ("shell", 1, "deep", 0, "spread", "second"): 25,
     }
     assert {path: lines[path] for path in wanted} == wanted
     assert ("no",) not in lines
