@@ -34,7 +34,7 @@ from quorbit.fuzz.twins.to_scenario import schedule_tables
 from quorbit.node.contract import ProtocolError
 from quorbit.node.external.command import command_of
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.node.worker_process import begin_worker, pool_size, shield_children_from_ctrl_c
+from quorbit.node.worker_process import begin_worker, pool_size, shield_children_from_ctrl_c, start_context
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.virtual.repeatability import find_nondeterminism
 
@@ -174,7 +174,8 @@ def run_campaign(
     tasks = enumerate(chain(probes, _interleave_tasks(campaign, schedules, runs, steps)))
     cancelled = multiprocessing.RawValue(c_bool)  # unlike an Event, it has no lock that a dying worker could keep
     processes = pool_size(processes)
-    with ProcessPoolExecutor(processes, initializer=_initialise_worker, initargs=(list(sys.path), cancelled)) as pool:
+    context = start_context([__name__])
+    with ProcessPoolExecutor(processes, context, _initialise_worker, (list(sys.path), cancelled)) as pool:
         pending: dict[Future[object], tuple[int, Task]] = {}
         try:
             while True:
