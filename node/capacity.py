@@ -25,7 +25,7 @@ _MEMORY_FILES: Final = (
 
 def usable_cores(root: Path = Path("/")) -> int:
     """Return the cores that this process may run on, or fewer if a cgroup's quota of CPU time cannot fill them."""
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    cores = os.process_cpu_count() or 1
     for folder in _cgroup_folders(root, "cpu"):
         quota_us = _read_number(folder / "cpu.max") or _read_number(folder / "cpu.cfs_quota_us")
         period_us = _read_number(folder / "cpu.max", after=" ") or _read_number(folder / "cpu.cfs_period_us")

@@ -12,7 +12,7 @@ from quorbit.cli import main
 
 # Every process that a command starts loads this first.
 SITECUSTOMIZE = """
-import asyncio, builtins, multiprocessing, os, select, signal, subprocess, sys  # Python's own know where they run
+import asyncio, builtins, multiprocessing, os, select, shutil, signal, subprocess, sys  # these know where they run
 
 UNIX = {"fcntl", "grp", "posix", "pty", "pwd", "resource", "syslog", "termios", "tty"}
 LACKING = {
@@ -29,6 +29,8 @@ LACKING = {
 for module, names in LACKING.items():
     for name in names:
         vars(module).pop(name, None)
+os.process_cpu_count = os.cpu_count
+shutil._rmtree_impl = shutil._rmtree_unsafe
 import multiprocessing.heap
 multiprocessing.heap.Arena._dir_candidates = []  # on Windows, Python's shared memory does not call statvfs
 multiprocessing.set_start_method("spawn")

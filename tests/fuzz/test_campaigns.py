@@ -14,7 +14,7 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager, suppress
 from ctypes import c_bool
 from itertools import count
-from multiprocessing import RawValue
+from multiprocessing import RawValue, get_context
 from pathlib import Path
 from types import SimpleNamespace
 from typing import TextIO
@@ -266,9 +266,10 @@ def cut_short() -> bool:
 @pytest.mark.validate
 def test_ctrl_c_cuts_no_scenario_of_a_campaign_short() -> None:
     """It would look like a protocol that has come to a stop."""
-    with ProcessPoolExecutor(1) as pool:
+    context = get_context("spawn")  # a fork server of an earlier test would shield both workers
+    with ProcessPoolExecutor(1, context) as pool:
         assert pool.submit(cut_short).result()
-    with ProcessPoolExecutor(1, initializer=_initialise_worker, initargs=(list(sys.path), RawValue(c_bool))) as pool:
+    with ProcessPoolExecutor(1, context, _initialise_worker, (list(sys.path), RawValue(c_bool))) as pool:
         assert not pool.submit(cut_short).result()
 
 

@@ -137,6 +137,7 @@ def certificate(
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, subject)])
     now = datetime.datetime.now(datetime.UTC)
+    signer = issuer[1] if issuer else key
     builder = (
         x509.CertificateBuilder()
         .subject_name(name)
@@ -146,11 +147,16 @@ def certificate(
         .not_valid_before(now - datetime.timedelta(hours=1))
         .not_valid_after(now + datetime.timedelta(hours=1))
         .add_extension(x509.BasicConstraints(ca=issuer is None, path_length=None), critical=True)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False)
     )
     if issuer:
         place = x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(HOST))])
         builder = builder.add_extension(place, critical=False)
-    return builder.sign(issuer[1] if issuer else key, hashes.SHA256()), key
+    else:
+        signs_certificates = x509.KeyUsage(*[False] * 5, True, *[False] * 3)
+        builder = builder.add_extension(signs_certificates, critical=True)
+    return builder.sign(signer, hashes.SHA256()), key
 
 
 @contextmanager
