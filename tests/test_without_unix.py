@@ -59,7 +59,7 @@ for name in set(names) - {"quorbit.emulate.namespace_process"}:  # a script that
     try:
         importlib.import_module(name)
     except ModuleNotFoundError as error:
-        if error.name != "distributed":  # an extra
+        if error.name not in ("distributed", "tornado"):  # an extra
             raise
 print(len(names))
 """

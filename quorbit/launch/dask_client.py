@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from distributed import Client, Security
 
+from quorbit.launch import dask_tls
 from quorbit.launch.source_digest import source_digest
 
 CONNECT_TIMEOUT_S: Final = 10
@@ -22,6 +23,7 @@ def connect(address: str) -> Client:
     Raises ValueError if no scheduler answers there, or if a worker has other code.
     """
     _check_security(address)
+    dask_tls.dask_setup()
     try:
         client = Client(address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
     except (OSError, ValueError) as error:
@@ -54,7 +56,10 @@ def worker_command(address: str) -> str:
     """Return the command that starts a worker with one thread for each core of a machine."""
     # `--nworkers auto` ignores `--nthreads`, and makes threads from five cores on. By default, Dask would also pause or
     # kill a worker that needs more than its core's share of the memory. Its status pages ask for no key.
-    return f"dask worker {address} --nworkers -1 --nthreads 1 --memory-limit 0 --dashboard-address 127.0.0.1:0"
+    command = f"dask worker {address} --nworkers -1 --nthreads 1 --memory-limit 0 --dashboard-address 127.0.0.1:0"
+    if not address.startswith("tls://"):
+        return command
+    return f"{command} --preload {dask_tls.__name__} --preload-nanny {dask_tls.__name__}"
 
 
 def check_same_code(worker: str, theirs: Mapping[str, str], ours: Mapping[str, str]) -> None:

@@ -38,6 +38,7 @@ from quorbit.study.runs.sweep import Rows, Sweep, run_missing_jobs
 from tests.cases import sized
 from tests.dask_clusters import local_cluster
 
+START_S = 120
 MINE = """
 from mine_beside import NAME
 from quorbit.consensus.protocols.pbft import Pbft
@@ -162,7 +163,7 @@ def test_other_source_and_a_lost_scheduler_get_a_sentence_each(tmp_path, monkeyp
             address = client.scheduler.address
             command = ["sweep", "smoke", "--repeat=2", f"--scheduler={address}"]
             with dask_process("worker", address, "--no-nanny", "--nthreads=1", PYTHONPATH=str(other.parent)):
-                client.wait_for_workers(1)
+                client.wait_for_workers(1, START_S)
                 assert main(command) == 2
                 assert "has Quorbit source" in capsys.readouterr().err
                 assert not Path("studies/smoke/runs.jsonl").exists()
@@ -284,7 +285,7 @@ def test_a_worker_with_a_full_disk_gives_rows_that_are_repeated(monkeypatch):
 
 def manuals_lines(beginning):
     text = (Path(__file__).parents[2] / "docs/clusters.md").read_text(encoding="utf-8")
-    return [line for line in text.splitlines() if line.startswith(beginning)]
+    return [line for line in text.replace("\\\n", "").splitlines() if line.startswith(beginning)]
 
 
 def manuals_commands():
@@ -357,7 +358,7 @@ def test_the_manuals_cluster_and_a_worker_with_threads_give_the_rows_of_this_mac
     ):
         address = client.scheduler.address
         with dask_process(worker, address, *options, folder=tmp_path, **key):
-            client.wait_for_workers(CPU_COUNT)
+            client.wait_for_workers(CPU_COUNT, START_S)
             assert study("manual", f"--scheduler={address}") == (here, 0)
             (listening, *_) = client.nthreads()
             assert [accepts(each, None) for each in (address, listening)] == [False, False]
@@ -365,6 +366,6 @@ def test_the_manuals_cluster_and_a_worker_with_threads_give_the_rows_of_this_mac
             assert [accepts(each, tmp_path / "home/dask.pem") for each in (address, listening)] == [True, True]
         while client.nthreads():
             time.sleep(0.05)
-        with dask_process(worker, address, "--nthreads=3", folder=tmp_path, **key):
-            client.wait_for_workers(1)
+        with dask_process(worker, address, *options, "--nworkers=1", "--nthreads=3", folder=tmp_path, **key):
+            client.wait_for_workers(1, START_S)
             assert study("threads", f"--scheduler={address}") == (here, 1)
