@@ -161,6 +161,13 @@ class TableFile:
         above = takewhile(lambda row: row[0] < header.line, self.rows(comments=True))
         return [*(self.captions() if self._converted else ()), *above]
 
+    def remarks(self, below: int) -> list[tuple[int, str]]:
+        """Return the comments after the line `below`, the line after a Markdown table, or JSON's other texts."""
+        if self._converted is not None:
+            return self._converted.remarks
+        lines = enumerate(_lines(self._text) if "\n#" in self._text else (), start=1)
+        return [(line, text.strip()) for line, text in lines if line > below and text[0] == "#"]
+
     def comments_below(self, header: Header) -> Iterator[Row]:
         """Yield the comment rows below `header`, each without its #."""
         if self._converted is not None or "#" not in self._text:
@@ -190,7 +197,8 @@ class TableFile:
         alike = {}
         for separator in (*_SEPARATORS, " "):
             rows = [cells for _, cells in islice(self._split(separator), _SAMPLE)]
-            if separator == " " and rows[1:] and rows[1][0] in (*rows[0], "1") and len(rows[1]) == len(rows[0]) + 1:
+            lacks_cell = separator == " " and rows[1:] and len(rows[1]) == len(rows[0]) + 1
+            if lacks_cell and name_key(rows[1][0]) in map(name_key, (*rows[0], "1")):
                 del rows[0]  # R writes no heading over the names or numbers of the rows
             widths = Counter(map(len, rows))
             alike[separator] = max((count for width, count in widths.items() if width > 1), default=0)

@@ -72,6 +72,8 @@ class ConvertedTable:
     outer_keys: list[str] = field(default_factory=list)
     """The keys of the JSON objects that enclose the rows."""
     unread_keys: list[str] = field(default_factory=list)
+    remarks: list[tuple[int, str]] = field(default_factory=list)
+    """Text beside the table that may state a unit, with its line."""
     warnings: list[tuple[int, str]] = field(default_factory=list)
 
 
@@ -110,6 +112,7 @@ def _markdown_table(text: str) -> ConvertedTable:
     rows = ((index + 1, _markdown_cells(lines[index])) for index in (head, *body) if index not in others)
     table.rows = [*titles[-1:], *(row for row in rows if any(row[1]))]
     rest = range(max(body, default=rule) + 1, len(lines))
+    table.remarks = [(index + 1, lines[index].strip()) for index in rest if lines[index].strip()][:1]
     if (more := next((index for index in rest if "|" in lines[index]), None)) is not None:
         table.warnings.append((more + 1, "only the first table of the page is read, and not the rows from here on"))
     return table
@@ -248,6 +251,7 @@ def _unwrap(document: Any, table: ConvertedTable) -> Any:
         return [document]  # one station, with a list of antennas
     table.outer_keys += inner
     table.unread_keys += [key for key in document if key != inner[0]]
+    table.remarks += [(1, f"{key}: {value}") for key, value in document.items() if isinstance(value, str)]
     return document[inner[0]] if isinstance(document[inner[0]], list) else _unwrap(document[inner[0]], table)
 
 

@@ -71,7 +71,7 @@ CLOUDPING = json.dumps({"data": {a: dict(zip(HOSTS, row, strict=True)) for a, ro
 REMARKS = ("Latency measured every 10 seconds", "delays, sampled once per 0.5 seconds", "ping timeout=2 seconds")
 REMARKS += ("RTT averaged over sixty seconds", "Unix time in seconds", "window: 5 minutes")
 REMARKS += ("Collected during business hours", "timestamps are in seconds", "Latency us east")
-REMARKS += ("Latency in ms, jitter in us", "RTT in ms (converted from seconds)")
+REMARKS += ("Latency in ms, jitter in us", "RTT in ms (converted from seconds)", "Latency at office hours")
 IN_MICROSECONDS = ("Latency, microseconds", "Latency, us", "RTT (mean us)", "Ping duration (us)", "rtt_us", "unit: us")
 IN_MICROSECONDS += ("RTT (µs), measured every 10 seconds", "Microsecond latencies", "All values are microseconds")
 UNCLEAR_TITLES = ("Ping interval in seconds", "RTT per 10 s window (us)", "Delays after some seconds")
@@ -83,6 +83,9 @@ SAYS_ITS_KIND = {
     "list under a title": "Round trips in microseconds\n" + pairs("source,target,rtt", cell=in_us),
     "corner against a title": "Times in seconds\n" + matrix(),
     "title with an interval": "Measured every 10 s\n" + matrix("RTT"),
+    "title with a comma": "AWS latencies, last 24 hours\n" + matrix("RTT"),
+    **{f"{remark} below": f"{matrix('RTT')}# {remark}\n" for remark in (*REMARKS, "Oslo,1,2,3,4", "values in ms")},
+    "column of units": pairs("source,target,rtt,unit", "{0},{1},{2},ms"),
     "title with a pronoun": "Measured by us\n" + matrix("RTT"),
     **{title: f"# {title}\n{matrix('RTT')}" for title in REMARKS},
     **{title: f"# {title}\n{matrix('RTT', in_us)}" for title in IN_MICROSECONDS},
@@ -149,7 +152,8 @@ def test_a_title_of_one_way_delays_is_not_halved(load):
 
 
 UNCLEAR_CORNERS = ("RTT (мкс)", "RTT (?s)", "RTT (\ufffds)", "RTT (Âµs)", "RTT (cs)", "RTT (0.1 ms)", "RTT (???)")
-UNCLEAR_CORNERS += ("from/to (us)", "median [s]", "Distance in km")
+UNCLEAR_CORNERS += ("from/to (us)", "median [s]", "Distance in km", "RTT (US)")
+MARKDOWN = "RTT|a|b\n---|---|---\na|0|20000\nb|20000|0\n"
 
 
 @pytest.mark.parametrize(
@@ -167,6 +171,14 @@ UNCLEAR_CORNERS += ("from/to (us)", "median [s]", "Distance in km")
         ),
         ("transit time (s)\n" + pairs("at_s,source,target,rtt", "0,{0},{1},{2}"), ':1: has the title "transit time'),
         ("Delays in ms\nDelays in ns\n" + matrix("RTT"), ':2: has the title "Delays in ns", which leaves the unit'),
+        ("Round trips in µs\n" + matrix(), ':1: says "Round trips in µs", but has its delays in ms'),
+        ("RTT in seconds\n" + pairs(), ':1: says "RTT in seconds", but has its delays in ms'),
+        (matrix("RTT") + "# all values in µs\n", ':6: says "# all values in µs", but has its delays in ms'),
+        (pairs("source,target,rtt") + "# unit: us\n", ':8: says "# unit: us", but has its delays in ms'),
+        (MARKDOWN + "\nAll values in microseconds.\n", ':6: says "All values in microseconds.", but has'),
+        (pairs("source,target,rtt,unit", "{0},{1},{2},us"), ':1: says "rtt unit: us", but has its delays in ms'),
+        ('{"unit": "us", "pings": [{"from": "a", "to": "b", "rtt": 9}]}', ':1: says "unit: us", but has its'),
+        (matrix("one way", lambda ms, row, column: ms if column >= row else ""), ":1: has one-way delays in only one"),
         (matrix("one way", lambda ms, row, column: ms * (column > row)), ":3: has a delay of 0 in one direction"),
         ("from,to,rtt_ms\nb,a,1\n??,a,250\n??,b,240\n", ':3: has the name "??", which has lost letters'),
         ("RTT,??,??\n??,0,9\n??,9,0\n", ':1: has the name "??", which has lost letters'),
@@ -201,6 +213,12 @@ def test_a_table_of_delays_is_refused_with_the_cause(write, content, why):
 )
 def test_small_numbers_are_no_fillers_and_no_hosts(write, text, delays_ms):
     assert (read_delays(write(text)).delay_ns / 1e6).tolist() == delays_ms
+
+
+@pytest.mark.parametrize("separator", [",", " "])
+def test_the_points_that_r_puts_into_the_names_of_columns_are_named(write, separator):
+    with pytest.raises(TableError, match=r'has "us-east-1" and "us\.east\.1", which seem to be one host'):
+        read_rtts(write('"us.east.1","eu"\n"us-east-1",0,20\n"eu",20,0\n'.replace(",", separator)))
 
 
 def test_round_trips_may_really_lack_a_row_and_a_column(write):
@@ -281,6 +299,8 @@ def test_the_title_of_a_table_of_regions_gives_the_unit(write):
     [
         (stations, "name,lat,NS,lon,EW\na,-33.45,N,70.67,W\n", ':2: latitude_deg "-33.45" must be in the hemisphere'),
         (stations, "name,lat,NS,lon,EW\na,33.45,X,70.67,W\n", ':2: hemisphere "X" must be N or S'),
+        (stations, "name,lat,NS,lon,EW\na,33.45,S,70.67,W\nb,12.05,,77.04,\n", ':3: has no hemisphere for "12.05"'),
+        (read_region_table, REGIONS + "# latencies in µs\n", ':4: says "# latencies in µs", but has its delays in ms'),
         (stations, "name,lat,lon,alt (км)\na,1,2,3\n", ':1: has the column "alt (км)", whose unit is not understood'),
         (stations, "name,lat,lon,alt (??)\na,1,2,3\n", ':1: has the column "alt (??)", whose unit is not understood'),
         (stations, "Altitudes in km\nname,lat,lon,altitude\na,1,2,3\n", ':1: gives the unit "km" only in a title'),

@@ -30,7 +30,7 @@ from quorbit.network.tables.table_columns import (
 from quorbit.network.tables.table_files import Row, TableError, TableFile
 from quorbit.network.tables.text_files import cached_by_file
 from quorbit.network.tables.written_numbers import NumberColumn
-from quorbit.scenario.files.delay_labels import Label, unit_of_titles, with_unit
+from quorbit.scenario.files.delay_labels import Label, check_remarks, unit_of_titles, with_unit
 from quorbit.scenario.files.delay_matrices import parse_delay_matrix
 from quorbit.scenario.files.delay_rows import MAX_DELAY_MS, TabledDelays, parse_delay_rows
 from quorbit.scenario.files.station_files import RATES, rate_column
@@ -217,6 +217,8 @@ def read_region_table(path: Path) -> tuple[Regions, tuple[str, ...]]:
     _decide_numbers_of_regions(table, header, names)
     remedy = 'write "Latencies in ms" there, or us, ns or s'
     unit = unit_of_titles(table, [Label.of(row) for row in table.titles(header)], remedy)
+    remarks = [Label(*each) for each in table.remarks(header.line)]
+    check_remarks(table, unit, remarks, "put that above the table", by_name=False)
     to_each = [_latencies_to(name, table, header, rows, unit) for name in names]
     up_mbps, down_mbps = (
         tuple(_rate_mbps(table, line, name, cells[header.places[name]]) for line, cells in rows) for name in RATES

@@ -27,6 +27,8 @@ _OTHER_QUANTITY: Final = re.compile(r"(?i)[(\[] ?(km|mi|miles|m|min|h|hops|%|[km
 _SCALED_UNIT: Final = re.compile(
     r"[(\[] ?[x×]? ?(0[.,]0*1|1/10+|10+) ?[mµμun]s ?[)\]]|(?i:\bunits?( of|:| ?=)) ?(0[.,]0*1|1/10+|10+) ?[mµμun]s\b"
 )
+_CAPITAL_US: Final = re.compile(r"[(\[] ?US ?[)\]]")
+"""Matches what may be microseconds, or the United States."""
 _OTHER_SCRIPT: Final = re.compile(r"[(\[] ?[^\W\x00-\u024f]+ ?[)\]]")
 _NO_UNIT: Final = re.compile(
     r"\bUS\b|\bU\.S\b|\w+://\S+|(?i:\bus[ _](east|west|central)|\b(?!time|delay|rtt|ping|latency)[a-z]+\(s\))"
@@ -40,8 +42,10 @@ _SETTING: Final = re.compile(r"[^\W\d]+[)\]]? ?[:=] ?(?=\d)")
 """Matches the end of a setting's name, as in "Pause in seconds: 10"."""
 _BEFORE_UNIT: Final = rf"(?:^|\b(?:in|is|are|mean|median) |[(\[_/,:=—–|-] ?|(?:{_DELAYS.pattern}|times?|trips?)\w* )"
 """Matches where a title states a unit. Elsewhere, as in "Latency after some seconds", the word leaves it unclear."""
-_PROSE: Final = re.compile(r"(?i)(?<!\bin )(?<![(\[_])(?<![,:] )(?<!^)\b(s|us|ns|sec)\b|(?<![(\[])\bsecond\b")
-"""Matches those words of a title that are units only where one is expected: "Measured by us", "Second attempt"."""
+_PROSE: Final = re.compile(
+    r"(?i)(?<!\bin )(?<![(\[_])(?<![,:] )(?<!^)\b(s|us|ns|sec|minutes|hours)\b|(?<![(\[])\bsecond\b"
+)
+"""Matches those words of a title that are units only where one is expected: "Measured by us", "Office hours"."""
 _WORD: Final = re.compile(r"(?<!['’])(?<![^\W_])(?<![?\ufffd])[?\ufffd]*[^\W_]+(?![^\W_]|-)")
 _GARBLED: Final = re.compile(r"(?:[(\[_]|, |\bin )(?:[?\ufffd]+|[ÂÃÎƒ][^\s(\[]{1,3}s) ?(?:[)\]]|$)")
 
@@ -87,7 +91,10 @@ def unit_of_corner(table: TableFile, corner: Label) -> str:
     if unit and (_size(unit) == 1 or _is_about_delays(corner, unit)) and not _SCALED_UNIT.search(corner.text):
         return unit
     is_foreign = _ABOUT_DELAYS.search(corner.words) and _OTHER_SCRIPT.search(corner.text)
-    if is_foreign or _has_unknown_unit(corner.text) or _OTHER_QUANTITY.search(corner.text) or _size(unit) != 1:
+    is_unclear = (
+        _has_unknown_unit(corner.text) or _OTHER_QUANTITY.search(corner.text) or _CAPITAL_US.search(corner.text)
+    )
+    if is_foreign or is_unclear or _size(unit) != 1:
         text = f'has "{corner.text}" in its corner, whose unit is not understood'
         raise TableError(table.file, corner.line, f'{text}; write "RTT (ms)" or "one way (ms)", with ms, us, ns or s')
     return unit
@@ -111,6 +118,19 @@ def unit_of_titles(table: TableFile, titles: Sequence[Label], remedy: str, *, ha
     if len(stated) > 1 or (doubtful and not stated):
         raise _unclear_title(table, [*stated.values()][-1][0] if stated else doubtful[0], remedy)
     return next((unit for _, unit in stated.values()), "ms")
+
+
+def check_remarks(table: TableFile, unit: str, remarks: Iterable[Label], remedy: str, *, by_name: bool) -> None:
+    """Raise TableError with the `remedy` if a remark plainly gives the delays another unit than `unit`.
+
+    With `by_name`, it must name the delays, because "Times in seconds" may be about something else.
+    """
+    for remark in remarks:
+        clause = _without_remarks(remark, has_times=by_name)
+        other = _unit_in(clause.text)
+        is_plain = other and _is_about_delays(clause, other) and not _has_rival_units(clause)
+        if is_plain and _size(other) != _size(unit) and _states(clause, other, has_times=by_name):
+            raise TableError(table.file, remark.line, f'says "{remark.text}", but has its delays in {unit}; {remedy}')
 
 
 def _unclear_title(table: TableFile, title: Label, remedy: str) -> TableError:

@@ -7,7 +7,14 @@ from typing import Final
 from quorbit.network.tables.table_files import TableError, TableFile
 from quorbit.network.tables.table_formats import FORMATS
 from quorbit.network.tables.written_numbers import NumberColumn
-from quorbit.scenario.files.delay_labels import title_with_kind, unit_of_corner, unit_of_titles, with_unit
+from quorbit.scenario.files.delay_labels import (
+    Label,
+    check_remarks,
+    title_with_kind,
+    unit_of_corner,
+    unit_of_titles,
+    with_unit,
+)
 from quorbit.scenario.files.delay_rows import NS_PER_MS, Pairs, TabledDelays, parse_delay_ns, without_fillers
 from quorbit.scenario.files.host_names import two_spellings_error
 from quorbit.scenario.files.matrix_layouts import MatrixLayout, find_layout
@@ -25,8 +32,7 @@ def parse_delay_matrix(table: TableFile, round_trips: bool) -> TabledDelays:
     """
     matrix = _with_one_spelling(find_layout(table))
     _check_labels(table, matrix)
-    remedy = 'write the unit into the corner, as in "RTT (ms)" or "one way (us)"'
-    unit = unit_of_corner(table, matrix.corner) or unit_of_titles(table, matrix.titles, remedy)
+    unit = _find_unit(table, matrix)
     stated = _stated_kind(table, matrix, round_trips)
     round_trips = round_trips if stated is None else stated
     table.decide_numbers_by(lambda: [NumberColumn([cell for _, cells in matrix.rows for cell in cells[1:]])])
@@ -36,6 +42,8 @@ def parse_delay_matrix(table: TableFile, round_trips: bool) -> TabledDelays:
     # Only in a matrix of round-trip times may a location lack its row or its column.
     if missing and not round_trips:
         raise TableError(table.file, matrix.rows[-1][0], f'needs a row for the column "{missing[0]}"')
+    if not round_trips:
+        _check_both_triangles(table, matrix, pairs)
     _check_unmatched(table, matrix, pairs)
     pairs = without_fillers(table, pairs, lambda pair: lines[pair[0]], round_trips=round_trips)
     places = list(dict.fromkeys((*matrix.columns, *lines)))
@@ -60,6 +68,18 @@ def _check_labels(table: TableFile, matrix: MatrixLayout) -> None:
         raise TableError(
             table.file, head, f"needs the same labels over the columns and before the rows, {long}; {FORMATS}"
         )
+
+
+def _find_unit(table: TableFile, matrix: MatrixLayout) -> str:
+    """Return the unit of the corner, or else of the titles. Raises TableError if other text contradicts it."""
+    remarks = [Label(*each) for each in table.remarks(matrix.corner.line)]
+    if unit := unit_of_corner(table, matrix.corner):
+        check_remarks(table, unit, [*matrix.titles, *remarks], "correct that, or the corner", by_name=True)
+        return unit
+    remedy = 'write the unit into the corner, as in "RTT (ms)" or "one way (us)"'
+    unit = unit_of_titles(table, matrix.titles, remedy)
+    check_remarks(table, unit, remarks, remedy, by_name=False)
+    return unit
 
 
 def _stated_kind(table: TableFile, matrix: MatrixLayout, round_trips: bool) -> bool | None:
@@ -92,6 +112,16 @@ def _parse_cells(
         for target, cell in zip(columns, with_unit(table, cells, unit), strict=True):
             if cell and not (source == target and cell.casefold() in _BLANK_DIAGONAL):
                 yield (source, target), (parse_delay_ns(table, line, cell, scale), 0)
+
+
+def _check_both_triangles(table: TableFile, matrix: MatrixLayout, pairs: Pairs) -> None:
+    """Raise TableError if one-way delays fill exactly one triangle, so that no message could be answered."""
+    hosts, links = len(matrix.columns), [pair for pair in pairs if pair[0] != pair[1]]
+    if hosts > 2 and len(links) == hosts * (hosts - 1) // 2:
+        places = {label: place for place, label in enumerate(matrix.columns)}
+        if len({places[source] < places[target] for source, target in links}) == 1:
+            text = "has one-way delays in only one triangle; fill in both directions, or give round trips"
+            raise TableError(table.file, matrix.corner.line, text)
 
 
 def _check_unmatched(table: TableFile, matrix: MatrixLayout, pairs: Pairs) -> None:

@@ -11,7 +11,7 @@ from typing import Final
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.tables.table_columns import MILLISECONDS, SECONDS, Column, Header, Layout, name_key
 from quorbit.network.tables.table_files import SOURCE, TARGET, TableError, TableFile, is_error
-from quorbit.scenario.files.delay_labels import Label, unit_of_titles
+from quorbit.scenario.files.delay_labels import Label, check_remarks, unit_of_titles
 from quorbit.scenario.files.host_names import check_names, check_typos
 from quorbit.scenario.files.time_windows import TimeReader
 from quorbit.scenario.place_names import first_spellings
@@ -148,15 +148,29 @@ def _parse_rows(table: TableFile, header: Header) -> TabledDelays:
 
 
 def _with_unit_of_titles(table: TableFile, header: Header, names: Sequence[str]) -> Header:
-    """Give the delay columns `names` the unit that the titles state, if none has its own."""
-    if any(match.unit for name in names for match in header.matches[name]):
-        return header
+    """Give the delay columns `names` the unit that the titles state, if none has its own.
+
+    Raises TableError if other text contradicts their unit.
+    """
     heading = header.names[header.places[names[0]]]
-    remedy = f'write the unit into the column\'s name, as in "{heading} (ms)"'
     titles, has_times = [Label.of(row) for row in table.titles(header)], bool({"at_s", "timestamp"} & {*header.places})
+    remarks = [*(Label(*each) for each in table.remarks(header.line)), *_list_unit_cells(table, header, heading)]
+    if own := {match.unit for name in names for match in header.matches[name] if match.unit}:
+        if len(own) == 1:
+            check_remarks(table, own.pop(), [*titles, *remarks], f'correct that, or "{heading}"', by_name=True)
+        return header
+    remedy = f'write the unit into the column\'s name, as in "{heading} (ms)"'
     unit = unit_of_titles(table, titles, remedy, has_times=has_times)
+    check_remarks(table, unit, remarks, remedy, by_name=has_times)
     matches = {name: [match._replace(unit=unit) for match in header.matches[name]] for name in names}
     return replace(header, matches={**header.matches, **matches})
+
+
+def _list_unit_cells(table: TableFile, header: Header, heading: str) -> list[Label]:
+    """Return what a column "unit" says of the delays under `heading`."""
+    places = [place for place, name in enumerate(header.names) if name_key(name) in ("unit", "units")]
+    cells = chain.from_iterable(table.cells_under(header, places)) if places else ()
+    return [Label(header.line, f"{heading} unit: {cell}") for cell in dict.fromkeys(cells)]
 
 
 def _duplicate_pair_error(table: TableFile, line: int, pair: tuple[str, str]) -> TableError:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Final
 
 from quorbit.network.tables.table_columns import Column, Header, Match, name_key
-from quorbit.network.tables.table_files import TableFile
+from quorbit.network.tables.table_files import TableError, TableFile
 
 _LETTERS: Final[Mapping[str, str]] = {"latitude_deg": "NS", "longitude_deg": "EWO"}
 _WORDS: Final = {
@@ -45,8 +45,30 @@ def with_hemisphere_columns(table: TableFile, header: Header) -> Header:
     return replace(header, columns={**header.columns, **columns}, matches={**header.matches, **matches})
 
 
-def join_hemispheres(table: TableFile, line: int, cells: Mapping[str, str]) -> dict[str, str]:
-    """Move the hemispheres of a row into its coordinates: "33.45 S". Raises TableError if the two disagree."""
+def join_hemispheres(
+    table: TableFile, rows: Sequence[tuple[int, Mapping[str, str]]]
+) -> list[tuple[int, dict[str, str]]]:
+    """Move the hemispheres of each row into its coordinates: "33.45 S". `rows` has the filled cells of each line.
+
+    Raises TableError if the two disagree, or if a row lacks the hemisphere that tells the others' sign.
+    """
+    for coordinate, letters in _LETTERS.items():
+        column = _column_of(coordinate)
+        if any(column in cells and not _is_signed(cells.get(coordinate, "-")) for _, cells in rows):
+            for line, cells in rows:
+                degrees = cells.get(coordinate, "")
+                if column not in cells and re.search("[1-9]", degrees) and not _is_signed(degrees):
+                    text = f'has no hemisphere for "{degrees}"; write {letters[0]} or {letters[1]} in every row'
+                    raise TableError(table.file, line, text)
+    return [(line, _join_row(table, line, cells)) for line, cells in rows]
+
+
+def _is_signed(degrees: str) -> bool:
+    """Return True if a coordinate has its own minus or hemisphere. The E of 7.067E+01 is none."""
+    return degrees.startswith(_NEGATIVE) or re.search(r"[NSWO]|E(?![-+]\d)", degrees) is not None
+
+
+def _join_row(table: TableFile, line: int, cells: Mapping[str, str]) -> dict[str, str]:
     joined = dict(cells)
     for coordinate, letters in _LETTERS.items():
         written, degrees = joined.pop(_column_of(coordinate), ""), joined.get(coordinate, "")
@@ -55,7 +77,7 @@ def join_hemispheres(table: TableFile, line: int, cells: Mapping[str, str]) -> d
         letter = _letter(written, coordinate)
         if letter is None:
             raise table.refusal(line, "hemisphere", written, f"{letters[0]} or {letters[1]}")
-        if degrees.startswith(_NEGATIVE) or not set(degrees).isdisjoint(letters):
+        if _is_signed(degrees):
             if letter not in degrees and not (degrees.startswith(_NEGATIVE) and letter in "SWO"):
                 raise table.refusal(line, coordinate, degrees, f'in the hemisphere "{written}" that its row states')
         else:
@@ -110,5 +132,4 @@ def _has_letters(coordinate: str, cells: Sequence[str], degrees: Sequence[str]) 
     written = set(filter(None, cells))
     if any(len(cell) == 2 for cell in written):  # SE and NO are also countries
         return False
-    is_signed = any(cell.startswith(_NEGATIVE) or re.search("[NSEWO]", cell) for cell in degrees)
-    return bool(written) and all(_letter(cell, coordinate) for cell in written) and not is_signed
+    return bool(written) and all(_letter(cell, coordinate) for cell in written) and not any(map(_is_signed, degrees))

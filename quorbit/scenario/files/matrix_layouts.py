@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from quorbit.network.tables.table_columns import MILLISECONDS
+from quorbit.network.tables.table_columns import MILLISECONDS, name_key
 from quorbit.network.tables.table_files import Row, TableError, TableFile
 from quorbit.network.tables.table_formats import FORMATS
 from quorbit.scenario.files.delay_labels import Label
@@ -58,7 +58,8 @@ def _is_title(table: TableFile, cells: Sequence[str], below: Sequence[str], widt
     """Return True if the row `cells` looks like a title above a matrix's column labels. `below` is the next row."""
     # A title is a row with a single filled cell, or a partly empty row above a row of text (the column labels).
     one = sum(map(bool, cells)) < 2 < width
-    return one or (not all(cells[1:]) and all(below[1:]) and _is_all_text(table, below[1:]))
+    has_gaps = len(cells) < len(below) or not all(cells[1:])
+    return one or (has_gaps and all(below[1:]) and _is_all_text(table, below[1:]))
 
 
 def _is_bare_list(table: TableFile, rows: Sequence[Row]) -> bool:
@@ -83,7 +84,8 @@ def _add_corner(table: TableFile, rows: list[Row]) -> list[Row]:
     """Add the empty corner that R's `write.table` leaves out."""
     (head, first), *below = rows
     is_short = all(len(cells) == len(first) + 1 for _, cells in below)
-    if is_short and first[0] in {cells[0] for _, cells in below} and not _is_all_text(table, below[0][1][-1:]):
+    labels = {name_key(cells[0]) for _, cells in below}  # R writes the column of "us-east-1" as "us.east.1"
+    if is_short and name_key(first[0]) in labels and not _is_all_text(table, below[0][1][-1:]):
         return [(head, ["", *first]), *below]
     return rows
 

@@ -141,9 +141,7 @@ def read_stations(path: Path, use: StationUse = _ANY_USE) -> StationRows:
     """
     table = TableFile(path)
     header = _find_header(table, use)
-    cells = [
-        (line, join_hemispheres(table, line, _filled_cells(header, row, use))) for line, row in table.below(header)
-    ]
+    cells = join_hemispheres(table, [(line, _filled_cells(header, row, use)) for line, row in table.below(header)])
     if not cells:
         why = ", but comments; remove the # in front of each" if _commented_stations(table, header) else ""
         raise TableError(path, header.line, f"has no rows under its header{why}")
