@@ -1,18 +1,17 @@
 """Converts the data files of a scenario that 1.10.0 or earlier stored. Those releases guessed the encoding.
 
-The stored files stay as they are. The scenario gets copies in UTF-8, which last as long as the process.
+The stored files stay as they are. The scenario gets copies in UTF-8, in the user's cache.
 """
 
 from __future__ import annotations
 
+import os
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32_LE
-from functools import cache
 from hashlib import sha256
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-from quorbit.atomic_files import atomic_file
+from quorbit.atomic_files import write_atomically
 from quorbit.scenario.merge.layers import table_at, tables_at
 
 _FILE_KEYS: Final = (
@@ -60,15 +59,10 @@ def _decode_as_guessed(data: bytes) -> str | None:
 
 
 def _write_copy(name: str, content: bytes) -> Path:
-    """Write a copy whose path depends only on its name and content, so that two loads give equal scenarios."""
-    copy = Path(_temporary_folder().name, sha256(content).hexdigest()[:16], name)
-    if not copy.is_file():
+    """Write a copy whose path depends only on its name and content, because a study reuses runs by their scenarios."""
+    cache = Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"))
+    copy = cache / "quorbit" / "converted" / sha256(content).hexdigest()[:16] / name
+    if not copy.is_file() or copy.read_bytes() != content:
         copy.parent.mkdir(parents=True, exist_ok=True)
-        with atomic_file(copy) as unfinished:  # forked workers share the folder
-            unfinished.write_bytes(content)
+        write_atomically(copy, content)
     return copy
-
-
-@cache
-def _temporary_folder() -> TemporaryDirectory[str]:
-    return TemporaryDirectory(prefix="quorbit-converted-", ignore_cleanup_errors=True)

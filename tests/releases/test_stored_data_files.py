@@ -2,6 +2,8 @@
 
 import re
 import shutil
+import subprocess
+import sys
 from codecs import BOM_UTF32_BE
 
 import pytest
@@ -22,6 +24,11 @@ GUESSED = {
     "UTF-32 LE": lambda text: text.encode("utf-32"),
     "UTF-32 BE": lambda text: BOM_UTF32_BE + text.encode("utf-32-be"),
 }
+
+
+@pytest.fixture(autouse=True)
+def _own_cache(tmp_path_factory, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path_factory.mktemp("cache")))
 
 
 def in_first_format(portable):
@@ -50,6 +57,15 @@ def test_a_guessed_encoding_is_converted_in_a_copy(tmp_path, encoding):
     assert load_scenario(file) == load_scenario(file)
     assert Portable.of(load_scenario(file)).files == {"delays.csv": MATRIX.encode()}
     assert {each.name: each.read_bytes() for each in file.parent.iterdir() if each != file} == {"delays.csv": content}
+
+
+@pytest.mark.validate
+def test_a_converted_file_has_the_same_path_in_another_process(tmp_path):
+    file = in_first_format(with_matrix(tmp_path, MATRIX.encode("cp1252"))).write(tmp_path / "run")
+    script = "import sys, quorbit; print(*quorbit.load_scenario(sys.argv[1]).files(), end='')"
+    assert [subprocess.check_output([sys.executable, "-c", script, file], text=True)] == list(
+        map(str, load_scenario(file).files())
+    )
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
