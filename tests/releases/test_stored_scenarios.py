@@ -65,6 +65,13 @@ def test_each_parameter_has_the_value_that_stored_scenarios_mean():
         assert with_default <= known.keys(), f"add the value that does what {name} did without it to PARAMETERS"
 
 
+def test_the_current_format_stands_for_todays_defaults_of_the_parameters():
+    """Only `_from_first_format` writes out a changed default, so a scenario stored today would get the new one."""
+    for name, known in PARAMETERS.items():
+        defaults = {each.name: each.default for each in list_parameters(load_protocol(name).Parameters)}
+        assert known.items() <= defaults.items(), f"a default of {name} has changed: see the releases' README"
+
+
 @pytest.fixture(scope="module")
 def stored_by_last_release(release, tmp_path_factory):
     """For each scenario of a release: its copy with the upgrade steps, its stored form, and its parameters."""
