@@ -276,6 +276,8 @@ def _attackers(result: Result) -> str:
     is_theirs = ~result.replicas["honest"].to_numpy()[result.blocks["proposer"].to_numpy()]
     final = result.blocks["final"].to_numpy()[is_theirs]
     blocks = f"{final.sum():,} of their {counted(len(final), 'block')} became final" if len(final) else "no blocks"
+    if len(final) and result.consensus.byzantine_revenue:  # that may also count an unpublished lead
+        blocks += " on the public chain"
     rejected = result.network.rejected
     reasons = f" ({_reasons(rejected)})" if rejected else ""
     return f"{blocks}; {counted(sum(rejected.values()), 'message')} rejected in the run{reasons}"

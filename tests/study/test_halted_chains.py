@@ -42,6 +42,14 @@ def test_output_has_an_arithmetic_mean_with_the_halted_chains(metric):
     assert scale * mean_of([row_of(1, 100.0), row_of(2, 0.0, "stopped")], metric) == 50
 
 
+def test_a_share_of_the_offered_load_counts_the_halted_chains():
+    rows = [row_of(1, 100.0), row_of(2, 0.0, "stopped")]
+    for row in rows:
+        row.numbers["workload.submitted_per_s"] = 200.0
+    assert mean_of(rows, f"{WHOLE} / workload.submitted_per_s") == 0.25
+    assert mean_of(rows, f"{WHOLE} / {FINALITY}") == pytest.approx(2)
+
+
 def too_short(repetition):
     """Return a run that ended before its first block."""
     whole = row_of(repetition, 0.0, "undecided")

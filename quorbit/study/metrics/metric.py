@@ -296,9 +296,13 @@ class Metric:
     @cached_property
     def is_output(self) -> bool:
         """True for what a chain gets done, such as its blocks or its throughput. A halted chain has a value of it."""
-        if _is_formula(self.key):
-            return all(part.is_output for part in self._formula[1].values())
-        return self._definition.is_output
+        if not _is_formula(self.key):
+            return self._definition.is_output
+        parts = self._formula[1].values()
+        # A share of the offered load is output too.
+        limits = [part._definition.limit for part in parts if part.is_output]
+        loads = {each.limit for each in limits if each is not None}
+        return all(part.is_output or part.key in loads for part in parts)
 
     @property
     def adds_up(self) -> bool:

@@ -345,7 +345,7 @@ def _find_halted(runs: Runs, metric: Metric) -> Iterator[Caveat]:
     """Yield a caveat on the means that include a halted chain. They are right, but may describe no single run."""
     halted = select_runs(runs, lambda row: row.has_halted and row.value_of(metric) is not None)
     if names := [name for name, rows in halted.items() if rows]:
-        text = "Includes runs in which the chain stopped or never started."
+        text = "Includes runs in which the chain stopped, or committed no block."
         yield Caveat("halted", names, "includes halted chains", text, comparable=True)
 
 
