@@ -30,9 +30,20 @@ def check_stored_file(file: Path, run_protocol: bool) -> None:
     from quorbit.study.runs.first_runs import FIRST_RUNS
 
     file = file if file.is_file() else Path(f"{file}.toml")
-    is_stored = file.name == SCENARIO_FILE or file.absolute().parent.parent.name == FIRST_RUNS
-    if not run_protocol and is_stored and file.is_file() and is_kept(file.parent / PROTOCOL_FOLDER):
+    if run_protocol or not file.is_file() or not is_kept(file.parent / PROTOCOL_FOLDER):
+        return
+    if file.name == SCENARIO_FILE or file.absolute().parent.parent.name == FIRST_RUNS or _is_stored_copy(file):
         check_own_code(stored_scenario(file))
+
+
+def _is_stored_copy(file: Path) -> bool:
+    from quorbit.migrations.scenarios import is_stored
+    from quorbit.network.tables.json_and_toml import parse_toml
+    from quorbit.network.tables.text_files import read_text
+
+    with suppress(OSError, ValueError):  # loading it reports that
+        return is_stored(parse_toml(read_text(file, keep_blanks=True).text))
+    return False
 
 
 def check_own_code(scenario: Scenario) -> None:
@@ -62,9 +73,9 @@ def _is_own_copy(name: str, folder: Path) -> bool:
     if not is_kept_in(name, folder):
         return False
     run = folder.resolve().parent
-    places = (Path(each).resolve() for each in (os.curdir, *sys.path))
-    roots = [root for root in places if not root.is_relative_to(run)]
-    if (command := command_of(name)) is not None and not _is_own_command(command, roots[:1]):
+    here = [root for root in (Path.cwd().resolve(), *_list_origins(run)) if not root.is_relative_to(run)]
+    roots = [*here, *(root for each in sys.path if not (root := Path(each).resolve()).is_relative_to(run))]
+    if (command := command_of(name)) is not None and not _is_own_command(command, here):
         return False
     for file in folder.rglob("*"):
         relative = file.relative_to(folder)
@@ -72,6 +83,23 @@ def _is_own_copy(name: str, folder: Path) -> bool:
         if file.is_symlink() or (is_code and not any(_is_original(root / relative, file, run) for root in roots)):
             return False
     return True
+
+
+def _list_origins(run: Path) -> list[Path]:
+    """Return the folders below the working directory from which a run has copied its code, unless they are copies."""
+    import json
+
+    from quorbit.node.protocol_source import is_kept
+    from quorbit.result.model import FILES
+    from quorbit.scenario.merge.layers import value_at
+
+    with suppress(OSError, ValueError, RecursionError):  # a study's first runs have no such file
+        content = json.loads((run / FILES.numbers).read_bytes())
+        keys = ("scenario", "consensus", "protocol_folder"), ("scenario", "application", "folder")
+        named = (Path(each) for key in keys if isinstance(each := value_at(content, key), str))
+        folders = [folder.resolve() for folder in named if folder.is_absolute()]
+        return [each for each in folders if each.is_relative_to(Path.cwd().resolve()) and not is_kept(each)]
+    return []
 
 
 def _is_original(own: Path, stored: Path, run: Path) -> bool:

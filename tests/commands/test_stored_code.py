@@ -100,3 +100,15 @@ def test_code_that_equals_the_users_own_files_needs_no_option(play):
 def test_the_stored_files_are_not_the_users_own_inside_their_folder(play, monkeypatch):
     monkeypatch.chdir("run/protocol")
     assert is_refused(play("trace .. --block 1"))
+
+
+def test_a_copy_of_the_stored_scenario_asks_too(play):
+    shutil.copy("run/scenario.toml", "run/bigger.toml")
+    assert is_refused(play("bound run/bigger.toml"))
+
+
+def test_the_runs_original_folder_is_the_users_own_below_the_working_directory(play, colleague):
+    shutil.copytree(colleague, "my", ignore=shutil.ignore_patterns("run"))
+    assert is_refused(play(ASKING[0]))
+    assert play("run my/lab.toml --no-cross-check --out mine")[0] == 0
+    assert play("trace mine --block 1")[0] == 0
