@@ -52,7 +52,7 @@ _LARGEST_SCENARIO_BYTES: Final = 2**24
 
 
 def check_folder(folder: Path, names: Collection[str]) -> None:
-    """Raise FileExistsError if a result with files and subfolders of these `names` would displace a user's file."""
+    """Raise FileExistsError if a result with files and subfolders at these paths would displace a user's file."""
     _check_names(folder, names, _read_stored(folder))
 
 
@@ -122,7 +122,7 @@ def storing(
         new.write(staged)
         with locked(folder):
             old = _read_stored(folder)
-            _check_names(folder, {PurePosixPath(name).parts[0] for name in (*new.files, *new.attached)}, old)
+            _check_names(folder, {*new.files, *new.attached}, old)
             is_same = old is not None and (old.identity == new.identity or continues())
             kept = list(_keep_interrupted(folder, work))
             incoming = staged.rename(_find_free(folder, f"{_INCOMING}{new.identity[:_HASH_DIGITS]}"))
@@ -172,9 +172,14 @@ def _read_stored(folder: Path) -> FileList | None:
 def _check_names(folder: Path, names: Collection[str], stored: FileList | None) -> None:
     if set(PROGRAM_FOLDERS).isdisjoint(names) and is_emulating(folder):  # an emulation takes that lock itself
         raise _refusal("an emulation runs there; choose another folder")
-    for name in sorted(names):
+    for name in sorted({PurePosixPath(each).parts[0] for each in names}):
         is_misplaced = (folder / name).is_dir() and "." in name  # a folder where a file must go
-        for file in [name] if is_misplaced else files_at(folder, name):
+        files = [name] if is_misplaced else list(files_at(folder, name))
+        if stored is not None and any(file != name and file in stored.files for file in files):
+            # Other files in a stored subfolder just stay, such as the log that its code writes beside itself.
+            needed = {str(place) for each in map(PurePosixPath, names) for place in (each, *each.parents)}
+            files = [file for file in files if file in stored.files or file in needed]
+        for file in files:
             if stored is not None and stored.is_unchanged(folder, file):
                 continue
             if stored is not None and stored.is_attached(file) and is_inside(folder, name):

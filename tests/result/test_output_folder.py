@@ -108,12 +108,22 @@ def test_python_refuses_too():
     assert contents("out") == {"report.html": b"mine"}
 
 
-@pytest.mark.parametrize("name", ["scenario.toml", "delays.csv", "protocol/kept_safe.py", "protocol/notes.txt"])
-def test_what_the_user_has_edited_or_added_is_theirs(name, capsys):
+@pytest.mark.parametrize("name", ["scenario.toml", "delays.csv", "protocol/kept_safe.py"])
+def test_what_the_user_has_edited_is_theirs(name, capsys):
     assert run(WITH_CODE) == 0
     with Path("out", name).open("a") as file:
         file.write("\n")
     assert_refused(f"run {WITH_CODE} --out out", str(Path("out", name)), capsys)
+
+
+def test_a_file_that_is_added_to_the_stored_code_stays_unless_the_next_run_needs_its_name(capsys):
+    assert run(WITH_CODE) == 0
+    put("out/protocol/kept_beside.py")
+    assert run(f"{WITH_CODE} --seed 2") == 0
+    assert (Path("out/protocol/kept_beside.py").read_text(), len(earlier())) == ("mine", 1)
+    put("kept_beside.py", OWN)
+    line = "run lab.toml --set consensus.protocol=kept_beside:Own --out out"
+    assert_refused(line, str(Path("out/protocol/kept_beside.py")), capsys)
 
 
 def test_the_users_files_stay_where_they_are_not_in_the_way():
