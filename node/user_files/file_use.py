@@ -9,6 +9,7 @@ import os
 import stat
 import sys
 import sysconfig
+import threading
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
@@ -19,6 +20,7 @@ from functools import cache
 from pathlib import Path
 from types import FrameType, ModuleType
 from typing import Any, Final, NamedTuple
+from weakref import WeakKeyDictionary
 
 from quorbit.node.run_isolation import is_isolating
 from quorbit.node.user_files.file_stamps import is_own_output, stamp
@@ -31,7 +33,8 @@ _REMOVALS: Final = ("os.remove", "os.rmdir", "shutil.rmtree")
 _PROGRAMS: Final = ("os.posix_spawn", "os.system", "subprocess.Popen")
 _TEMPORARY: Final = ("tempfile.mkdtemp", "tempfile.mkstemp")
 _CHANGES: Final = ("os.mkdir", "os.rename", "os.truncate", "sqlite3.connect", *_REMOVALS)
-_EVENTS: Final = frozenset({"open", *_LISTINGS, *_CHANGES, *_PROGRAMS, *_TEMPORARY})
+_THREAD_START: Final = "_thread.start_joinable_thread"
+_EVENTS: Final = frozenset({"open", _THREAD_START, *_LISTINGS, *_CHANGES, *_PROGRAMS, *_TEMPORARY})
 _IMPORT_SYSTEM: Final = ("importlib._bootstrap", "_frozen_importlib", "zipimport", "quorbit.node.fresh_modules")
 _STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib") + os.sep
 _KERNEL: Final = ("/proc/", "/sys/")
@@ -40,9 +43,11 @@ _KERNEL: Final = ("/proc/", "/sys/")
 class RefusedWriteError(BaseException):
     """Stops the user's code before it writes `path`. Like Ctrl-C, it passes the handlers that blame a protocol."""
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, *, is_too_late: bool = False) -> None:
         super().__init__(path)
         self.path = path
+        self.is_too_late = is_too_late
+        """True if a library or a program has written the file unseen."""
 
 
 @dataclass
@@ -51,7 +56,8 @@ class FileUse:
 
     read: dict[str, str] = field(default_factory=dict)
     """The `stamp` that each file or listed folder had when it was last opened."""
-    read_on_import: set[str] = field(default_factory=set)
+    read_on_import: dict[str, str] = field(default_factory=dict)
+    """The stamps of the files that its top level has read in this process, whatever workers have read since."""
     written: set[str] = field(default_factory=set)
     written_on_import: set[str] = field(default_factory=set)
     discarded_on_import: set[str] = field(default_factory=set)
@@ -70,9 +76,18 @@ class _Callers(NamedTuple):
     is_import: bool
 
 
-class _Refusal(NamedTuple):
+@dataclass
+class _Refusal:
     modules: Collection[str]
-    refused: list[str]
+    refused: list[str] = field(default_factory=list)
+    is_over: bool = False
+
+
+class _ThreadOrigin(NamedTuple):
+    """The modules that have started a thread, and the refusal that held for them then."""
+
+    modules: list[str]
+    refusal: _Refusal | None
 
 
 _USES: Final[defaultdict[str, FileUse]] = defaultdict(FileUse)
@@ -81,6 +96,7 @@ _SCRATCH: Final[set[str]] = set()
 """The files and folders that `tempfile` has made for those modules."""
 _LOADED_UNSEEN: Final[set[str]] = set()
 _REFUSAL: Final[ContextVar[_Refusal | None]] = ContextVar("refuses writes", default=None)
+_THREADS: Final[WeakKeyDictionary[threading.Thread, _ThreadOrigin]] = WeakKeyDictionary()
 
 
 @cache
@@ -125,14 +141,18 @@ def add_run(
 
 @contextmanager
 def refusing_writes(modules: Collection[str]) -> Iterator[None]:
-    """End the `with` block with `RefusedWriteError` before one of the `modules` changes a file, in this thread."""
+    """End the `with` block with `RefusedWriteError` before one of the `modules` changes a file.
+
+    That holds in this thread, and in those that the modules start within the block.
+    """
     watch_files()
-    refusal = _Refusal(modules, [])
+    refusal = _Refusal(modules)
     before = _REFUSAL.set(refusal)
     try:
         yield
     finally:
         _REFUSAL.reset(before)
+        refusal.is_over = True
         if refusal.refused:  # also if the user's code has caught it
             raise RefusedWriteError(refusal.refused[0])
 
@@ -164,7 +184,10 @@ def _find_callers(frame: FrameType | None) -> _Callers:
             return _Callers(modules, is_import)
         if name == "tempfile" and frame.f_code.co_name == "_get_default_tempdir":  # it tries to write a file
             return _Callers([], is_import)
-        if name.startswith(_IMPORT_SYSTEM):
+        # `pkgutil` reads data files with the loader's `get_data`, whose caller shows whether it is an import.
+        if name.startswith(_IMPORT_SYSTEM) and frame.f_code.co_name == "get_data":
+            pass
+        elif name.startswith(_IMPORT_SYSTEM):
             is_import = True
             if not modules or _is_library(modules[-1]):  # bytecode, or a library that stays loaded
                 return _Callers(modules, is_import)
@@ -174,7 +197,11 @@ def _find_callers(frame: FrameType | None) -> _Callers:
             # What the user's script does between runs is no part of them, but the modules that it imports are.
             return _Callers(modules[:-1] if is_import else [], is_import)
         frame = frame.f_back
-    return _Callers(modules, is_import)
+    return _Callers([*modules, *_find_thread_origin().modules], is_import)
+
+
+def _find_thread_origin() -> _ThreadOrigin:
+    return _THREADS.get(threading.current_thread(), _ThreadOrigin([], None))
 
 
 def _is_library(file: str) -> bool:
@@ -182,6 +209,10 @@ def _is_library(file: str) -> bool:
 
 
 def _record(event: str, arguments: tuple[Any, ...], callers: _Callers) -> None:
+    if event == _THREAD_START:
+        if isinstance(thread := getattr(arguments[0], "__self__", None), threading.Thread):
+            _THREADS[thread] = _ThreadOrigin(callers.modules, _REFUSAL.get() or _find_thread_origin().refusal)
+        return
     uses = [_USES[module] for module in callers.modules]
     if event in _PROGRAMS:
         for use in uses:
@@ -201,7 +232,7 @@ def _record(event: str, arguments: tuple[Any, ...], callers: _Callers) -> None:
         for use in uses:
             use.read[path] = stamp(path)
             if callers.is_import and event == "open":
-                use.read_on_import.add(path)
+                use.read_on_import[path] = use.read[path]
             if event == "sqlite3.connect":
                 use.databases.add(path)
 
@@ -241,10 +272,10 @@ def _is_scratch(path: str) -> bool:
 def _record_write(path: str, callers: _Callers, *, discards: bool) -> None:
     if _is_scratch(path):
         return
-    refusal = _REFUSAL.get()
-    if refusal is not None and any(module in refusal.modules for module in callers.modules):
+    refusal = _REFUSAL.get() or _find_thread_origin().refusal
+    if refusal is not None and not refusal.is_over and any(module in refusal.modules for module in callers.modules):
         refusal.refused.append(path)
-        raise RefusedWriteError(path)
+        raise RefusedWriteError(path) if _REFUSAL.get() else SystemExit  # which ends a thread without a traceback
     for use in (_USES[module] for module in callers.modules):
         use.written.add(path)
         if callers.is_import:

@@ -8,7 +8,7 @@ import re
 import sys
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from hashlib import blake2b
 from pathlib import Path
 from typing import Final
@@ -20,10 +20,12 @@ _SEEN_PACKAGES: Final = (sys.stdlib_module_names - {"ctypes", "dbm", "shelve"}) 
     *("quorbit", "msgspec", "networkx", "numpy"),
 }
 """The packages that open files only through Python."""
-_QUOTED_PATH: Final = re.compile(rb"""["'`]([\w./\\ ~\x80-\xff-]{1,200})(?=["'`{$%])""")
+_BEGINNING: Final = rb"""(?:["'`]|\}/)"""
+"""A quote, or the end of a folder's placeholder, as in "{HERE}/delays.csv"."""
+_QUOTED_PATH: Final = re.compile(_BEGINNING + rb"""([\w./\\ ~\x80-\xff-]{1,200})(?=["'`{$%])""")
 """A string that could be a path, or its beginning up to a placeholder."""
-_QUOTED_TEMPLATE: Final = re.compile(rb"""["'`](\w[\w./-]{0,200})\$?\{[^{}]*\}([\w-]*\.\w+)["'`]""")
-"""The parts of a file's name before and after a placeholder, as in "delays_{region}.csv"."""
+_QUOTED_TEMPLATE: Final = re.compile(_BEGINNING + rb"""(\w[\w./-]{0,200})(?:\$?\{[^{}]*\}|\*)([\w-]*\.\w+)["'`]""")
+"""The parts of a file's name before and after a placeholder, as in "delays_{region}.csv" and "delays*.csv"."""
 _SOURCE_SUFFIXES: Final = (".py", ".pyc", ".toml")
 """Files that no library reads as data, but that users edit between two runs."""
 _DOCUMENT_SUFFIXES: Final = (".md", ".rst", ".tex", ".ipynb", ".sh", ".log", ".out", ".html", ".pdf", ".png", ".svg")
@@ -128,14 +130,18 @@ def _list_data_files(folder: str | Path) -> dict[str, os.stat_result]:
 def list_possible_inputs(texts: Mapping[Path, bytes], working_directory: Path) -> list[str]:
     """Return the data files beside these source files, and in the subfolders that they name.
 
-    Documents and logs count only if the source mentions their suffix. `FOLDER/*` stands for many files.
+    Documents and logs count only if the source mentions their suffix. `FOLDER/*` stands for many files, and for
+    those that a subfolder gains later.
     """
     unmentioned = tuple({*_DOCUMENT_SUFFIXES} - _find_mentioned(_DOCUMENT_SUFFIXES, texts.values()))
     templated = {file.parent for files in list_templated_paths(texts, working_directory) for file in files}
-    inputs = []
+    inputs, beside = [], {Path(os.path.abspath(file.parent)) for file in texts} | {working_directory}
     for folder in _list_folders(texts, working_directory) | templated:
         files = [file for file in _list_data_files(folder) if not file.endswith(unmentioned)]
-        inputs += files if len(files) <= _MOST_STAMPS else [f"{folder}{ALL_FILES}"]
+        if len(files) <= _MOST_STAMPS:
+            inputs += files
+        if len(files) > _MOST_STAMPS or folder not in beside:
+            inputs.append(f"{folder}{ALL_FILES}")
     return inputs
 
 
@@ -143,24 +149,32 @@ def stamp_input(path: str, outputs: Collection[str]) -> str:
     """Return the `stamp` of a file, or one for the data files that `FOLDER/*` stands for, without the `outputs`."""
     if not path.endswith(ALL_FILES):
         return stamp(path)
-    digest = blake2b(digest_size=16)
-    for file, found in sorted(_list_data_files(os.path.dirname(path)).items()):
+    digest, files = blake2b(digest_size=16), _list_data_files(os.path.dirname(path))
+    for file, found in sorted(files.items()):
         if file not in outputs and not file.endswith(_DOCUMENT_SUFFIXES):
-            digest.update(os.fsencode(f"{file} {found.st_size} {found.st_mtime_ns}\n"))
+            state = f"{found.st_size} {found.st_mtime_ns}" if len(files) > _MOST_STAMPS else ""  # or it has a stamp
+            digest.update(os.fsencode(f"{file} {state}\n"))
     return digest.hexdigest()
 
 
 def list_possible_outputs(texts: Mapping[Path, bytes], working_directory: Path, since_ns: int) -> set[Path]:
     """Return the files that have changed after `since_ns`, if these source files name them, or mention their suffix.
 
-    The suffix tells their files from most of those that an editor or another command writes meanwhile.
+    The suffix tells their files from most of those that an editor or another command writes meanwhile. That of a
+    whole name, such as "params.json", says nothing of other files.
     """
     named = list_named_paths(texts, working_directory)
     folders = {working_directory, *(file.parent for file in texts), *named, *(path.parent for path in named)}
     nearby = (each for folder in folders for each in _list_data_files(folder).items())
     changed = {Path(file) for file, found in nearby if found.st_mtime_ns > since_ns}
-    suffixes = _find_mentioned({file.suffix for file in changed if file.suffix}, texts.values())
+    whole = {path.name for path in named if changed and os.path.isfile(path)}
+    rests = [_QUOTED_PATH.sub(partial(_drop_name, whole), content) for content in texts.values()] if changed else []
+    suffixes = _find_mentioned({file.suffix for file in changed if file.suffix}, rests)
     return {file for file in changed if file in named or file.suffix in suffixes}
+
+
+def _drop_name(names: Collection[str], quoted: re.Match[bytes]) -> bytes:
+    return b"" if os.path.basename(os.fsdecode(quoted[1])) in names else quoted[0]
 
 
 def _find_mentioned(suffixes: Collection[str], texts: Collection[bytes]) -> set[str]:

@@ -85,7 +85,7 @@ def find_leaders(
         try:
             leader = _Trial(begin_ns, draw, patience_s).find_leader(world, protocol, progress, last_resort)
         except RefusedWriteError as error:
-            raise _ask_for_replica(world.scenario, numbers[0], error.path) from None
+            raise _ask_for_replica(world.scenario, numbers[0], error) from None
         world = world.with_leaders({**world.leaders, **dict.fromkeys(numbers, leader)})
     return world
 
@@ -152,8 +152,9 @@ def _run_alone(
             return trial.run(world, None, None, None)
 
 
-def _ask_for_replica(scenario: Scenario, number: int, written: str) -> ScenarioError:
-    why = f"is found by a trial run, and {describe_write(written)}, which must not keep a trial's data"
+def _ask_for_replica(scenario: Scenario, number: int, write: RefusedWriteError) -> ScenarioError:
+    state = "now has the trial's data" if write.is_too_late else "must not keep a trial's data"
+    why = f"is found by a trial run, and {describe_write(write.path)}, which {state}"
     remedy = 'name a replica instead, such as "replica/0", which leads first unless consensus.first_leader differs'
     return scenario.error([Mistake(("fault", number, "target"), f"{why}; {remedy}", "leader")])
 

@@ -58,7 +58,7 @@ def leaving_no_trace(code: CodeFiles, *, shares_modules: bool) -> Iterator[None]
     with refusing_writes(code.modules):
         yield
     if (written := code.find_unseen_write(began_ns)) is not None:
-        raise RefusedWriteError(written)
+        raise RefusedWriteError(written, is_too_late=True)
 
 
 def describe_write(path: str) -> str:

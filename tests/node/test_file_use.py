@@ -11,7 +11,12 @@ from quorbit.node.protocol_source import import_protocol, unload_modules
 from quorbit.node.user_files.file_stamps import stamp
 from quorbit.node.user_files.file_use import RefusedWriteError, refusing_writes, use_of, watch_files
 
-IMPORTS = "import os, shutil, sqlite3, tempfile\nfrom pathlib import Path\nlog = Path('out/log')\n"
+IMPORTS = """
+import os, pkgutil, shutil, sqlite3, tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+log = Path('out/log')
+"""
 CHANGES = [
     "log.write_text('new')",
     "log.open('a').close()",
@@ -25,6 +30,7 @@ CHANGES = [
     "shutil.copy(log, 'copy')",
     "shutil.rmtree('out')",
     "sqlite3.connect('new.db').close()",
+    "with ThreadPoolExecutor() as pool: pool.submit(log.write_text, 'new')",
 ]
 HARMLESS = [
     "log.read_text()",
@@ -82,6 +88,14 @@ def test_a_read_is_recorded_with_the_files_state_also_if_the_file_is_missing(loa
     _, names = load("log.read_text()\ntry: open('missing')\nexcept OSError: pass")
     assert use_of(names).read == {os.path.abspath("out/log"): stamp("out/log"), os.path.abspath("missing"): ""}
     assert stamp("out/log")
+
+
+@pytest.mark.parametrize(
+    "text", ["with ThreadPoolExecutor() as pool: pool.submit(log.read_text)", "pkgutil.get_data(__name__, 'out/log')"]
+)
+def test_so_is_one_that_the_standard_library_makes_for_the_module(load, text):
+    _, names = load(text)
+    assert use_of(names).read == {os.path.abspath("out/log"): stamp("out/log")}
 
 
 @pytest.mark.parametrize(

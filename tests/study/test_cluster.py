@@ -228,12 +228,13 @@ def write_study(tmp_path, monkeypatch):
 
 
 def comparable(rows):
-    """Leave out what measures the machine."""
+    """Leave out what describes the machine and the process."""
     measured = ("engine.wall_s", "engine.cpu_s", "engine.deliveries_per_s", "engine.peak_rss_mb")
     return {
         row.key: msgspec.structs.replace(
             row,
             cpu_s=0,
+            shares_modules=False,
             warnings=list(row.warnings),
             numbers={key: value for key, value in row.numbers.items() if key not in measured},
         )

@@ -1,5 +1,6 @@
 """The files that the user's code reads decide whether a run is reused, and are stored if they lie in its folder."""
 
+import json
 import shutil
 import subprocess
 import sys
@@ -10,6 +11,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from quorbit import Result, load_study
+from quorbit.node.user_files.unseen_files import list_possible_outputs
 from tests.dask_clusters import local_cluster
 from tests.releases.forked_commands import command_server
 from tests.releases.played_commands import run_python
@@ -43,6 +45,8 @@ READERS = {
     "def read(): return TABLE['ms'][0].as_py()",
     "compiled, below": "import pyarrow.parquet as pq\nTABLE = pq.read_table(HERE / 'data' / 'delay.parquet')\n"
     "def read(): return TABLE['ms'][0].as_py()",
+    "compiled, after a placeholder": "import pyarrow.parquet as pq\n"
+    "TABLE = pq.read_table(f'{HERE}/data/del{chr(97)}y.parquet')\ndef read(): return TABLE['ms'][0].as_py()",
     "from a template": "def read(): return int((HERE / 'data' / f'del{chr(97)}y.txt').read_text())",
 }
 STUDY = "quorbit sweep lab.toml --over chance --repeat 2 --workers 1 --no-cross-check --out study"
@@ -86,7 +90,7 @@ def assert_reused_until_the_edit(play, study):
     assert 0 < max(count_blocks()) < min(before) / 2
 
 
-@pytest.mark.ci_cases("in a handler", "compiled, below")
+@pytest.mark.ci_cases("in a handler", "compiled, after a placeholder")
 @pytest.mark.parametrize("reader", READERS)
 def test_a_run_is_reused_only_while_the_files_that_it_read_are_unchanged(play, reader):
     write_attack(READERS[reader])
@@ -123,6 +127,58 @@ def test_so_is_one_from_a_cluster(play):
     with local_cluster(n_workers=1, threads_per_worker=1) as cluster:
         assert_reused_until_the_edit(play, STUDY.replace("--workers 1", f"--scheduler {cluster.scheduler_address}"))
     assert [file.name for file in Path("study/first-runs").rglob("*.txt")] == ["delay.txt"]
+
+
+def test_a_new_file_in_a_folder_that_a_library_reads_is_a_change(play):
+    Path("data/delay.txt").unlink()
+    write_attack(READERS["compiled, below"].replace(" / 'delay.parquet'", "").replace("[0]", "[-1]"))
+    assert play(STUDY)[0] == 0
+    set_delay(10)
+    Path("data/delay.txt").unlink()
+    assert "reused 2 of 2 runs" in play(STUDY)[2]
+    pq.write_table(pa.table({"ms": [300]}), "data/later.parquet")
+    assert "2 ran again, because a file in " in play(STUDY)[2]
+
+
+def test_a_command_does_not_reuse_runs_that_shared_their_modules(play):
+    write_attack(READERS["on import"])
+    Path("script.py").write_text("""
+from quorbit import run_study
+for _ in range(2):
+    run_study("lab.toml", repeat=2, workers=1, out="study")
+""")
+    assert run_python("script.py")[0] == 0
+    assert Path("study/runs.jsonl").read_text().count('"digest"') == 2
+    study = STUDY.replace("--over chance ", "")
+    assert "reused" not in play(study)[2]
+    assert "reused 2 of 2 runs" in play(study)[2]
+    lines = filter(None, Path("study/runs.jsonl").read_text().splitlines())
+    assert len({json.loads(line)["key"] for line in lines}) == 2
+
+
+def test_the_reads_of_workers_do_not_stand_for_those_of_the_script():
+    write_attack(READERS["on import"])
+    Path("script.py").write_text("""
+from pathlib import Path
+from quorbit import run_study, simulate
+if __name__ == "__main__":
+    simulate("lab.toml")
+    Path("delay.txt").write_text("300")
+    run_study("lab.toml", repeat=1, workers=2, out="fresh")
+    print(run_study("lab.toml", repeat=1, workers=1, out="stale").runs["error"])
+    simulate("lab.toml").write("run")
+""")
+    code, out, err = run_python("script.py")
+    assert (code, "delay.txt was edited after your module read it" in out) == (0, True), err
+    assert not Path("run/protocol/delay.txt").exists()
+
+
+def test_another_commands_output_with_the_suffix_of_an_input_is_not_the_codes():
+    source = {Path("late.py").absolute(): b"read('delay.txt')"}
+    Path("theirs.txt").write_text("")
+    assert Path("theirs.txt").absolute() not in list_possible_outputs(source, Path.cwd(), 0)
+    source[Path("late.py").absolute()] += b"; write(f'{name}.txt')"
+    assert Path("theirs.txt").absolute() in list_possible_outputs(source, Path.cwd(), 0)
 
 
 def test_other_files_and_the_codes_own_log_do_not_cost_a_study_its_runs(play):

@@ -8,7 +8,6 @@ import sys
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from types import MappingProxyType
 
 from quorbit.node.applications.registry import application_source
 from quorbit.node.attack_registry import attack_source
@@ -91,12 +90,14 @@ class CodeFiles:
     def note_run(
         self,
         output: str | None,
-        read: Mapping[str, str] = MappingProxyType({}),
+        read: Mapping[str, str] | None = None,
         written: Collection[str] = (),
         *,
         is_whole: bool,
     ) -> None:
         """Record that the code has made a run, with its `find_written`, and with its files if that was in a worker."""
+        if read is None:
+            read = use_of(self.modules).read_on_import
         for key in self._keys:
             add_run(key, read, written, output, is_whole=is_whole)
 
@@ -151,7 +152,7 @@ class CodeFiles:
     def find_outdated_import(self) -> str | None:
         """Return a file that a loaded module has read at its top level, and that has been edited since."""
         read, on_import = self.list_read(), use_of(self.modules).read_on_import
-        return min((path for path in on_import & read.keys() if stamp(path) != read[path]), default=None)
+        return min((path for path in on_import.keys() & read if stamp(path) != on_import[path]), default=None)
 
     def list_shareable(self, *, for_other_runs: bool) -> list[Path]:
         """List the files that the code has read, and that may be copied with it.

@@ -117,7 +117,8 @@ class _Runner:
             return row
         files = watch.finish(code, self._reported)
         self._reported.update(files.written)
-        return with_warnings(msgspec.structs.replace(row, files=files), _overwrite_warnings(code))
+        row = msgspec.structs.replace(row, files=files, shares_modules=not is_isolating())
+        return with_warnings(row, _overwrite_warnings(code))
 
     def _simulate(self, job: Job) -> Row:
         self._world = _world(job.scenario, self._world)

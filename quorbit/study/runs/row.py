@@ -89,6 +89,8 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     batched: bool = False
     """True if one of the faster engines made the run."""
     files: UsedFiles = UsedFiles()
+    shares_modules: bool = False
+    """True if the user's modules had the state that their script and earlier runs had left."""
     cross_check: CrossCheck | None = None
     """The only content of the row of a job that makes a cross-check. If its code allows none, `error` says so."""
     numbers: Mapping[str, float] = {}

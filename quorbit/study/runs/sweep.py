@@ -97,16 +97,18 @@ def _is_variable(what: str, scenario: Scenario) -> bool:
 class Rows:
     """A cache of a study's finished runs, read from its `runs.jsonl` file.
 
+    Runs that shared the user's modules are reused only by a study that `shares_modules` too.
     Raises `NewerFormatError` if a later release wrote the file, and ValueError if the file does not hold run results.
     """
 
     # Results are indexed by cache key, and truncated lines are skipped. Earlier runs that failed for an external
     # reason, such as a killed process, are ignored so that they are retried. So are those whose files have changed.
-    def __init__(self, file: Path) -> None:
+    def __init__(self, file: Path, *, shares_modules: bool = False) -> None:
         self.file = file
         self._rows: dict[str, Row] = {}
         self._read_bytes = 0
         self.read_new_rows()
+        self._rows = {key: row for key, row in self._rows.items() if shares_modules or not row.shares_modules}
         finder = EditFinder([row.files for row in self._rows.values()])
         edits = {key: finder.find_edit({**row.files.read, **row.files.unseen}) for key, row in self._rows.items()}
         self._edits = {key: file for key, file in edits.items() if file is not None}
