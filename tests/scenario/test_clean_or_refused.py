@@ -76,6 +76,8 @@ IN_MICROSECONDS = ("Latency, microseconds", "Latency, us", "RTT (mean us)", "Pin
 IN_MICROSECONDS += ("RTT (µs), measured every 10 seconds", "Microsecond latencies", "All values are microseconds")
 UNCLEAR_TITLES = ("Ping interval in seconds", "RTT per 10 s window (us)", "Delays after some seconds")
 UNCLEAR_TITLES += ("RTT in units of 10 us", "Raw pings in seconds converted to ms", "interval in ms and RTT in us")
+UNCLEAR_TITLES += ("One-way delays in light minutes", "All delays are minutes")
+CONVERSIONS = ("converted from RTT in seconds", "raw latencies were in microseconds", "latency in us and eu regions")
 SAYS_ITS_KIND = {
     "clean": matrix(),
     "title in microseconds": "Round trips in microseconds\n" + matrix("RTT", in_us),
@@ -85,6 +87,8 @@ SAYS_ITS_KIND = {
     "title with an interval": "Measured every 10 s\n" + matrix("RTT"),
     "title with a comma": "AWS latencies, last 24 hours\n" + matrix("RTT"),
     **{f"{remark} below": f"{matrix('RTT')}# {remark}\n" for remark in (*REMARKS, "Oslo,1,2,3,4", "values in ms")},
+    **{title: f"# {title}\n{matrix()}" for title in CONVERSIONS},
+    "precision": "# Latency with millisecond precision\n" + matrix("RTT (µs)", in_us),
     "column of units": pairs("source,target,rtt,unit", "{0},{1},{2},ms"),
     "title with a pronoun": "Measured by us\n" + matrix("RTT"),
     **{title: f"# {title}\n{matrix('RTT')}" for title in REMARKS},
@@ -176,7 +180,8 @@ MARKDOWN = "RTT|a|b\n---|---|---\na|0|20000\nb|20000|0\n"
         (matrix("RTT") + "# all values in µs\n", ':6: says "# all values in µs", but has its delays in ms'),
         (pairs("source,target,rtt") + "# unit: us\n", ':8: says "# unit: us", but has its delays in ms'),
         (MARKDOWN + "\nAll values in microseconds.\n", ':6: says "All values in microseconds.", but has'),
-        (pairs("source,target,rtt,unit", "{0},{1},{2},us"), ':1: says "rtt unit: us", but has its delays in ms'),
+        (pairs("source,target,rtt,unit", "{0},{1},{2},us"), ':1: says "unit: us", but has its delays in ms'),
+        (pairs("source,target,rtt,rtt_unit", "{0},{1},{2},s"), ':1: says "rtt_unit: s", but has its delays in ms'),
         ('{"unit": "us", "pings": [{"from": "a", "to": "b", "rtt": 9}]}', ':1: says "unit: us", but has its'),
         (matrix("one way", lambda ms, row, column: ms if column >= row else ""), ":1: has one-way delays in only one"),
         (matrix("one way", lambda ms, row, column: ms * (column > row)), ":3: has a delay of 0 in one direction"),

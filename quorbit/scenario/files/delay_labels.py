@@ -33,7 +33,7 @@ _OTHER_SCRIPT: Final = re.compile(r"[(\[] ?[^\W\x00-\u024f]+ ?[)\]]")
 _NO_UNIT: Final = re.compile(
     r"\bUS\b|\bU\.S\b|\w+://\S+|(?i:\bus[ _](east|west|central)|\b(?!time|delay|rtt|ping|latency)[a-z]+\(s\))"
     r"|(?<![^\s(\[=])(?!\d{4}\b)\d[\d.,]* ?[^\W\d]+"
-    r"|(?i:\b(every|over|for|during) (?!in )(?-i:[a-z]+) (seconds|minutes|hours))"
+    r"|(?i:\b(every|over|for|during|at) (?!in )(?-i:[a-z]+) (seconds|minutes|hours))"
     r"|(?i:\b(per|every|each|a|few|several) [^\W\d]+)"
 )
 """Matches text that resembles the table's unit but is not: "Latency in the US", "us west", "Region(s)", an address,
@@ -42,10 +42,12 @@ _SETTING: Final = re.compile(r"[^\W\d]+[)\]]? ?[:=] ?(?=\d)")
 """Matches the end of a setting's name, as in "Pause in seconds: 10"."""
 _BEFORE_UNIT: Final = rf"(?:^|\b(?:in|is|are|mean|median) |[(\[_/,:=—–|-] ?|(?:{_DELAYS.pattern}|times?|trips?)\w* )"
 """Matches where a title states a unit. Elsewhere, as in "Latency after some seconds", the word leaves it unclear."""
-_PROSE: Final = re.compile(
-    r"(?i)(?<!\bin )(?<![(\[_])(?<![,:] )(?<!^)\b(s|us|ns|sec|minutes|hours)\b|(?<![(\[])\bsecond\b"
+_PROSE: Final = re.compile(r"(?i)(?<!\bin )(?<![(\[_])(?<![,:] )(?<!^)\b(s|us|ns|sec)\b|(?<![(\[])\bsecond\b")
+"""Matches those words of a title that are units only where one is expected: "Measured by us", "Second attempt"."""
+_ONLY_UNIT: Final = re.compile(
+    r"(?:(?:all|the|values|numbers|times?|units?|latenc\w+|delays?|rtts?|round|trips?|pings?|one|way|are|is|in) )+(\w+)"
 )
-"""Matches those words of a title that are units only where one is expected: "Measured by us", "Office hours"."""
+"""Matches the words of a remark that only states a unit. A longer one may tell how the numbers were converted."""
 _WORD: Final = re.compile(r"(?<!['’])(?<![^\W_])(?<![?\ufffd])[?\ufffd]*[^\W_]+(?![^\W_]|-)")
 _GARBLED: Final = re.compile(r"(?:[(\[_]|, |\bin )(?:[?\ufffd]+|[ÂÃÎƒ][^\s(\[]{1,3}s) ?(?:[)\]]|$)")
 
@@ -121,15 +123,14 @@ def unit_of_titles(table: TableFile, titles: Sequence[Label], remedy: str, *, ha
 
 
 def check_remarks(table: TableFile, unit: str, remarks: Iterable[Label], remedy: str, *, by_name: bool) -> None:
-    """Raise TableError with the `remedy` if a remark plainly gives the delays another unit than `unit`.
+    """Raise TableError with the `remedy` if a remark only states a unit, and that is not `unit`.
 
     With `by_name`, it must name the delays, because "Times in seconds" may be about something else.
     """
     for remark in remarks:
-        clause = _without_remarks(remark, has_times=by_name)
-        other = _unit_in(clause.text)
-        is_plain = other and _is_about_delays(clause, other) and not _has_rival_units(clause)
-        if is_plain and _size(other) != _size(unit) and _states(clause, other, has_times=by_name):
+        found = _ONLY_UNIT.fullmatch(" ".join(re.findall(r"\w+", remark.words)))
+        size = MILLISECONDS.get(name_key(found[1])) if found else None
+        if size not in (None, _size(unit)) and (_DELAYS.search(remark.words) or not by_name):
             raise TableError(table.file, remark.line, f'says "{remark.text}", but has its delays in {unit}; {remedy}')
 
 

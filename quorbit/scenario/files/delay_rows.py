@@ -154,23 +154,25 @@ def _with_unit_of_titles(table: TableFile, header: Header, names: Sequence[str])
     """
     heading = header.names[header.places[names[0]]]
     titles, has_times = [Label.of(row) for row in table.titles(header)], bool({"at_s", "timestamp"} & {*header.places})
-    remarks = [*(Label(*each) for each in table.remarks(header.line)), *_list_unit_cells(table, header, heading)]
+    remarks, unit_cells = [Label(*each) for each in table.remarks(header.line)], _list_unit_cells(table, header)
     if own := {match.unit for name in names for match in header.matches[name] if match.unit}:
         if len(own) == 1:
-            check_remarks(table, own.pop(), [*titles, *remarks], f'correct that, or "{heading}"', by_name=True)
+            remedy = f'correct that, or "{heading}"'
+            check_remarks(table, own.pop(), [*titles, *remarks, *unit_cells], remedy, by_name=True)
         return header
     remedy = f'write the unit into the column\'s name, as in "{heading} (ms)"'
     unit = unit_of_titles(table, titles, remedy, has_times=has_times)
     check_remarks(table, unit, remarks, remedy, by_name=has_times)
+    check_remarks(table, unit, unit_cells, remedy, by_name=False)
     matches = {name: [match._replace(unit=unit) for match in header.matches[name]] for name in names}
     return replace(header, matches={**header.matches, **matches})
 
 
-def _list_unit_cells(table: TableFile, header: Header, heading: str) -> list[Label]:
-    """Return what a column "unit" says of the delays under `heading`."""
-    places = [place for place, name in enumerate(header.names) if name_key(name) in ("unit", "units")]
-    cells = chain.from_iterable(table.cells_under(header, places)) if places else ()
-    return [Label(header.line, f"{heading} unit: {cell}") for cell in dict.fromkeys(cells)]
+def _list_unit_cells(table: TableFile, header: Header) -> list[Label]:
+    """Return the different cells of each column such as "unit" or "rtt_unit", after its name."""
+    names = {place: name for place, name in enumerate(header.names) if name_key(name).endswith(("unit", "units"))}
+    columns = zip(names.values(), table.cells_under(header, list(names)), strict=True) if names else ()
+    return [Label(header.line, f"{name}: {cell}") for name, cells in columns for cell in dict.fromkeys(cells)]
 
 
 def _duplicate_pair_error(table: TableFile, line: int, pair: tuple[str, str]) -> TableError:
