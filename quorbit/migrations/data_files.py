@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import os
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32_LE
+from functools import cache
 from hashlib import sha256
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from quorbit.atomic_files import write_atomically
@@ -60,9 +62,21 @@ def _decode_as_guessed(data: bytes) -> str | None:
 
 def _write_copy(name: str, content: bytes) -> Path:
     """Write a copy whose path depends only on its name and content, because a study reuses runs by their scenarios."""
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"))
-    copy = cache / "quorbit" / "converted" / sha256(content).hexdigest()[:16] / name
+    try:
+        home = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+        return _write_below(Path(home, "quorbit", "converted"), name, content)
+    except OSError:  # a container may have no home, and the run must still repeat
+        return _write_below(Path(_temporary_folder().name), name, content)
+
+
+def _write_below(folder: Path, name: str, content: bytes) -> Path:
+    copy = folder / sha256(content).hexdigest()[:16] / name
     if not copy.is_file() or copy.read_bytes() != content:
         copy.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(copy, content)
     return copy
+
+
+@cache
+def _temporary_folder() -> TemporaryDirectory[str]:
+    return TemporaryDirectory(prefix="quorbit-converted-", ignore_cleanup_errors=True)

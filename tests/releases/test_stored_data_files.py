@@ -68,6 +68,12 @@ def test_a_converted_file_has_the_same_path_in_another_process(tmp_path):
     )
 
 
+def test_a_file_is_converted_also_without_a_cache(tmp_path, monkeypatch):
+    file = in_first_format(with_matrix(tmp_path, MATRIX.encode("cp1252"))).write(tmp_path / "run")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(file))
+    assert delays_of(load_scenario(file)) == (("Zürich", "Malmö"), 10_000_000)
+
+
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_a_file_that_needs_no_conversion_is_read_in_place(tmp_path, encoding):
     file = in_first_format(with_matrix(tmp_path, MATRIX.encode(encoding))).write(tmp_path / "run")
