@@ -86,7 +86,7 @@ def _is_own_copy(name: str, folder: Path) -> bool:
 
 
 def _list_origins(run: Path) -> list[Path]:
-    """Return the folders below the working directory from which a run has copied its code, unless they are copies."""
+    """Return the user's folders below the working directory from which a run has copied its code, except copies."""
     import json
 
     from quorbit.node.protocol_source import is_kept
@@ -97,7 +97,8 @@ def _list_origins(run: Path) -> list[Path]:
         content = json.loads((run / FILES.numbers).read_bytes())
         keys = ("scenario", "consensus", "protocol_folder"), ("scenario", "application", "folder")
         named = (Path(each) for key in keys if isinstance(each := value_at(content, key), str))
-        folders = [folder.resolve() for folder in named if folder.is_absolute()]
+        user = os.getuid() if hasattr(os, "getuid") else 0  # Windows gives every file this owner
+        folders = [each.resolve() for each in named if each.is_absolute() and each.stat().st_uid == user]
         return [each for each in folders if each.is_relative_to(Path.cwd().resolve()) and not is_kept(each)]
     return []
 

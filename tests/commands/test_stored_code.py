@@ -1,5 +1,6 @@
 """No command executes the code in a colleague's run unasked."""
 
+import os
 import shutil
 from pathlib import Path
 
@@ -112,3 +113,6 @@ def test_the_runs_original_folder_is_the_users_own_below_the_working_directory(p
     assert is_refused(play(ASKING[0]))
     assert play("run my/lab.toml --no-cross-check --out mine")[0] == 0
     assert play("trace mine --block 1")[0] == 0
+    if os.geteuid() == 0:
+        os.chown("my", 1234, 1234)
+        assert is_refused(play("trace mine --block 1"))
