@@ -47,7 +47,7 @@ class RefusedWriteError(BaseException):
         super().__init__(path)
         self.path = path
         self.is_too_late = is_too_late
-        """True if a library or a program has written the file unseen."""
+        """True if a library, a program or an earlier thread has written the file all the same."""
 
 
 @dataclass
@@ -76,11 +76,11 @@ class _Callers(NamedTuple):
     is_import: bool
 
 
-@dataclass
+@dataclass(eq=False)
 class _Refusal:
     modules: Collection[str]
-    refused: list[str] = field(default_factory=list)
-    is_over: bool = False
+    error: RefusedWriteError | None = None
+    """That of the first write."""
 
 
 class _ThreadOrigin(NamedTuple):
@@ -96,6 +96,8 @@ _SCRATCH: Final[set[str]] = set()
 """The files and folders that `tempfile` has made for those modules."""
 _LOADED_UNSEEN: Final[set[str]] = set()
 _REFUSAL: Final[ContextVar[_Refusal | None]] = ContextVar("refuses writes", default=None)
+_REFUSALS: Final[list[_Refusal]] = []
+"""Those that hold now, in any thread."""
 _THREADS: Final[WeakKeyDictionary[threading.Thread, _ThreadOrigin]] = WeakKeyDictionary()
 
 
@@ -143,18 +145,20 @@ def add_run(
 def refusing_writes(modules: Collection[str]) -> Iterator[None]:
     """End the `with` block with `RefusedWriteError` before one of the `modules` changes a file.
 
-    That holds in this thread, and in those that the modules start within the block.
+    That holds in this thread, and in those that the modules start within the block. Their earlier threads must go on
+    afterwards, so a write of those is only reported.
     """
     watch_files()
     refusal = _Refusal(modules)
     before = _REFUSAL.set(refusal)
+    _REFUSALS.append(refusal)
     try:
         yield
     finally:
         _REFUSAL.reset(before)
-        refusal.is_over = True
-        if refusal.refused:  # also if the user's code has caught it
-            raise RefusedWriteError(refusal.refused[0])
+        _REFUSALS.remove(refusal)
+        if refusal.error is not None:  # also if the user's code has caught it
+            raise refusal.error
 
 
 def _on_audit(event: str, arguments: tuple[Any, ...]) -> None:
@@ -272,13 +276,20 @@ def _is_scratch(path: str) -> bool:
 def _record_write(path: str, callers: _Callers, *, discards: bool) -> None:
     if _is_scratch(path):
         return
-    refusal = _REFUSAL.get() or _find_thread_origin().refusal
-    if refusal is not None and not refusal.is_over and any(module in refusal.modules for module in callers.modules):
-        refusal.refused.append(path)
-        raise RefusedWriteError(path) if _REFUSAL.get() else SystemExit  # which ends a thread without a traceback
+    _refuse_write(path, callers.modules)
     for use in (_USES[module] for module in callers.modules):
         use.written.add(path)
         if callers.is_import:
             use.written_on_import.add(path)
             if discards and path not in use.read and os.path.exists(path):
                 use.discarded_on_import.add(path)
+
+
+def _refuse_write(path: str, modules: Collection[str]) -> None:
+    origin, own = _find_thread_origin(), _REFUSAL.get()
+    for refusal in _REFUSALS[::-1]:
+        is_stopped = refusal is (own or origin.refusal)
+        if any(module in refusal.modules for module in (modules if is_stopped else origin.modules)):
+            refusal.error = refusal.error or RefusedWriteError(path, is_too_late=not is_stopped)
+            if is_stopped:
+                raise RefusedWriteError(path) if own else SystemExit  # which ends a thread without a traceback

@@ -127,20 +127,22 @@ def _list_data_files(folder: str | Path) -> dict[str, os.stat_result]:
     return files
 
 
-def list_possible_inputs(texts: Mapping[Path, bytes], working_directory: Path) -> list[str]:
+def list_possible_inputs(texts: Mapping[Path, bytes], working_directory: Path, outputs: Iterable[str]) -> list[str]:
     """Return the data files beside these source files, and in the subfolders that they name.
 
     Documents and logs count only if the source mentions their suffix. `FOLDER/*` stands for many files, and for
-    those that a subfolder gains later.
+    those that a subfolder gains later, unless it has some of the code's `outputs`.
     """
     unmentioned = tuple({*_DOCUMENT_SUFFIXES} - _find_mentioned(_DOCUMENT_SUFFIXES, texts.values()))
     templated = {file.parent for files in list_templated_paths(texts, working_directory) for file in files}
-    inputs, beside = [], {Path(os.path.abspath(file.parent)) for file in texts} | {working_directory}
+    # These gain files that are no inputs.
+    growing = {working_directory, *(Path(os.path.abspath(file)).parent for file in (*map(str, texts), *outputs))}
+    inputs = []
     for folder in _list_folders(texts, working_directory) | templated:
         files = [file for file in _list_data_files(folder) if not file.endswith(unmentioned)]
         if len(files) <= _MOST_STAMPS:
             inputs += files
-        if len(files) > _MOST_STAMPS or folder not in beside:
+        if len(files) > _MOST_STAMPS or folder not in growing:
             inputs.append(f"{folder}{ALL_FILES}")
     return inputs
 

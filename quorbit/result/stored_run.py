@@ -140,7 +140,11 @@ class RunFiles(msgspec.Struct, frozen=True):
 
     def check_folder(self, folder: Path, scenario: Scenario) -> None:
         """Raise OSError if a run of `scenario` could not be stored in `folder` without losing a file of the user's."""
-        check_folder(folder, {*self._own_names(), SCENARIO_FILE, *self._bundle(folder, scenario).files})
+        # Only the run shows which of the files that its code names are inputs, and which are logs.
+        inputs = {
+            name if name.endswith(".py") else name.partition("/")[0] for name in self._bundle(folder, scenario).files
+        }
+        check_folder(folder, {*self._own_names(), SCENARIO_FILE, *inputs})
 
     def write_scenario(self, folder: Path, scenario: Scenario) -> None:
         """Make `folder` that of a run that is about to begin, and writes into it. Raises OSError."""

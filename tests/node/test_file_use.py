@@ -77,6 +77,15 @@ def test_only_a_change_is_refused_and_recorded(load, action):
     assert bool(use_of(names).written) == is_change
 
 
+def test_the_write_of_an_earlier_thread_is_reported_and_the_thread_goes_on(load):
+    module, names = load("pool = ThreadPoolExecutor(1)\npool.submit(int).result()")
+    with module.pool as pool:
+        with pytest.raises(RefusedWriteError) as raised, refusing_writes(names):
+            pool.submit(module.log.write_text, "new").result()
+        assert raised.value.is_too_late
+        assert pool.submit(module.log.read_text).result() == "new"
+
+
 def test_other_code_may_write_meanwhile(load):
     _, names = load("")
     with refusing_writes(names):

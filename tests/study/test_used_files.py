@@ -140,6 +140,23 @@ def test_a_new_file_in_a_folder_that_a_library_reads_is_a_change(play):
     assert "2 ran again, because a file in " in play(STUDY)[2]
 
 
+def test_the_logs_of_other_workers_in_a_named_folder_are_no_change(play):
+    Path("logs").mkdir()
+    log = "\nimport uuid\n(HERE / 'logs' / f'{uuid.uuid4()}.csv').touch()"
+    write_attack(READERS["compiled"] + log)
+    study = STUDY.replace("--repeat 2 --workers 1", "--repeat 4 --workers 2")
+    assert play(study)[0] == 0
+    assert "reused 4 of 4 runs" in play(study)[2]
+
+
+def test_stored_code_that_logs_beside_itself_leaves_its_folder_usable(play):
+    write_attack("def read(): (HERE / 'log.txt').open('a').close(); return 10")
+    for scenario in ("lab.toml", "run/scenario.toml", "lab.toml --seed 2"):
+        code, _, err = play(f"quorbit run {scenario} --out run")
+        assert code == 0, err
+    assert Path("run/protocol/log.txt").exists()
+
+
 def test_a_command_does_not_reuse_runs_that_shared_their_modules(play):
     write_attack(READERS["on import"])
     Path("script.py").write_text("""

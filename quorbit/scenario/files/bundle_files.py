@@ -14,6 +14,7 @@ from quorbit.node.attack_registry import attack_source
 from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import ENTRY_POINT_GROUP, entry_point_of, files_of, is_kept_in, source_of
 from quorbit.node.protocol_source import KEPT, Source
+from quorbit.node.user_files.file_use import use_of
 from quorbit.scenario.checks.protocol import attacks_of
 from quorbit.scenario.files.code_files import CodeFiles, sources_beside_protocol
 from quorbit.scenario.models import Scenario
@@ -132,9 +133,11 @@ def _attack_files(scenario: Scenario, name: str, for_other_runs: bool) -> tuple[
 
 
 def _kept_files(folder: Path) -> dict[str, bytes]:
-    """Read the code that was saved with a run in `folder`, as {relative path: content}."""
-    kept = (file for file in sorted(folder.rglob("*")) if file.is_file() and not file.is_symlink())
-    named = {file.relative_to(folder).as_posix(): file for file in kept}
+    """Read the code that was saved with a run in `folder`, as {relative path: content}, without its new logs."""
+    kept = [file for file in sorted(folder.rglob("*")) if file.is_file() and not file.is_symlink()]
+    use = use_of([os.path.abspath(file) for file in kept])
+    logs = use.written - use.read.keys()
+    named = {file.relative_to(folder).as_posix(): file for file in kept if os.path.abspath(file) not in logs}
     return {path: file.read_bytes() for path, file in named.items() if "__pycache__/" not in path}
 
 

@@ -139,7 +139,9 @@ class CodeFiles:
         use = use_of(self.modules)
         files = {str(path) for path in self._list_named() if path.suffix and not os.path.isdir(path)}
         if self._acts_unseen():
-            files.update(list_possible_inputs(self._texts, _working_directory()))
+            files.update(
+                list_possible_inputs(self._texts, _working_directory(), filter(None, (*use.written, use.output)))
+            )
         stamps = {file: stamp_input(file, use.written) for file in files} | use.read
         return {path: each for path, each in stamps.items() if path not in use.written and path not in self.modules}
 
