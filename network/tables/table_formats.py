@@ -114,8 +114,14 @@ def _markdown_table(text: str) -> ConvertedTable:
     rest = range(max(body, default=rule) + 1, len(lines))
     table.remarks = [(index + 1, lines[index].strip()) for index in rest if lines[index].strip()][:1]
     if (more := next((index for index in rest if "|" in lines[index]), None)) is not None:
+        table.remarks = [(line, text) for line, text in table.remarks if not _introduces_table(text)]
         table.warnings.append((more + 1, "only the first table of the page is read, and not the rows from here on"))
     return table
+
+
+def _introduces_table(line: str) -> bool:
+    """Return True for a heading, or a line that ends in a colon: both are about the table below them."""
+    return line.startswith("#") or line.endswith(":")
 
 
 def _markdown_cells(line: str) -> list[str]:

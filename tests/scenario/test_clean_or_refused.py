@@ -78,6 +78,7 @@ UNCLEAR_TITLES = ("Ping interval in seconds", "RTT per 10 s window (us)", "Delay
 UNCLEAR_TITLES += ("RTT in units of 10 us", "Raw pings in seconds converted to ms", "interval in ms and RTT in us")
 UNCLEAR_TITLES += ("One-way delays in light minutes", "All delays are minutes")
 CONVERSIONS = ("converted from RTT in seconds", "raw latencies were in microseconds", "latency in us and eu regions")
+COUNTRIES = ("Latency in the US", "Ping times in US", "latencies in the us")
 SAYS_ITS_KIND = {
     "clean": matrix(),
     "title in microseconds": "Round trips in microseconds\n" + matrix("RTT", in_us),
@@ -87,7 +88,7 @@ SAYS_ITS_KIND = {
     "title with an interval": "Measured every 10 s\n" + matrix("RTT"),
     "title with a comma": "AWS latencies, last 24 hours\n" + matrix("RTT"),
     **{f"{remark} below": f"{matrix('RTT')}# {remark}\n" for remark in (*REMARKS, "Oslo,1,2,3,4", "values in ms")},
-    **{title: f"# {title}\n{matrix()}" for title in CONVERSIONS},
+    **{title: f"# {title}\n{matrix()}" for title in (*CONVERSIONS, *COUNTRIES)},
     "precision": "# Latency with millisecond precision\n" + matrix("RTT (µs)", in_us),
     "column of units": pairs("source,target,rtt,unit", "{0},{1},{2},ms"),
     "title with a pronoun": "Measured by us\n" + matrix("RTT"),
@@ -180,6 +181,8 @@ MARKDOWN = "RTT|a|b\n---|---|---\na|0|20000\nb|20000|0\n"
         (matrix("RTT") + "# all values in µs\n", ':6: says "# all values in µs", but has its delays in ms'),
         (pairs("source,target,rtt") + "# unit: us\n", ':8: says "# unit: us", but has its delays in ms'),
         (MARKDOWN + "\nAll values in microseconds.\n", ':6: says "All values in microseconds.", but has'),
+        (f"{MARKDOWN}\nAll values in µs.\n\n{MARKDOWN}", ':6: says "All values in µs.", but has'),
+        (pairs("source,target,rtt,unit", "{0},{1},{2},US"), ':1: says "unit: US", but has its delays in ms'),
         (pairs("source,target,rtt,unit", "{0},{1},{2},us"), ':1: says "unit: us", but has its delays in ms'),
         (pairs("source,target,rtt,rtt_unit", "{0},{1},{2},s"), ':1: says "rtt_unit: s", but has its delays in ms'),
         ('{"unit": "us", "pings": [{"from": "a", "to": "b", "rtt": 9}]}', ':1: says "unit: us", but has its'),
@@ -204,6 +207,12 @@ def test_a_table_of_delays_is_refused_with_the_cause(write, content, why):
     with pytest.raises(TableError) as raised:
         read_delays(file)
     assert str(raised.value).startswith(f"{file}{why}")
+
+
+@pytest.mark.parametrize("caption", ["## Delays in seconds", "Delays in seconds:"])
+def test_the_caption_of_a_second_table_does_not_concern_the_first(load, caption):
+    found = load(f"{MARKDOWN}\n{caption}\n\n{MARKDOWN}")
+    assert found.delay_ns.tolist() == [[0, 10**10], [10**10, 0]]
 
 
 @pytest.mark.parametrize(

@@ -48,6 +48,7 @@ _ONLY_UNIT: Final = re.compile(
     r"(?:(?:all|the|values|numbers|times?|units?|latenc\w+|delays?|rtts?|round|trips?|pings?|one|way|are|is|in) )+(\w+)"
 )
 """Matches the words of a remark that only states a unit. A longer one may tell how the numbers were converted."""
+_IN_UNITED_STATES: Final = re.compile(r"\bin (the )?US\b|(?i:\bthe us\b)")
 _WORD: Final = re.compile(r"(?<!['’])(?<![^\W_])(?<![?\ufffd])[?\ufffd]*[^\W_]+(?![^\W_]|-)")
 _GARBLED: Final = re.compile(r"(?:[(\[_]|, |\bin )(?:[?\ufffd]+|[ÂÃÎƒ][^\s(\[]{1,3}s) ?(?:[)\]]|$)")
 
@@ -128,6 +129,8 @@ def check_remarks(table: TableFile, unit: str, remarks: Iterable[Label], remedy:
     With `by_name`, it must name the delays, because "Times in seconds" may be about something else.
     """
     for remark in remarks:
+        if _IN_UNITED_STATES.search(remark.text):
+            continue
         found = _ONLY_UNIT.fullmatch(" ".join(re.findall(r"\w+", remark.words)))
         size = MILLISECONDS.get(name_key(found[1])) if found else None
         if size not in (None, _size(unit)) and (_DELAYS.search(remark.words) or not by_name):
