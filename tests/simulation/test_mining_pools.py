@@ -214,7 +214,7 @@ def test_revenue_counts_an_unpublished_lead_and_the_answer_tells_of_it(pool, tmp
     total = result.consensus.byzantine_revenue_total
     assert (total.count, total.of) == (6, 11)
     assert [each.revenue.count for each in result.consensus.byzantine_revenue] == [6 // len(pool)] * len(pool)
-    told = "counts an unpublished lead; in the table of blocks, it has 0 of 11 final blocks."
+    told = "counts an unpublished lead; the tables show the public chain, on which it has 0 of 11 final blocks."
     assert told in result.answer
     result.write(tmp_path)
     assert told in Result.read(tmp_path).answer

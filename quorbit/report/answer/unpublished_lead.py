@@ -33,7 +33,7 @@ def describe_unpublished_lead(result: Result) -> Iterator[Line]:
         yield from _describe_uncounted_lead(result)
     else:
         yield Line(
-            "The attack's share counts an unpublished lead; in the table of blocks, it has ",
+            "The attack's share counts an unpublished lead; the tables show the public chain, on which it has ",
             f"{sum(in_table):,} of {counted(total.of, 'final block')}",
             ".",
         )
