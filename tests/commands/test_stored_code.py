@@ -113,6 +113,11 @@ def test_the_runs_original_folder_is_the_users_own_below_the_working_directory(p
     assert is_refused(play(ASKING[0]))
     assert play("run my/lab.toml --no-cross-check --out mine")[0] == 0
     assert play("trace mine --block 1")[0] == 0
-    if os.geteuid() == 0:
-        os.chown("my", 1234, 1234)
-        assert is_refused(play("trace mine --block 1"))
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a folder to another user")
+def test_an_original_folder_that_another_user_owns_is_not_the_users_own(play, colleague):
+    shutil.copytree(colleague, "my", ignore=shutil.ignore_patterns("run"))
+    assert play("run my/lab.toml --no-cross-check --out mine")[0] == 0
+    os.chown("my", 1234, 1234)
+    assert is_refused(play("trace mine --block 1"))

@@ -90,7 +90,7 @@ def assert_reused_until_the_edit(play, study):
     assert 0 < max(count_blocks()) < min(before) / 2
 
 
-@pytest.mark.ci_cases("in a handler", "compiled, after a placeholder")
+@pytest.mark.ci_cases("in a handler", "compiled, below", "compiled, after a placeholder")
 @pytest.mark.parametrize("reader", READERS)
 def test_a_run_is_reused_only_while_the_files_that_it_read_are_unchanged(play, reader):
     write_attack(READERS[reader])
