@@ -1,8 +1,8 @@
 """A preload module for Dask, which keeps a broken TLS connection from closing the process's healthy ones.
 
 Python's `ssl` leaves a system call's error in OpenSSL's queue, which all connections of a thread share. The next one
-that waits for data then fails with it: https://github.com/python/cpython/issues/148594. In Dask, any peer that
-disconnects causes such an error, so a scheduler would drop workers and clients at random.
+that waits for data then fails with it: https://github.com/python/cpython/issues/148594. In Dask, a peer that
+disconnects can cause such an error, so a scheduler would drop workers and clients at random.
 """
 
 import ssl
