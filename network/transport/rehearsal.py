@@ -20,6 +20,8 @@ FEWEST_REHEARSALS, MOST_REHEARSALS = 3, 60
 """Limits on the number of earlier messages that are simulated."""
 BUSY_LOSSES: Final = 10
 """The losses that one message meets if it stands for a busy connection. Its start then hardly matters."""
+OPENING_ROUND_TRIPS: Final = 24
+"""The length of a run's opening: time for several blocks in slow start, but for less than half of a count of 20."""
 
 
 class Rehearsal(NamedTuple):
@@ -27,6 +29,16 @@ class Rehearsal(NamedTuple):
 
     messages: int
     loss: float
+
+
+def opening_ns(rules: TransportRules, round_trip_ns: float) -> float:
+    """Return the end of a run's *opening*, in which no window is open yet if idling shrinks windows.
+
+    A block in slow start may silence the replicas until all their windows shrink, so that every later block is as slow.
+    The opening shows whether it does. A connection that has not paused in it would keep the window of its sender's last
+    turn, so a run need not wait until each of many leaders has had one.
+    """
+    return OPENING_ROUND_TRIPS * round_trip_ns + rules.timeout_margin_ns
 
 
 def earlier_loss(rules: TransportRules, size_bytes: int, loss: float) -> float:

@@ -1,7 +1,7 @@
 """Begins and ends the count of a run that counts blocks (`duration_blocks` without a block interval).
 
 The count begins when the load has built up, and ends when it has seen everything that repeats. Three blocks cannot show
-whether a backlog will grow, so the count begins on trial, and begins again if it did.
+whether a backlog will grow or TCP's windows will open, so the count begins on trial, and begins again if they did.
 
 The counter only watches, and ends the run at a time and not amid an event. So the run has the first events of a longer
 one, and the same digest in every engine.
@@ -19,6 +19,7 @@ from quorbit.diagnosis.run_length import ENOUGH_BLOCKS
 from quorbit.node.trace_observers import Observer
 from quorbit.virtual.leader_turns import LeaderTurns
 from quorbit.virtual.load_build_up import BuildUp, find_supply_delays
+from quorbit.virtual.window_opening import WindowOpening
 from quorbit.world.run_settings import protocol_parameters
 
 if TYPE_CHECKING:
@@ -26,13 +27,14 @@ if TYPE_CHECKING:
     from quorbit.consensus.types import BlockId, ReplicaId, View
     from quorbit.measure.block_log import BlockLog
     from quorbit.network.clock import Action, VirtualClock
+    from quorbit.network.transport.connections import Connections
     from quorbit.node.transactions.mempool import Pool
     from quorbit.world.run_settings import Setup
 
 LEAD_IN_BLOCKS: Final = 3
 """Final blocks that no metric counts. The first ones have no load yet, and meet idle links and processors."""
 BUILD_UP_BLOCKS: Final = 100
-"""A growing backlog adds at most this many blocks to the lead-in, or two rotations, so that an overload ends soon."""
+"""Trials add at most this many blocks to the lead-in, or two rotations, so that an overload ends soon."""
 MOST_FURTHER_BLOCKS: Final = 1000
 """The most blocks that a run adds to its count for what repeats, and to its lead-in for its first transactions."""
 REPEATS: Final = 5
@@ -61,7 +63,15 @@ class BlockCounter(Observer):
     In a DAG, a round of blocks counts as one.
     """
 
-    def __init__(self, setup: Setup, clock: VirtualClock, block_log: BlockLog, pool: Pool, wanted: int) -> None:
+    def __init__(
+        self,
+        setup: Setup,
+        clock: VirtualClock,
+        block_log: BlockLog,
+        pool: Pool,
+        connections: Connections | None,
+        wanted: int,
+    ) -> None:
         self.wanted = wanted
         self.end_lead_in: Action[None] = lambda _, now_ns: None
         """Called whenever the count begins, before the other events of that time."""
@@ -87,7 +97,10 @@ class BlockCounter(Observer):
         self._supply = find_supply_delays(setup)
         has_load = setup.config.transactions_per_s or setup.scenario.client
         self._build_up = BuildUp(setup, pool) if has_load else None
-        """None once the count is no longer on trial."""
+        self._opening: WindowOpening | None = None
+        """Like `_build_up`, it is None once the count is no longer on trial."""
+        if connections is not None and connections.rules.warm and connections.rules.restarts:
+            self._opening = WindowOpening(connections.counters)
         self._is_over = False
 
     @property
@@ -160,6 +173,8 @@ class BlockCounter(Observer):
             self.last_final_ns = max(self.last_final_ns, now_ns, self._clock.now_ns)
             if self._build_up is not None:
                 self._build_up.record(block, pending.proposed_ns, self.last_final_ns)
+            if self._opening is not None:
+                self._opening.record()
             self._count(pending)
 
     def _count(self, block: _Pending) -> None:
@@ -190,19 +205,24 @@ class BlockCounter(Observer):
         self._clock.before(self._since_ns, self.end_lead_in)
 
     def _end_count_if_due(self) -> None:
-        if self._build_up is not None and self._has_reached(self._trial):
-            if self._may_begin_again() and not self._is_steady(self._build_up):
+        is_on_trial = self._build_up is not None or self._opening is not None
+        if is_on_trial and self._has_reached(self._trial):
+            if self._may_begin_again() and not self._is_steady():
                 # Near its limit, a run keeps the blocks that it has, and ends with the note on that limit.
                 if self.last_final_ns + 2 * self._counted_ns <= self._setup.config.duration_ns:
                     self._begin_count()
                 return
-            self._build_up = None
+            self._build_up = self._opening = None
         if self._has_reached(self._end):
             self._is_over = True
             self._clock.end_at(self.last_final_ns)
 
-    def _is_steady(self, build_up: BuildUp) -> bool:
-        is_settled = build_up.is_settled(self._first_blocks, self._counted)
+    def _is_steady(self) -> bool:
+        if self._opening is not None and not self._opening.is_over(self._counted, self._turns.rotation * self._width):
+            return False
+        if self._build_up is None:
+            return True
+        is_settled = self._build_up.is_settled(self._first_blocks, self._counted)
         return is_settled and not self._turns.has_replaced_slow_leader(self._since_ns or 0)
 
     def _may_begin_again(self) -> bool:
