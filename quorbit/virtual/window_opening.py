@@ -12,10 +12,14 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from quorbit.network.transport.connections import TransportCounters
 
-_DECLINE: Final = 0.2
+_DECLINE: Final = 0.1
 """Windows are still opening if the number of messages in slow start falls by more than this share."""
-_NOISE: Final = 2.0
+_NOISE: Final = 1.0
 """It must also fall by more than this many standard deviations of a Poisson count."""
+_REMAINDER: Final = 0.02
+"""A count with less than this share of the earlier slow start has left it behind."""
+_MOST_COMPARED_BLOCKS: Final = 100
+"""Two rotations are compared only up to this length, since a run waits for as long as they differ."""
 
 
 class WindowOpening:
@@ -29,10 +33,15 @@ class WindowOpening:
         self._readings.append(self._counters.restarted_messages)
 
     def is_over(self, counted: int, rotation: int) -> bool:
-        """Return True unless the last `counted` blocks ended with clearly less slow start than they began with.
+        """Return True if slow start has stopped declining, or the last `counted` blocks have hardly any left.
 
-        Whole rotations are compared if the count has two, since leaders differ in their pauses.
+        A leader's windows are as its last turn has left them, so the decline may pause until the next rotation.
         """
-        readings, span = self._readings[-counted - 1 :], min(rotation, counted // 2)
+        blocks = max(counted, 2 * rotation) if 2 * rotation <= _MOST_COMPARED_BLOCKS else counted
+        readings = self._readings[-blocks - 1 :]
+        span = min(rotation, (len(readings) - 1) // 2)
         at_first, at_last = readings[span] - readings[0], readings[-1] - readings[-1 - span]
+        in_count = readings[-1] - readings[-1 - counted]
+        if in_count * span <= _REMAINDER * at_first * counted:
+            return True
         return at_first - at_last <= max(_DECLINE * at_first, _NOISE * sqrt(at_first))
