@@ -54,6 +54,8 @@ class Cost(NamedTuple):
 class Books(Observer):
     """An observer that records the honest replicas' commits and counts their messages."""
 
+    _reads_placeholders = True
+
     def __init__(self) -> None:
         self.blocks: set[bytes] = set()
         self.last_ns = self.pause_ns = self.copies = 0

@@ -8,12 +8,17 @@ observers keep.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Concatenate, NamedTuple
+from functools import partial
+from typing import Any, ClassVar, Concatenate, NamedTuple
 
 from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
+from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.node.wire import Envelope
+
+type MaybeNone = Any
+"""As in typeshed, `IntArray | MaybeNone` may be None, but lets an observer that never gets None declare `IntArray`."""
 
 
 class Execution(NamedTuple):
@@ -42,10 +47,14 @@ class Observer:
     """The base class for receivers of a run's events. Override the methods of the events that you need.
 
     Times are integer nanoseconds since the start. `due_ns` holds the times at which a message is due at its targets,
-    int64[targets], with a negative number where there is none.
+    int64[targets], with a negative number for a copy that was dropped. It is None if queues, a transport or relays have
+    yet to decide any of these times; `received` then tells when a message arrives.
     """
 
-    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+    _reads_placeholders: ClassVar[bool] = False
+    """True if `due_ns` must be an array with `UNDER_WAY` for each unknown time, also where the observer is `added`."""
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray | MaybeNone, taken_ns: int) -> None:
         """Observe a message leaving for other replicas. `taken_ns` is when the host got it from the replica, before
         signing."""
 
@@ -58,7 +67,7 @@ class Observer:
         """
 
     def carried(
-        self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray
+        self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray | MaybeNone
     ) -> None:
         """Observe transactions, or a request for them, leaving for the replica `target`, or for all others if it is
         None.
@@ -109,10 +118,12 @@ class Observer:
 class Trace(Observer):
     """Forwards each event of a run to the observers that handle that kind of event, in the order of the observers."""
 
-    def __init__(self, observers: Sequence[Observer]) -> None:
-        self._sent = _overriding(Observer.sent, observers)
+    def __init__(self, own: Sequence[Observer], added: Sequence[Observer] = ()) -> None:
+        """The run's `own` observers get `UNDER_WAY` for an unknown time. Those that a caller has `added` get None."""
+        observers = [*own, *added]
+        self._sent = _overriding(Observer.sent, own) + _hiding_placeholders(Observer.sent, added, due_at=2)
         self._received = _overriding(Observer.received, observers)
-        self._carried = _overriding(Observer.carried, observers)
+        self._carried = _overriding(Observer.carried, own) + _hiding_placeholders(Observer.carried, added, due_at=5)
         self._proposed = _overriding(Observer.proposed, observers)
         self._entered = _overriding(Observer.entered, observers)
         self._held = _overriding(Observer.held, observers)
@@ -200,3 +211,19 @@ def _overriding[**Details](
     """Return the bound methods of those `observers` that override the `Observer` method `event`."""
     name = event.__name__
     return tuple(getattr(observer, name) for observer in observers if getattr(type(observer), name) is not event)
+
+
+def _hiding_placeholders(
+    event: Callable[..., None], observers: Sequence[Observer], due_at: int
+) -> tuple[Callable[..., None], ...]:
+    """Like `_overriding`, but the methods get None as their argument number `due_at` if it has an unknown time."""
+
+    def hide(observe: Callable[..., None], *details: Any) -> None:
+        due_ns = None if UNDER_WAY in details[due_at] else details[due_at]
+        observe(*details[:due_at], due_ns, *details[due_at + 1 :])
+
+    return tuple(
+        observe if observer._reads_placeholders else partial(hide, observe)
+        for observer in observers
+        for observe in _overriding(event, [observer])
+    )

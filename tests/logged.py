@@ -42,6 +42,8 @@ class Recorder(Observer):
 class Logs(Observer):
     """A trace log for each replica of a run, and all that happened, in order."""
 
+    _reads_placeholders = True
+
     machine: Machine
     """The run."""
 

@@ -73,6 +73,8 @@ class Machine:
 class _Workload(Observer):
     """An observer that lists the work that each message would cause in each node process."""
 
+    _reads_placeholders = True
+
     def __init__(self, grouping: Grouping, gossip: GossipRules | None) -> None:
         self.steps: list[tuple[int, int, float, bool]] = []
         """For each step: its time, its process, its cost in verifications, and whether it delivers a message."""

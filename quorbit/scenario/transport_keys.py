@@ -68,8 +68,8 @@ class TransportTable(Table):
     for TCP with TLS 1.3, and 0 for connections that were opened beforehand."""
     warm: Annotated[Flag, Label("Warm connections"), Varied("Transport"), _CONNECTIONS] = False
     """If true, connections start as after long use: open, and with the congestion window that earlier messages of the
-    same size would have left. With `restart_after_idle`, that is the initial window unless the connection is never
-    idle. Under loss, earlier losses also limit how fast it grows. A connection that is opened after a crash is new.
+    same size would have left. With `restart_after_idle`, that is the initial window, which the run's own traffic must
+    open. Under loss, earlier losses also limit how fast it grows. A connection that is opened after a crash is new.
     When left out, it is true with `network.model = "full"`."""
     give_up_s: Annotated[_Silence, Label("Redial timeout"), Varied("Transport"), _CONNECTIONS] = math.inf
     """Time in seconds after the loss of a packet at which a program drops a connection that has not repaired it, with

@@ -27,6 +27,8 @@ LANES = ["mysticeti", "mahi_mahi", "autobahn"]
 class Copies(Observer):
     """The bytes of transactions in the first proposal of each block or view, and in all other messages."""
 
+    _reads_placeholders = True
+
     def __init__(self):
         self.proposed_bytes, self.repeated_bytes, self._proposals = 0, 0, set()
 

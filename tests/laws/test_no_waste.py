@@ -50,6 +50,8 @@ def case_of(protocol, way, delta_ms):
 class SentPayload(Observer):
     """Counts what protocols hand to the network, whether it has left or not. Gossip has counters of its own."""
 
+    _reads_placeholders = True
+
     size_bytes = 0
 
     def sent(self, now_ns, envelope, due_ns, taken_ns):

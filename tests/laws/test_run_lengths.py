@@ -2,10 +2,11 @@
 
 from math import inf, sqrt
 from random import Random
+from statistics import median
 
 import pytest
 
-from quorbit import simulate
+from quorbit import make_scenario, simulate
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.scenario.load import changed_scenario
 from tests.cases import SEED, sample
@@ -179,10 +180,55 @@ def find_disagreements(case, utilisation):
 @pytest.mark.seeded
 @pytest.mark.timeout(1800)
 def test_twenty_blocks_agree_with_a_long_run():
-    """There are three exceptions. 20 blocks meet only five of Alpenglow's leaders. Under a load, default TCP can take
-    longer to slip into slow start. And a DAG's slowest lane may not carry its share of what full blocks reach, so
+    """There are three exceptions. 20 blocks meet only five of Alpenglow's leaders. Default TCP can take
+    longer to enter or leave slow start. And a DAG's slowest lane may not carry its share of what full blocks reach, so
     that there is no steady value."""
     cases = [draw_steady_case(number) for number in range(sample(4, 40))]
     misses = [f"{found}: {case}" for case, utilisation in cases if (found := find_disagreements(case, utilisation))]
     print(*misses, sep="\n")
     assert len(misses) <= max(1, len(cases) // 10)
+
+
+def over_default_tcp(protocol, count, workload, *settings):
+    tables = {
+        "constellation": "iridium",
+        "consensus": {"protocol": protocol, "delta_ms": 1500},
+        "committee": [{"on": "orbit", "select": "stratified", "count": count}],
+        "network": {"model": "full", "update_interval_s": inf, "reconfiguration_interval_s": inf},
+        "workload": workload,
+        "compute": {"signatures": "modelled"},
+    }
+    return simulate(make_scenario(tables, ["network.transport.kind=tcp", *settings]))
+
+
+@pytest.mark.parametrize(
+    ("protocol", "count", "workload", "begins_again"),
+    [
+        pytest.param("jolteon", 7, {"transactions_per_s": 1000}, False, id="stays_slow"),
+        pytest.param("minimmit", 7, {"transactions_per_s": 1000}, True, id="leaves_slow_start"),
+        pytest.param("tendermint", 16, {"block_bytes": 30_000}, True, id="leaves_it_slowly"),
+        pytest.param("minimmit", 16, {"block_bytes": 30_000}, True, id="pauses_on_the_way"),
+        pytest.param("simplex", 7, {"block_bytes": 1000}, False, id="small_blocks"),
+        pytest.param("pbft", 16, {"block_bytes": 100_000}, False, id="stable_leader"),
+        pytest.param("mysticeti", 7, {"block_bytes": 100_000}, False, id="dag"),
+    ],
+)
+def test_twenty_blocks_over_warm_tcp_agree_with_a_long_cold_run(protocol, count, workload, begins_again):
+    short = over_default_tcp(protocol, count, workload, "duration_blocks=20", "network.transport.warm=true")
+    long_s = 3 * (short.engine.lead_in_s + short.counted_s)
+    long = over_default_tcp(protocol, count, workload, f"duration_s={long_s}", "network.transport.warm=false")
+    later = [row for row in long.blocks.to_pylist() if row["finality_ns"] and row["proposed_ns"] > long_s / 3 * 1e9]
+    consensus, steady = short.consensus, long.workload
+    assert consensus.finality_ms.p50 == pytest.approx(median(row["finality_ns"] for row in later) / 1e6, rel=0.1)
+    assert consensus.transactions_per_s == pytest.approx(steady.steady_transactions_per_s, rel=0.1)
+    if "transactions_per_s" in workload:
+        assert consensus.transaction_latency_ms.mean == pytest.approx(steady.steady_latency_ms, rel=0.1)
+    assert (short.engine.lead_in_s > short.counted_s) == begins_again
+
+
+def test_warm_tcp_does_not_skip_a_slow_state_that_every_start_leads_into():
+    """An empty first block is followed by votes, and the loaded ones then silence the replicas."""
+    given = "simplex", 7, {"transactions_per_s": 1000}
+    short = over_default_tcp(*given, "duration_blocks=20", "network.transport.warm=true", "seed=2")
+    long = over_default_tcp(*given, "duration_s=40", "network.transport.warm=false", "seed=2")
+    assert short.consensus.finality_ms.p50 == pytest.approx(long.consensus.finality_ms.p50, rel=0.1)

@@ -6,7 +6,10 @@ import inspect
 from typing import Any
 
 import numpy as np
+import pytest
 
+from quorbit import make_scenario, simulate
+from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.wire import Envelope
 from quorbit.protocol import GENESIS, Block, BlockId, Height, ReplicaId, View, Vote
@@ -66,3 +69,44 @@ def test_a_trace_says_whether_hosts_must_report_what_they_receive() -> None:
 
     assert not Trace([Observer(), Curious([], "a")]).observes_received
     assert Trace([Observer(), Receiver()]).observes_received
+
+
+class DueTimes(Observer):
+    def __init__(self) -> None:
+        self.seen: dict[str, list[list[int] | None]] = {"sent": [], "carried": []}
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: Any, taken_ns: int) -> None:
+        self.seen["sent"].append(None if due_ns is None else due_ns.tolist())
+
+    def carried(self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: Any) -> None:
+        self.seen["carried"].append(None if due_ns is None else due_ns.tolist())
+
+
+def test_an_added_observer_gets_none_for_unknown_times_unless_it_reads_placeholders() -> None:
+    class Declared(DueTimes):
+        _reads_placeholders = True
+
+    own, added, declared = DueTimes(), DueTimes(), Declared()
+    trace, times_ns = Trace([own], [added, declared]), [[8, -1], [8, UNDER_WAY], [UNDER_WAY]]
+    for due_ns in map(np.array, times_ns):
+        trace.sent(7, ENVELOPE, due_ns, 6)
+        trace.carried(7, 0, None, "batch", 100, due_ns)
+    assert added.seen["sent"] == added.seen["carried"] == [[8, -1], None, None]
+    assert own.seen == declared.seen == dict.fromkeys(("sent", "carried"), times_ns)
+
+
+@pytest.mark.parametrize("network", [{"model": "full"}, {"model": "latency", "dissemination": "gossip"}])
+def test_a_users_observer_never_sees_a_placeholder(network: dict[str, str]) -> None:
+    tables = {
+        "constellation": "iridium",
+        "duration_s": 0.3,
+        "committee": [{"on": "orbit", "count": 4}],
+        "network": network | {"transport": {"kind": "tcp", "warm": True}},
+        "client": [{"at": "sat/s1/03/03", "transactions_per_s": 50}],
+        "compute": {"signatures": "modelled"},
+    }
+    observer = DueTimes()
+    simulate(make_scenario(tables), observers=[observer])
+    assert None in observer.seen["sent"]
+    assert observer.seen["carried"]
+    assert not any(UNDER_WAY in due_ns for seen in observer.seen.values() for due_ns in seen if due_ns)

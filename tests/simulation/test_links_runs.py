@@ -418,12 +418,12 @@ class Journeys(Observer):
     def __init__(self, n: int) -> None:
         self.n = n
         self.left_ns: dict[tuple[int, bytes, int], int] = {}
-        self.due_ns: dict[tuple[int, bytes, int], int] = {}
+        self.due_ns: dict[tuple[int, bytes, int], int | None] = {}
         self.received_ns: dict[tuple[int, bytes, int], int] = {}
 
-    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray | None, taken_ns: int) -> None:
         to = [i for i in range(self.n) if i != envelope.sender] if envelope.to is None else [envelope.to]
-        for target, at_ns in zip(to, due_ns.tolist(), strict=True):
+        for target, at_ns in zip(to, [None] * len(to) if due_ns is None else due_ns.tolist(), strict=True):
             journey = (envelope.sender, envelope.message.signature, target)
             self.left_ns[journey], self.due_ns[journey] = now_ns, at_ns
 
@@ -452,7 +452,7 @@ def test_over_links_a_message_is_received_when_it_has_crossed_them() -> None:
     result, slow = journeys({"isl_rate_gbps": 0.001})
     assert len(slow.received_ns) == result.to_dict()["network"]["copies"]["delivered"] > 500
     for seen in (fast, slow):
-        assert all(at_ns < 0 for at_ns in seen.due_ns.values())
+        assert set(seen.due_ns.values()) == {None}
         assert all(seen.left_ns[journey] < at_ns for journey, at_ns in seen.received_ns.items())
 
     def mean_ns(seen: Journeys) -> float:

@@ -122,6 +122,8 @@ def _continues_message(event: ReplicaEvent, envelope: Envelope, copy: int | None
 class Transcript(Observer):
     """Observer that records the events accepted by a filter, and which replicas receive each recorded message."""
 
+    _reads_placeholders = True
+
     def __init__(self, setup: Setup, wanted: Callable[[ReplicaEvent], bool], *, latest: bool = False) -> None:
         """Record the events for which `wanted` is true. With `latest`, keep only each replica's last event per kind."""
         self._wanted = wanted

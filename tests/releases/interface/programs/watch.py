@@ -15,9 +15,9 @@ class Everything(Observer):
 
     def sent(self, now_ns, envelope, due_ns, taken_ns):
         self.events["sent"] += 1
-        self.bytes += envelope.size_bytes * len(due_ns)
+        self.bytes += envelope.size_bytes * (1 if due_ns is None else len(due_ns))
         assert taken_ns <= now_ns
-        assert (due_ns >= now_ns).all() or (due_ns < 0).any()
+        assert due_ns is None or (due_ns >= now_ns).all() or (due_ns < 0).any()
 
     def received(self, now_ns, replica, envelope):
         self.events["received"] += 1
