@@ -41,7 +41,7 @@ def stamp_of(study: str, options: Mapping[str, Any]) -> str:
 
     plan = plan.with_trials(run)
     rows = run(plan.jobs(1))
-    findings = plan.with_cross_checks(rows, run, forced=False).analyse(rows)  # a table has their footnotes
+    findings = plan.analyse(rows)
     runs = [(row.digest, row.ok, row.outcome, sorted(each.kind for each in row.caveats)) for row in rows]
     # The first repetition need not feel a setting, such as the number of hijacked satellites.
     settings = (_settings_of(study), _draws_of(plan))
@@ -70,7 +70,7 @@ def _without_names(value: Any) -> Any:
 
 
 def _figures_of(findings: Findings) -> list[str]:
-    """Return the numbers of the table, the chart and the footnotes."""
+    """Return the numbers of the table and the chart."""
     figures = []
     for measure in findings.measures:
         for point in map(measure.points.get, findings.design.variants):
@@ -81,7 +81,6 @@ def _figures_of(findings: Findings) -> list[str]:
                 point.messages_per_block,
                 point.kb_per_block,
             )
-    figures += [rerun.factor for check in findings.cross_checks.values() for rerun in check.estimates]
     figures += [capacity.gain for capacity in findings.capacities]
     # A chart shows more digits than a table, but the last ones may depend on the processor.
     return [f"{figure:.6g}" if isinstance(figure, int | float) else "" for figure in figures]

@@ -53,6 +53,7 @@ MIGRATED = {
     "results": "result",
     "folders": "result",
     "stalls": "result",
+    "cross_checks": "result",
 }
 """A module of `quorbit/migrations/` stands as high as the package whose files it reads; the others as `scenario`."""
 STUDY_DOWNWARDS = (

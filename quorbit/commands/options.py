@@ -79,8 +79,8 @@ CrossChecking = Annotated[
     bool | None,
     typer.Option(
         "--cross-check/--no-cross-check",
-        help="Repeat a few blocks with TCP and queues, or with tuned TCP, and compare. A single run is also repeated"
-        " without each limit and each fault. [default: if it is cheap]",
+        help="Repeat the run without each limit and each fault, or simulate a run in real time, and compare."
+        " [default: if it is cheap]",
         show_default=False,
     ),
 ]

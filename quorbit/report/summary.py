@@ -11,7 +11,7 @@ from rich.table import Table
 from rich.text import Text
 
 from quorbit.report.answer.compose import Answer, answer, answers_invalid, has_reversals, violation_text
-from quorbit.report.answer.cross_check_sentences import summarise_cross_check
+from quorbit.report.answer.limit_sentences import summarise_search
 from quorbit.report.answer.line import OPTION_LABEL
 from quorbit.report.answer.stall_sentences import has_unusual_stall, is_long_pause
 from quorbit.report.answer.time_sentences import client_wait_parts, describe_depth, describe_length
@@ -214,7 +214,7 @@ def _check_lines(result: Result, verbose: bool) -> Iterator[Text]:
         for check in safety.checks:
             if not check.applies and check.kind == "advisory":
                 yield Text.assemble((check.name, "dim"), f": {check.detail}")
-        if measured := summarise_cross_check(result):
+        if measured := summarise_search(result):
             yield Text.assemble(("cross-check", "dim"), f": {measured}")
     for reason in untold_invalidity(result):
         yield Text.assemble(("INVALID", BAD), f" {reason}")

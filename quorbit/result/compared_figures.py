@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from math import sqrt
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
-from quorbit.diagnosis.cross_check import NOTABLE_RATIO
+from quorbit.diagnosis.compared_times import NOTABLE_RATIO
 from quorbit.measure.stalls import total_ns
 from quorbit.measure.statistics import MS
 from quorbit.result.outcome import UNDECIDED, UNSAFE

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from quorbit.diagnosis.cross_check import NOTABLE_RATIO
+from quorbit.diagnosis.compared_times import NOTABLE_RATIO
 from quorbit.result.compared_figures import SAFE, SMALL_RATIO, Figure, list_figures
 from quorbit.scenario.fault_kinds import FAULTS
 

@@ -187,6 +187,11 @@ def changed_scenario(scenario: Scenario, overrides: Sequence[str | Setting]) -> 
     return changed
 
 
+def with_queues(scenario: Scenario) -> Scenario:
+    """Return a scenario for real-time nodes as a simulation would have loaded it."""
+    return scenario
+
+
 def _still_gives(given: Input, scenario: Scenario) -> bool:
     """Return False if the scenario was changed by `model_copy`, or if the files that it was loaded from were."""
     with suppress(ScenarioError):

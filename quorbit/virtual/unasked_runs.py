@@ -65,9 +65,9 @@ def describe_write(path: str) -> str:
     return f"your code writes {short_path(path)}"
 
 
-def explain_skipped_reruns(error: RefusedWriteError | SecondImportError) -> str:
+def explain_skipped_reruns(purpose: str, error: RefusedWriteError | SecondImportError) -> str:
     """Say in one line that the reruns of a cross-check were not made, why, and how to get them."""
-    skipped = f"{NO_RERUNS} to check the network, the limit or the cost of faults"
+    skipped = f"{NO_RERUNS} to {purpose}"
     if isinstance(error, RefusedWriteError):
         return f"{skipped}, because {describe_write(error.path)}; --cross-check makes them, and they write it too"
     why = f"{error.module} cannot be imported a second time ({error.why}), so they would share its state"

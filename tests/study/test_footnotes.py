@@ -10,7 +10,7 @@ import pytest
 from quorbit import make_scenario
 from quorbit.commands.study_runner import _describe_shortfall, print_comparison
 from quorbit.diagnosis.caveats import NO_TRANSPORT
-from quorbit.diagnosis.cross_check import FINALITY, PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
+from quorbit.diagnosis.compared_times import FINALITY, PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.scenario.mistakes import key_text
 from quorbit.study.analysis import analyse
 from quorbit.study.design.scenario_diff import differing_values

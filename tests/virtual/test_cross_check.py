@@ -17,7 +17,7 @@ from markupsafe import Markup
 from quorbit import Result, load_scenario, load_study, make_scenario, run_study, simulate
 from quorbit.cli import main
 from quorbit.diagnosis.caveats import QUEUED_COPIES
-from quorbit.diagnosis.cross_check import PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
+from quorbit.diagnosis.compared_times import PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.diagnosis.limit_search import LimitSearch
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.report.answer.compose import answer

@@ -12,7 +12,7 @@ from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.measure.block_log import NOT_YET
 from quorbit.report.answer.compose import answer
-from quorbit.report.answer.cross_check_sentences import other_warnings
+from quorbit.report.answer.compose import other_warnings
 from quorbit.report.page.run_page import report_page
 from quorbit.report.page.time_bars import finality_bar, propagation_bar
 from quorbit.scenario.assumptions.limits import as_settings, find_lifts

@@ -1,6 +1,6 @@
 """A run's answer: a headline, and one line for each further fact.
 
-Trouble comes first, and the estimates under other models last. What the summary's table says is not said again.
+Trouble comes first. What the summary's table says is not said again.
 """
 
 from __future__ import annotations
@@ -9,7 +9,9 @@ from collections.abc import Iterator
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from quorbit.diagnosis.caveats import DIFFERS_FROM_SIMULATION, as_notes
 from quorbit.diagnosis.forked_groups import FORKED_GROUP
+from quorbit.diagnosis.setup_warnings import PROGRAMS_DID_NOT_RUN
 from quorbit.measure.stalls import Period, total_ns
 from quorbit.report.answer.chain_sentences import (
     describe_estimated_losses,
@@ -17,7 +19,6 @@ from quorbit.report.answer.chain_sentences import (
     describe_stale_blocks,
     leads_with_estimate,
 )
-from quorbit.report.answer.cross_check_sentences import describe_cross_check
 from quorbit.report.answer.fault_sentences import describe_costs, describe_other_faults
 from quorbit.report.answer.head_sentences import describe_heads
 from quorbit.report.answer.limit_sentences import describe_full_processor, describe_limit, named_limits
@@ -97,9 +98,16 @@ def answer(result: Result) -> Answer:
         *_describe_relaying(result),
         *map(Line, describe_missed_signatures(result.consensus, result.scenario)),
         *map(Line, describe_real_chain(result)),
-        *describe_cross_check(result),
+        *_describe_simulation(result),
     ]
     return Answer(first, tuple(others))
+
+
+def other_warnings(result: Result) -> list[str]:
+    """Return the warnings that the answer does not already contain."""
+    notes = as_notes(result.caveats or ())
+    told = [note.warning for note in notes if note.kind in (FORKED_GROUP, DIFFERS_FROM_SIMULATION)]
+    return [each for each in result.warnings if each not in (*told, PROGRAMS_DID_NOT_RUN)]
 
 
 def _with_faults(result: Result, first: Line, facts: list[Line]) -> list[Line]:
@@ -321,6 +329,12 @@ def _describe_programs(result: Result) -> Iterator[Line]:
     if result.scenario.program:
         protocol = result.scenario.consensus.protocol
         yield Line(f"This is simulated {protocol}: the scenario's programs did not run (see quorbit emulate).")
+
+
+def _describe_simulation(result: Result) -> Iterator[Line]:
+    for caveat in result.caveats or ():
+        if caveat.kind == DIFFERS_FROM_SIMULATION:
+            yield Line(f"This run differs from its simulation: {caveat.detail}.", option="--clock stepped")
 
 
 def _describe_spread(result: Result) -> Iterator[Line]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from quorbit.diagnosis.cross_check import describe_prospect
+from quorbit.diagnosis.compared_times import describe_prospect
 from quorbit.diagnosis.stop_causes import SATURATED
 from quorbit.escaping import command_line
 from quorbit.measure.result_structs import flat_numbers
@@ -74,12 +74,14 @@ def describe_full_processor(result: Result) -> Iterator[Line]:
     yield Line(f"{busy}, and {pace}.")
 
 
-def summarise_search(result: Result) -> Iterator[str]:
-    """Yield a clause on all that the search for the limit has measured, and one on why it left something out."""
+def summarise_search(result: Result) -> str:
+    """Return all that the search for the limit has measured, and why it left something out; "" without one."""
     if (search := result.limit) is None:
-        return
+        return ""
+    clauses = []
     if search.tried_ms:
         times = (f"{name.replace('_', ' ')} {time_text(time_ms)}" for name, time_ms in search.tried_ms.items())
-        yield f"the first blocks, by the limit that was lifted: {', '.join(times)}"
+        clauses.append(f"the first blocks, by the limit that was lifted: {', '.join(times)}")
     if search.skipped:
-        yield f"the search for the limit was not finished: {search.skipped}"
+        clauses.append(f"the search for the limit was not finished: {search.skipped}")
+    return "; ".join(clauses)

@@ -5,10 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 _SHORTER: Final = {
-    "no_transport": "TCP, which is left out, may change this",
-    "overloaded_link": "queues at links are not modelled",
-    "handover_gaps": "messages lost in handovers are not sent again",
-    "slow_start": "TCP's slow start delays large messages",
     "unlimited_antennas": "stations have unlimited antennas",
     "no_access_delay": "ground links have no access delay",
     "unscaled_peers": "gossip peers do not fit the number of hosts",
@@ -22,7 +18,6 @@ _SHORTER: Final = {
     "stalled_lead_in": "the window began with a stall",
     "stranded_load": "the load waited at cut-off replicas",
     "derived_pace": "blocks wait for a default pace",
-    "real_time_uplinks": "uplinks follow a simpler rule",
     "undeclared_contents": "messages do not declare all that they carry",
     "failed": "some runs have no value",
     "undecided": "some runs are undecided",
@@ -30,6 +25,12 @@ _SHORTER: Final = {
     "spared_leader": "the fault hit the leader unequally",
     "refused": "cannot run",
     "model": "at the limit of the model",
+    # Only stored results have these.
+    "no_transport": "TCP, which is left out, may change this",
+    "overloaded_link": "queues at links are not modelled",
+    "handover_gaps": "messages lost in handovers are not sent again",
+    "slow_start": "TCP's slow start delays large messages",
+    "real_time_uplinks": "uplinks follow a simpler rule",
 }
 """By kind, for the caveats whose summary is long, or may name a key, an option or an error."""
 

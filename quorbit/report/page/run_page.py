@@ -13,8 +13,8 @@ from markupsafe import Markup, escape
 
 from quorbit.escaping import command_line
 from quorbit.node.protocol_registry import BUILT_IN
-from quorbit.report.answer.compose import answer, has_reversals, other_violations, shows_overload
-from quorbit.report.answer.cross_check_sentences import other_warnings, summarise_cross_check
+from quorbit.report.answer.compose import answer, has_reversals, other_violations, other_warnings, shows_overload
+from quorbit.report.answer.limit_sentences import summarise_search
 from quorbit.report.answer.line import OPTION_LABEL
 from quorbit.report.answer.stall_sentences import has_stalled, has_unusual_stall, is_long_pause
 from quorbit.report.answer.time_sentences import describe_lost_transactions
@@ -161,7 +161,7 @@ def _header_context(result: Result) -> dict[str, Any]:
         or loses_transactions,
         "violated": bool(safety.violations),
         "violations": other_violations(result),
-        "cross_check": summarise_cross_check(result),
+        "cross_check": summarise_search(result),
         "run": f"{describe_setup(result)}{', stopped before its end' if result.partial else ''}",
         "warnings": [*other_warnings(result), *untold_invalidity(result), *no_blocks],
     }

@@ -12,7 +12,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from quorbit.bounds.ignored_faults import bound_ignores
-from quorbit.diagnosis.cross_check import FINALITY
+from quorbit.diagnosis.compared_times import FINALITY
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray

@@ -20,7 +20,7 @@ from quorbit.node.handler_timeout import patience_s
 from quorbit.node.isolated_calls import flush_logs, isolated
 from quorbit.node.protocol_source import loaded_source
 from quorbit.node.run_isolation import is_isolating, isolating_runs
-from quorbit.node.user_files.file_use import RefusedWriteError, use_of
+from quorbit.node.user_files.file_use import use_of
 from quorbit.node.worker_process import call_in_new_process
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
@@ -41,10 +41,8 @@ from quorbit.study.runs.row import (
 from quorbit.study.runs.run_costs import CostReporter
 from quorbit.study.runs.run_key import user_code
 from quorbit.study.runs.used_files import FileWatch
-from quorbit.virtual.reruns.cross_check import run_cross_check
-from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 from quorbit.virtual.simulation import simulate
-from quorbit.virtual.unasked_runs import explain_skipped_reruns, reruns_asked, short_path
+from quorbit.virtual.unasked_runs import short_path
 from quorbit.world.build import World, build_world, world_for
 
 _IMPORTED_ONCE: Final[set[frozenset[str]]] = set()
@@ -89,7 +87,7 @@ class _Runner:
     def run(self, job: Job) -> Row:
         """Return a job's row, from a new process if its modules allow only one import."""
         code = frozenset([*named_code(job.scenario), *(each.name for each in job.functions)])
-        if not (code in _IMPORTED_ONCE and is_isolating() and job.cross_check is None):
+        if not (code in _IMPORTED_ONCE and is_isolating()):
             with suppress(SecondImportError):
                 return self._run_here(job)
         _IMPORTED_ONCE.add(code)
@@ -109,7 +107,7 @@ class _Runner:
                 why = f"{short_path(file)} was edited after your module read it; reload that, or use several workers"
                 return error_row(job, why, outside=True)
             watch = FileWatch(code_of(job))
-            row = self._simulate(job) if job.cross_check is None else _cross_check(job, job.cross_check)
+            row = self._simulate(job)
         except (ScenarioError, ProtocolError, TimeStandsStillError, MemoryError, OSError) as error:
             why = " ".join(str(error).split()) or type(error).__name__
             row = error_row(job, why, outside=is_outside(error, job.scenario))
@@ -152,18 +150,6 @@ def _overwrite_warnings(code: CodeFiles) -> list[str]:
         return []
     found = f"each run imports your modules anew, and so overwrites {', '.join(map(short_path, overwritten))}"
     return [f'{found}; to keep a log of all runs, only append, with mode "a"']
-
-
-def _cross_check(job: Job, plan: CrossCheckPlan) -> Row:
-    errors: list[Exception] = []
-    row = Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True)
-    try:
-        with reruns_asked(plan.is_forced):
-            check = run_cross_check(job.scenario, plan, errors.append)
-    except (RefusedWriteError, SecondImportError) as error:
-        return msgspec.structs.replace(row, error=explain_skipped_reruns(error))
-    outside = any(is_outside(error, job.scenario) for error in errors)
-    return msgspec.structs.replace(row, outside=outside, cross_check=check)
 
 
 def _world(scenario: Scenario, before: World | None) -> World:

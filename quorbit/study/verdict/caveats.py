@@ -53,8 +53,8 @@ MOST_STAKE: Final = 0.9
 """If a host group has more than this share of the stake, it is no surprise that only its replicas led."""
 MOST_UNDECIDED: Final = 0.1
 """With a larger share of undecided runs, the success rate of the decided ones is too biased to be compared."""
-OPTIMISTIC: Final = ("no_transport", "no_access_delay", "unlimited_antennas")
-"""The kinds of a run's caveats which say that a real network is slower. Queues can also make it faster."""
+OPTIMISTIC: Final = ("no_access_delay", "unlimited_antennas")
+"""The kinds of a run's caveats which say that a real network is slower."""
 _BESIDE_NUMBERS: Final = ("to", "and", "more", "of", "no", "two", "is", "are", "ms", "s", "min", "h")
 
 

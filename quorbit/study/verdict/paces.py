@@ -8,7 +8,7 @@ from statistics import fmean
 from typing import Final
 
 from quorbit.consensus.replica import Dag
-from quorbit.diagnosis.cross_check import format_factor
+from quorbit.diagnosis.compared_times import format_factor
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.checks.timeline import needs_timeline

@@ -74,8 +74,4 @@ UNKNOWN_CAUSE: Final = "the cause is not known, and it may be a long pause"
 NOT_COMPARED: Final = "{metric} is left out of a comparison, because the trouble above could reverse it"
 WORSE_STILL: Final = "{metric} may be worse still, because the trouble above can make it look too good"
 TIMERS: Final = "timers, not the network, make most of a block's time: {cause}"
-FAR_OFF: Final = (
-    "These results may be far off: a short test that added {model} changed times by a factor of up to {factor}."
-)
-NEW_LEADER: Final = "{a} may be faster than {b} if the network has {model}: a factor of {factor} in a short test"
 NO_RARE_EVENTS: Final = "Each value covers only a short stretch of the flight, so rare events may be missed."

@@ -3,40 +3,40 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import replace
 from math import ceil, inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
+from quorbit.diagnosis.compared_times import FINALITY, PROPAGATION_TO_50, PROPAGATION_TO_90
 from quorbit.measure.block_log import NOT_YET
 from quorbit.network.arrays import FloatArray
 from quorbit.node.isolated_calls import isolated
 from quorbit.node.log_handlers import muting_handlers
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
+from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.virtual.assemble import Machine, assemble
-from quorbit.virtual.event_loop import free_earlier_runs, result_of, run_events
+from quorbit.virtual.event_loop import free_earlier_runs, run_events
 from quorbit.virtual.leader_search import find_leaders
-from quorbit.virtual.reruns.cross_check_plan import REPLICA_SHARES
 from quorbit.virtual.unasked_runs import only_reading
 
 if TYPE_CHECKING:
     from quorbit.measure.block_log import BlockLog
     from quorbit.result.build_result import EngineReport
-    from quorbit.result.model import Result
     from quorbit.scenario.models import Fault, Scenario
     from quorbit.world.build import World
 
 EVENTS_PER_CHECK: Final = 250
 """A rerun goes on for up to this many events after it has enough. The usual number would double a small one."""
+REPLICA_SHARES: Final = {FINALITY: (0.5, True), PROPAGATION_TO_50: (0.5, False), PROPAGATION_TO_90: (0.9, False)}
+"""For each time of a block, the share of the replicas that it waits for, and whether they must have committed it."""
 
 
 class FirstBlocks(NamedTuple):
     """A run that was ended early."""
 
     machine: Machine
-    report: EngineReport
 
     @property
     def block_log(self) -> BlockLog:
@@ -47,10 +47,6 @@ class FirstBlocks(NamedTuple):
         """The number of events that were scheduled: a cost that, unlike CPU time, is the same on every machine."""
         return self.machine.clock.scheduled
 
-    def result(self, warm_up_s: float = 0.0) -> Result:
-        """Build the result. Its `running` part leaves out the blocks that were proposed before `warm_up_s`."""
-        return result_of(self.machine, replace(self.report, warm_up_s=warm_up_s))
-
 
 def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: float = inf) -> FirstBlocks:
     """Run a world's scenario until `enough(block_log)`, for `most_events`, or to its end."""
@@ -58,7 +54,8 @@ def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: 
     def is_over(machine: Machine) -> bool:
         return machine.clock.scheduled > most_events or enough(machine.watch.block_log)
 
-    return FirstBlocks(*rerun_until(world, is_over))
+    machine, _ = rerun_until(world, is_over)
+    return FirstBlocks(machine)
 
 
 def rerun_until(world: World, is_over: Callable[[Machine], bool], draw: int = 0) -> tuple[Machine, EngineReport]:
@@ -100,6 +97,13 @@ def find_long_faults(scenario: Scenario, run_s: float) -> list[int]:
     """Return the numbers of the faults whose window covers most of the first `run_s`."""
     lengths_s = (min(fault.end_s or run_s, run_s) - fault.begin_s for fault in scenario.fault)
     return [number for number, length_s in enumerate(lengths_s) if length_s > run_s / 2]
+
+
+def block_metric_of(scenario: Scenario) -> str:
+    """Return the key of the time that reruns compare."""
+    if not load_scenario_protocol(scenario).facts.forks:
+        return FINALITY
+    return PROPAGATION_TO_90 if scenario.real_chain is None else PROPAGATION_TO_50
 
 
 def block_times_ns(block_log: BlockLog, metric: str) -> FloatArray:

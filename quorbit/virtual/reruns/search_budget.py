@@ -18,20 +18,22 @@ import numpy as np
 
 from quorbit.consensus.pace import blocks_in_flight
 from quorbit.consensus.replica import Dag, Replica
-from quorbit.virtual.reruns.cross_check_plan import OVERRUN, SHORT_EVENTS, RerunCosts, estimate_costs, spent_events
 from quorbit.virtual.reruns.limit_suspects import blocks_in_series
+from quorbit.virtual.reruns.rerun_costs import RerunCosts, cost_of_batched, estimate_costs
 from quorbit.world.run_settings import protocol_parameters
 
 if TYPE_CHECKING:
     from quorbit.network.arrays import FloatArray
     from quorbit.result.model import Result
 
-FEW_SECONDS: Final = 3 * SHORT_EVENTS
+FEW_SECONDS: Final = 900_000
 """A cheaper run counts as if it had cost this many events."""
 SHORT_ROUNDS: Final = 100
 """The search may cost as much as this many of the run's rounds."""
 SMALL_SHARE: Final = 0.1
 """The share of its cost that a run of any length allows."""
+OVERRUN: Final = 2.0
+"""The reruns are given up at this multiple of their budget."""
 FEWEST_ROUNDS, MOST_ROUNDS = 4, 24
 """The length of a rerun. A round is a block, or those that are made side by side, as in a DAG."""
 FEWEST_MINED: Final = 2
@@ -51,13 +53,13 @@ class SearchBudget:
         self, result: Result, protocol: type[Replica], numbers: Mapping[str, float], count: int, *, forced: bool
     ) -> None:
         """Choose the length with which `count` reruns fit into the budget. `forced` lets them exceed it."""
-        costs = estimate_costs(result.scenario, numbers, suspect=True)
+        costs = estimate_costs(result.scenario, numbers)
         width = _blocks_per_round(result, protocol)
         share = share_of_run(len(result.blocks) / width)
         budget = share * max(FEW_SECONDS, _cost_of_run(result, protocol, costs))
         later_rounds = blocks_in_series(result.scenario, protocol) - 1
         windows = float(_cost_of_windows(result).mean())
-        affordable = (budget / count - costs.start) / max(1.0, width * (costs.own_block + windows)) - later_rounds
+        affordable = (budget / count - costs.start) / max(1.0, width * (costs.block + windows)) - later_rounds
         rounds = int(np.clip(affordable, FEWEST_MINED if protocol.facts.forks else FEWEST_ROUNDS, MOST_ROUNDS))
         self.blocks = width * rounds
         """The number of blocks that a rerun should finish."""
@@ -66,7 +68,7 @@ class SearchBudget:
         """The number of blocks that it must propose for that."""
         # Without its limit, a rerun may send every block in full, even if the run got nowhere with its first.
         sending = self.proposals * windows
-        self._cost_of_each = costs.start + min(self.proposals, len(result.blocks)) * costs.own_block + sending
+        self._cost_of_each = costs.start + min(self.proposals, len(result.blocks)) * costs.block + sending
         self.cost_of_all = count * self._cost_of_each
         self._left = inf if forced else budget
         self.events_left = OVERRUN * self._left
@@ -97,9 +99,9 @@ def share_of_run(rounds: float) -> float:
 def _cost_of_run(result: Result, protocol: type[Replica], costs: RerunCosts) -> float:
     engine = result.engine
     if protocol.facts.forks and engine.is_batched:  # a rerun cannot use that engine
-        return costs.start + spent_events(engine.deliveries, batched=True)
+        return costs.start + cost_of_batched(engine.deliveries)
     sending = float(_cost_of_windows(result)[result.blocks["final"].to_numpy()].sum())
-    return costs.start + len(result.blocks) * costs.own_block + sending
+    return costs.start + len(result.blocks) * costs.block + sending
 
 
 def _cost_of_windows(result: Result) -> FloatArray:
