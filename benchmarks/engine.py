@@ -87,18 +87,12 @@ def command_cost(tree: Tree, folder: Path, *words: str) -> tuple[float, float]:
     return cpu_s, float(printed.split()[-1])
 
 
-def _short_runs_s(tree: Tree, *options: str) -> float:
-    with TemporaryDirectory() as folder:
-        return command_cost(tree, Path(folder), "sweep", str(SHORT_RUNS), "--workers", "1", *options)[0]
-
-
 def short_runs(tree: Tree) -> dict[str, float]:
-    # The cross-check makes further runs. It has a figure of its own, so that neither cost hides a change of the other.
-    default_s = _short_runs_s(tree)
-    if not tree.has_cross_check:
-        return {"short-runs": default_s}
-    plain_s = _short_runs_s(tree, "--no-cross-check")
-    return {"short-runs": plain_s, "short-runs-checked": default_s / plain_s}
+    with TemporaryDirectory() as folder:
+        # A baseline's studies may make reruns, which would flatter the comparison.
+        plain = ["--no-cross-check"] if tree.has_cross_check else []
+        cpu_s, _ = command_cost(tree, Path(folder), "sweep", str(SHORT_RUNS), "--workers", "1", *plain)
+    return {"short-runs": cpu_s}
 
 
 def gossip(tree: Tree) -> dict[str, float]:

@@ -67,8 +67,7 @@ def rounded(value: float) -> str:
 FIGURES: Final = {
     "smoke": Figure("the command quorbit run smoke, nearly all of it loading: CPU", "s"),
     "fibre": Figure("the command quorbit run fibre_pbft, 3 virtual seconds: CPU", "s"),
-    "short-runs": Figure("a study of 36 short runs, the complete command without a cross-check: CPU", "s"),
-    "short-runs-checked": Figure("that study with its cross-check, the default: CPU, relative to without", "x"),
+    "short-runs": Figure("a study of 36 short runs, the complete command: CPU", "s"),
     "bitcoin-filed": Figure("Bitcoin on Starlink as filed, the complete command: CPU", "s"),
     "cardano-dish": Figure("Cardano with one pool behind a dish, the complete command: CPU", "s"),
     "cardano-filed": Figure("Cardano on Starlink as filed, the complete command: CPU", "s"),

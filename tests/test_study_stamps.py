@@ -64,7 +64,7 @@ def repeats(checkout, monkeypatch):
 
 
 def stored_runs():
-    return Path("studies/small/runs.jsonl").read_text().count('"cross_check":null')
+    return Path("studies/small/runs.jsonl").read_text().count('"digest":')
 
 
 def test_a_new_study_gets_its_table_and_reuses_its_first_repetition(checkout):

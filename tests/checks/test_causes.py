@@ -12,8 +12,7 @@ from quorbit import simulate
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.consensus.protocols.mysticeti import Mysticeti
 from quorbit.node.protocol_registry import load_protocol, protocol_names
-from quorbit.report.answer.compose import answer
-from quorbit.report.answer.compose import other_warnings
+from quorbit.report.answer.compose import answer, other_warnings
 from quorbit.report.page.run_page import report_page
 from quorbit.report.summary import render_summary
 from quorbit.result.model import Result

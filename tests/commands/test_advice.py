@@ -49,7 +49,6 @@ ELSEWHERE = {
         "study/worlds/network_variants.py",
         "world/bookings.py",
     ),  # below
-    *("diagnosis/cross_check.py", "study/verdict/cross_checks.py"),  # test_cross_check.py follows their advice
     "diagnosis/timeout_advice.py",  # test_timeout_advice.py follows its advice
     "diagnosis/shared_endpoints.py",  # test_shared_endpoints.py follows its advice
     "diagnosis/caveats.py",  # test_pace_advice.py follows its advice

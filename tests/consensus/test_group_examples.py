@@ -13,8 +13,7 @@ from quorbit.launch.stepped.run import simulate_stepped
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol, protocol_of
 from quorbit.node.protocol_source import unload_modules
 from quorbit.protocol import GENESIS, Block, Dag, Vote
-from quorbit.report.answer.compose import answer
-from quorbit.report.answer.compose import other_warnings
+from quorbit.report.answer.compose import answer, other_warnings
 from quorbit.world.build import build_world
 from tests.cases import quickly
 from tests.consensus.stage import seat

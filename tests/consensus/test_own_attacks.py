@@ -6,7 +6,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit import ProtocolError, Result, ScenarioError, load_scenario, make_scenario, run_study, simulate
 from quorbit.cli import main
@@ -18,7 +17,6 @@ from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.portable_jobs import pack, run_portable_jobs
 from quorbit.study.runs.run_key import run_key
 from quorbit.study.runs.sweep import Sweep
-from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 from quorbit.world.build import build_world
 from tests.cases import quickly
 
@@ -267,9 +265,8 @@ def test_a_worker_refuses_an_attack_that_was_edited_after_the_study_began(late):
     with late.with_name("late.py").open("a") as file:
         file.write("# edited\n")
     del sys.modules["late"]
-    run, cross_check = run_jobs([job, replace(job, cross_check=CrossCheckPlan())])
+    (run,) = run_jobs([job])
     assert "late was edited after it was loaded" in run.error
-    assert cross_check.error == run.error
 
 
 @pytest.mark.validate

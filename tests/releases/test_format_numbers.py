@@ -30,7 +30,7 @@ COMMANDS = {
     "study_of_windows": f"sweep smoke {SWEEP} --over leader --set duration_blocks=2 at_s=100",
     "study_of_preset": f"sweep {ETHEREUM} {SWEEP}",
     "study_of_uplinks": f"sweep {ETHEREUM} {SWEEP} --metric network.uplink_utilisation",
-    "study_on_satellites": f"sweep smoke {SWEEP} --cross-check",
+    "study_on_satellites": f"sweep smoke {SWEEP}",
 }
 """Commands that together store every optional part of a format."""
 

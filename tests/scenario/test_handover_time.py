@@ -37,25 +37,17 @@ def kinds(result):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("model", ["latency", "links"])
-def test_without_a_transport_one_is_advised_and_no_replica_counts_as_unreachable(model):
-    result = simulate(scenario_with({"network.model": model}))
+def test_without_a_transport_messages_are_lost_and_no_replica_counts_as_unreachable(model):
+    result = simulate(scenario_with({"network.model": model, "network.transport.kind": "none"}))
     assert result.network.drops["no_route"]
-    assert kinds(result) == {"handover_gaps"}
-    assert [each for each in result.warnings if 'set network.model = "full"' not in each] == []
-
-
-@pytest.mark.validate
-def test_the_advice_is_one_note_with_that_on_large_messages():
-    result = simulate(scenario_with({"workload": {"block_bytes": 20_000}}))
-    assert kinds(result) == {"handover_gaps", "no_transport"}
-    assert len(result.warnings) == 1
+    assert result.warnings == []
 
 
 @pytest.mark.validate
 @pytest.mark.parametrize("changes", [{"network.transport.kind": "tcp"}, {"network.model": "full"}])
 def test_a_transport_bridges_the_gaps_which_delay_the_slowest_blocks(changes):
     slow, instant = (simulate(scenario_with(changes | {KEY: gap_s})) for gap_s in (5, 0))
-    assert not kinds(slow) & {"handover_gaps", "unreachable", "undelivered"}
+    assert not kinds(slow) & {"unreachable", "undelivered"}
     assert instant.propagation.t100_ms.max < 1000 < slow.propagation.t100_ms.max
 
 

@@ -4,7 +4,6 @@ import numpy as np
 import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
-from quorbit.diagnosis.caveats import NO_TRANSPORT
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.channel_stack import ChannelConfig, channels
@@ -189,12 +188,6 @@ def test_counted_votes_change_no_digest(lanes, monkeypatch):
     assert (events.engine.name, counted.engine.name) == ("events", "batched_votes")
     assert counted.digest == events.digest
     assert not events.network.drops
-
-
-def test_only_large_messages_without_a_transport_are_warned_of():
-    assert NO_TRANSPORT.warning in run(block_bytes=20_000, duration_s=2).warnings
-    assert NO_TRANSPORT not in run(block_bytes=10_000, duration_s=2).caveats
-    assert NO_TRANSPORT not in run(block_bytes=20_000, duration_s=2, kind="tcp").caveats
 
 
 def test_a_livelock_by_cold_connections_names_a_delta_that_ends_it():

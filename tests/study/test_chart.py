@@ -190,7 +190,7 @@ def test_marks_of_points_that_coincide_are_drawn_once():
 
 def test_different_marks_of_points_that_coincide_stand_apart():
     def fields(value):
-        caveat = RunCaveat(kind="no_transport", summary="reason", detail="", remedy=f"remedy {value % 2}")
+        caveat = RunCaveat(kind="no_access_delay", summary="reason", detail="", remedy=f"remedy {value % 2}")
         return {"caveats": [caveat]}
 
     (axes,) = chart(study_of(["title=a,b", "committee.count=4,16"], (100, 900, 101, 301), fields=fields)).axes

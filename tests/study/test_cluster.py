@@ -341,14 +341,14 @@ def using(variables):
 @pytest.mark.validate
 def test_the_manuals_cluster_and_a_worker_with_threads_give_the_rows_of_this_machine(write_study, tmp_path, capsys):
     def study(out, *options):
-        assert main(["sweep", "late.toml", "--repeat=6", "--cross-check", f"--out={out}", *options]) == 0
+        assert main(["sweep", "late.toml", "--repeat=6", f"--out={out}", *options]) == 0
         file = Path(out, "runs.jsonl")
         rows = filter(None, (read_row(line, file) for line in file.read_bytes().splitlines()))
         return comparable(rows), capsys.readouterr().err.count("has several threads")
 
     write_study("mine", "time.sleep(0.02)")
     here, _ = study("here", "--workers=1")
-    assert sum(row.ok and not row.cross_check for row in here.values()) == 6
+    assert sum(row.ok for row in here.values()) == 6
     (_, *scheduler), (_, worker, _, *options) = manuals_commands()
     ports = "--port=0", "--dashboard-address=127.0.0.1:0"
     key, _ = (make_manuals_key(tmp_path / name) for name in ("home", "other"))

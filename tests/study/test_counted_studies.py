@@ -4,10 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import load_scenario, run_study, simulate
+from quorbit import load_scenario, run_study
 from quorbit.cli import main
 from quorbit.fuzz.combine import combine
-from quorbit.scenario.load import changed_scenario
 from quorbit.study.design.scenario_diff import differences
 from quorbit.study.plan import plan_study
 
@@ -74,17 +73,6 @@ def test_a_study_of_too_few_blocks_advises_the_key_unless_it_ranks_by_a_total(me
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize(("metric", "counts"), [("finality_ms.p50", True), ("committed_blocks", False)])
-def test_the_cross_check_advises_blocks_unless_the_study_ranks_by_a_total(metric, counts, capsys):
-    settings = ["consensus.protocol=simplex", "duration_s=2", "workload.block_bytes=500000", "committee.0.count=4"]
-    options = ["--repeat", "1", "--workers", "1", "--cross-check", "--metric", f"consensus.{metric}"]
-    assert main(["sweep", "smoke", "--set", *settings, *options]) == 0
-    printed = " ".join(capsys.readouterr().out.split())
-    assert "add --set network.model=full" in printed
-    assert ("duration_blocks=20" in printed) == counts
-
-
-@pytest.mark.validate
 def test_sensitivity_keeps_its_longer_runs_for_handovers_and_dishes():
     instant = lengths("antenna.toml", sensitivity=True)
     assert (instant["as written"][0], instant["handovers of 0.5 s"]) == (5, (None, 61))
@@ -100,16 +88,6 @@ def test_saturation_finds_the_capacity(capsys):
     options = ["--saturate", "--repeat", "1", "--workers", "1", "--set", "duration_blocks=20", load]
     assert main(["sweep", "lab.toml", *options]) == 0
     assert "saturates at 3,330 tx/s; the bottleneck is the block size" in capsys.readouterr().out  # 100 in 30 ms
-
-
-@pytest.mark.validate
-@pytest.mark.parametrize(("length", "advised"), [("duration_s=1", ["duration_blocks=20"]), ("duration_blocks=5", [])])
-def test_the_cross_check_advises_blocks_for_a_slower_chain(length, advised):
-    scenario = load_scenario("smoke", ["consensus.protocol=simplex", "workload.block_bytes=500000", length])
-    rerun = simulate(scenario, cross_check=True).cross_check.full
-    assert [each for each in rerun.settings if each.startswith("duration_")] == advised
-    whole = simulate(changed_scenario(scenario, rerun.settings))
-    assert whole.consensus.finality_ms.p50 == pytest.approx(rerun.block.estimate_ms, rel=0.25)
 
 
 @pytest.mark.validate

@@ -2,7 +2,6 @@
 
 import sys
 
-import msgspec
 import pytest
 
 from quorbit import load_scenario, make_scenario
@@ -11,7 +10,6 @@ from quorbit.node.protocol_source import unload_modules
 from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.run_key import run_key
 from quorbit.study.runs.sweep import Sweep
-from quorbit.virtual.reruns.cross_check_plan import plan_cross_check
 from tests.external.programs import LABORATORY, small_scenario
 
 FAILING = """
@@ -82,18 +80,6 @@ def test_an_exception_of_a_built_in_protocol_is_repeated(monkeypatch):
 def test_a_program_is_repeated_if_it_was_killed(tmp_path, statement, outside):
     (row,) = run_jobs(Sweep.of({"one": small_scenario(tmp_path, statement)}).jobs(1))
     assert (row.ok, row.outside) == (False, outside)
-
-
-@pytest.mark.parametrize(("error", "outside"), [(MemoryError, True), (ValueError, False)])
-def test_a_cross_check_is_repeated_if_it_lacked_memory(monkeypatch, error, outside):
-    def fail(*_):
-        raise error
-
-    (job,) = Sweep.of({"one": load_scenario("smoke", ["duration_s=1"])}).jobs(1)
-    plan = plan_cross_check(job.scenario, run_jobs([job])[0].numbers, float("inf"))
-    monkeypatch.setattr("quorbit.virtual.reruns.cross_check.rerun_blocks", fail)
-    (row,) = run_jobs([msgspec.structs.replace(job, cross_check=plan)])
-    assert (row.cross_check.skipped, row.outside) == (f"the rerun failed with {error.__name__}", outside)
 
 
 def test_a_failure_that_another_release_has_stored_is_not_reused(monkeypatch):

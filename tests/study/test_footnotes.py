@@ -1,22 +1,14 @@
 """A study's table has one footnote for each thing that a reader must know, and no more."""
 
-from contextlib import redirect_stderr, redirect_stdout
-from io import StringIO
 from pathlib import Path
 
-import msgspec
 import pytest
 
-from quorbit import make_scenario
-from quorbit.commands.study_runner import _describe_shortfall, print_comparison
-from quorbit.diagnosis.caveats import NO_TRANSPORT
-from quorbit.diagnosis.compared_times import FINALITY, PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
-from quorbit.scenario.mistakes import key_text
+from quorbit.commands.study_runner import _describe_shortfall
+from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.study.analysis import analyse
-from quorbit.study.design.scenario_diff import differing_values
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.plan import plan_study
-from quorbit.study.runs.checked_runs import _for_all
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.comparison import Comparison
 from tests.study.verdicts import words_of
@@ -88,38 +80,6 @@ def test_a_table_is_named_if_all_repetitions_drew_its_leaders(second, is_named):
     assert ['Only host group "sats" led' in each for each in found] == [True] * is_named
 
 
-@pytest.mark.parametrize(("fast_ms", "forks", "changes"), [(919, 12, False), (2290, 12, True), (2290, 2, True)])
-def test_the_lead_in_forks_changes_only_if_that_in_propagation_does(fast_ms, forks, changes):
-    """TCP slows fast lasers by the larger factor. Their few forks, times that factor, would put them behind."""
-    rows, checks = mining_rows({"fast": [forks] * 3, "slow": [41] * 3}, heights=1000), {}
-    for name, before_ms, after_ms in (("fast", 152, fast_ms), ("slow", 848, 1145)):
-        block = ScaledTime(metric=PROPAGATION_TO_90, ratio=after_ms / before_ms, estimate_ms=after_ms)
-        checks[name] = CrossCheck(full=Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block))
-    verdict = analyse(rows, "consensus.fork_rate.value", (), checks=checks).verdict
-    assert ("may be faster" in verdict) == changes
-    assert ('"slow" may be faster than "fast" if the network has queues: a factor of 2 ' in verdict) == changes
-
-
-@pytest.mark.parametrize(
-    ("first_ms", "clause"),
-    [(112, ""), (150, '"b" may be faster than "a" if the network has queues: a factor of 1.4 ')],
-)
-def test_a_new_leader_must_lead_in_the_reruns_themselves(first_ms, clause):
-    """The model doubles a's first repetition. If that was a fast one, twice a's mean overstates what was seen."""
-    key, checks = "consensus.finality_ms.p50", {}
-    times_ms = {"a": (first_ms, 200), "b": (220, 210)}
-    rows = [
-        Row(key="", variant=name, repetition=number, ok=True, numbers=HEALTHY | {key: time_ms})
-        for name, each in times_ms.items()
-        for number, time_ms in enumerate(each)
-    ]
-    for name, ratio in (("a", 2), ("b", 1)):
-        block = ScaledTime(metric=FINALITY, ratio=ratio, estimate_ms=ratio * times_ms[name][0])
-        checks[name] = CrossCheck(full=Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block))
-    found = analyse(rows, key, (), checks=checks).verdict
-    assert clause in found if clause else "may be faster" not in found
-
-
 def success_rows(outcomes, caveats=()):
     """Return the rows of variants whose runs have these outcomes, by their first letters."""
     kinds = {
@@ -151,9 +111,10 @@ def test_a_trend_in_success_rates_leaves_out_an_open_one():
 
 
 def test_a_slower_network_is_no_doubt_about_a_stop():
-    rows = success_rows({"good": "hhhhhh", "bad": "ssssss"}, [NO_TRANSPORT])
+    ideal = RunCaveat(kind="no_access_delay", summary="ground links are ideal", detail="", remedy="add an access delay")
+    rows = success_rows({"good": "hhhhhh", "bad": "ssssss"}, [ideal])
     assert analyse(rows, "success_rate", ()).footnotes() == []
-    assert any("no transport" in each for each in analyse(rows, "network.bytes", ()).footnotes())
+    assert any("access delay" in each for each in analyse(rows, "network.bytes", ()).footnotes())
 
 
 def mining_rows(forks, heights=208):
@@ -171,46 +132,6 @@ def mining_rows(forks, heights=208):
         for name, counts in forks.items()
         for number, count in enumerate(counts)
     ]
-
-
-def test_a_footnote_says_so_if_only_the_clients_wait_longer():
-    block, client = (ScaledTime(metric=PROPAGATION_TO_90, ratio=ratio, estimate_ms=100) for ratio in (1, 1.5))
-    rerun = Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block, client=client)
-    study = analyse(mining_rows({"a": (3, 4)}), "consensus.fork_rate.value", (), checks={"a": CrossCheck(full=rerun)})
-    assert "the clients' waits, but not the blocks' times, are 1.5 times as high" in study.footnotes()[0]
-
-
-def test_a_footnote_names_the_mean_if_only_that_moves_and_names_unchecked_variants():
-    block = ScaledTime(metric=PROPAGATION_TO_90, ratio=0.9, estimate_ms=100)
-    rerun = Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block, mean_delay_ratio=0.33)
-    checks = {"a": CrossCheck(full=rerun), "b": CrossCheck(skipped="too long")}
-    study = analyse(mining_rows({"a": (3, 4), "b": (30, 31)}), "consensus.fork_rate.value", (), checks=checks)
-    assert study.footnotes()[0].startswith(
-        "† In a few blocks of one repetition with queues, mean delays, which forks depend on, are 0.33 times as high;"
-        ' not fully checked with "b";'
-    )
-
-
-@pytest.mark.parametrize(
-    ("time_ratio", "losses", "changes"),
-    [
-        (1, [("mine", 2.4, 0.02), ("pools", 1, 0.001)], 'the losses of "mine" are 2.4 times as high'),
-        (3, [("mine", 1, 0.02)], "latencies are 3 times as high"),
-        (3, [("mine", 3, 0.18)], 'latencies are 3 times as high, and the losses of "mine" exceed 10 %'),
-        (1, [("a", 3, 0.18), ("b", 2, 0.02)], 'the losses of "a" and "b" are 2 times as high, or exceed 10 %'),
-        (
-            1,
-            [(name, ratio, 0.02) for ratio, name in enumerate("abcd", 2)],
-            'the losses of "a", "b", "c" and 1 other host group are 2 to 5 times as high',
-        ),
-    ],
-)
-def test_a_footnote_names_a_loss_that_no_delay_of_the_chain_shows(time_ratio, losses, changes):
-    block = ScaledTime(metric=PROPAGATION_TO_90, ratio=time_ratio, estimate_ms=100)
-    found = [ScaledLoss(table=table, ratio=ratio, estimate=estimate) for table, ratio, estimate in losses]
-    rerun = Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block, losses=found)
-    study = analyse(mining_rows({"a": (3, 4)}), "consensus.fork_rate.value", (), checks={"a": CrossCheck(full=rerun)})
-    assert study.footnotes()[0].startswith(f"† In a few blocks of one repetition with queues, {changes};")
 
 
 @pytest.mark.parametrize("rates", [(0.01, 0.01), (0.01, 0.02)])
@@ -247,32 +168,6 @@ def test_a_trend_that_few_repetitions_cannot_show_asks_for_more():
     assert "too few events, so try --repeat 30" in study.describe_warnings()[0]
 
 
-@pytest.mark.parametrize(("ratio", "leads"), [(1.9, False), (2.1, True), (0.4, True)])
-def test_a_large_measured_factor_follows_the_result_and_precedes_advice_on_repetitions(ratio, leads):
-    rows = mining_rows({"a": (3, 9), "b": (8, 5)})
-    block = ScaledTime(metric=PROPAGATION_TO_90, ratio=ratio, estimate_ms=100)
-    check = CrossCheck(full=Rerun(name="queues", settings=["network.model=full"], blocks=6, block=block))
-    study = analyse(rows, "consensus.fork_rate.value", (), checks={"a": check, "b": check})
-    (footnote,) = (each for each in study.footnotes() if "with queues" in each)
-    assert study.footnotes(unmarked=False) == [footnote]
-    assert ["may be far off" in each for each in study.sentences[1:]] == [True] * leads
-    with redirect_stdout(both := StringIO()), redirect_stderr(both):
-        print_comparison(study, "table")
-    printed = " ".join(both.getvalue().split())
-    assert printed.index("with queues") < printed.index("warning: 2 repetitions leave")
-
-
-def test_a_footnote_gives_no_option_that_would_erase_a_varied_key():
-    variants = variants_of(["network.transport.kind=none,tcp"])
-    block = ScaledTime(metric=PROPAGATION_TO_90, ratio=3, estimate_ms=100)
-    rerun = Rerun(name="TCP", settings=["network.model=full", "network.transport.kind=tcp"], blocks=6, block=block)
-    rows, checks = mining_rows({each.name: (3, 4) for each in variants}), {variants[0].name: CrossCheck(full=rerun)}
-    study = analyse(rows, "consensus.fork_rate.value", (), design_of(variants), checks=checks)
-    assert study.footnotes()[0].endswith(
-        "no option suits all variants, because the study varies network.transport.kind."
-    )
-
-
 def test_until_ends_although_a_variant_never_has_an_event():
     rows = mining_rows({"never": (0,) * 10, "often": (30,) * 10})
     comparison = Comparison.of(rows, "consensus.fork_rate.value", ())
@@ -282,14 +177,6 @@ def test_until_ends_although_a_variant_never_has_an_event():
         '--until 50% does not cover the values with "never", because a mean of 0'
     )
     assert _describe_shortfall(Comparison.of(mining_rows({"often": (30,) * 10}), comparison.metric.key, ()), 50) == ""
-
-
-def test_a_check_does_not_clear_a_run_that_stopped():
-    block = ScaledTime(metric=FINALITY, ratio=1, estimate_ms=100)
-    checks = {"a": CrossCheck(full=Rerun(name="queues", settings=[], blocks=6, block=block))}
-    for outcomes, kept in (("hh", False), ("hs", True)):
-        rows = [msgspec.structs.replace(row, caveats=[NO_TRANSPORT]) for row in success_rows({"a": outcomes})]
-        assert bool(analyse(rows, "network.bytes", (), checks=checks).describe_caveats()) == kept
 
 
 @pytest.mark.parametrize(
@@ -306,29 +193,3 @@ def test_a_protocol_that_fills_far_more_blocks_has_a_footnote(workload, carried,
     notes = [each for each in plan.analyse(rows).caveats if each.kind == "loads"]
     assert [name for each in notes for name in each.variants] == marked
     assert all("carries 12 times the bytes" in each.text for each in notes)
-
-
-@pytest.mark.parametrize(
-    ("change", "key"),
-    [({"consensus": {"delta_ms": 150}}, "consensus.delta_ms"), ({"network": {"model": "links"}}, "network.model")],
-)
-def test_variants_that_differ_in_an_advised_key_keep_their_factor_and_get_no_option(change, key):
-    """The variants have only names, as those of files."""
-    tables = {"constellation": "iridium", "committee": [{"on": "orbit", "count": 4}]}
-    varied = {key_text(path) for path in differing_values([make_scenario(tables), make_scenario(tables | change)])}
-    block = ScaledTime(metric=PROPAGATION_TO_90, ratio=5, estimate_ms=100)
-    rerun = Rerun(name="TCP", settings=["network.model=full", "consensus.delta_ms=800"], blocks=6, block=block)
-    check = _for_all(CrossCheck(full=rerun), varied)
-    study = analyse(mining_rows({"a": (3, 4), "b": (3, 4)}), "consensus.fork_rate.value", (), checks={"a": check})
-    assert (
-        f'5 times as high (with "a"); no option suits all variants, because the study varies {key}.'
-        in study.footnotes()[0]
-    )
-
-
-def test_a_gain_from_a_longer_delta_is_not_put_down_to_the_network():
-    block = ScaledTime(metric=PROPAGATION_TO_90, ratio=0.5, estimate_ms=100)
-    rerun = Rerun(name="TCP", settings=["network.model=full", "consensus.delta_ms=240"], blocks=6, block=block)
-    check = _for_all(CrossCheck(full=rerun), {"consensus.delta_ms"})
-    assert check.full is None
-    assert "longer Δ" in check.skipped

@@ -10,7 +10,7 @@ import pytest
 
 from quorbit import load_scenario
 from quorbit.cli import main
-from quorbit.diagnosis.caveats import NO_TRANSPORT
+from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.study.analysis import analyse, reanalyse
 from quorbit.study.demo import plan_demo
@@ -237,9 +237,10 @@ def test_a_study_that_misses_its_precision_says_so(tmp_path, monkeypatch, capsys
 def test_a_figure_has_a_few_words_for_each_symbol_and_no_line_through_a_chain_that_stopped():
     rows, *rest = rows_of(["committee.count=4,7,10,13"], [(100, 101), (110, 111), (50, 51), (130, 131)])
     more = {"engine.virtual_s": 9.0, "bound.median_ms": 40.0}
-    rows = [msgspec.structs.replace(row, numbers=row.numbers | more, caveats=[NO_TRANSPORT]) for row in rows]
+    ideal = RunCaveat(kind="no_access_delay", summary="ground links are ideal", detail="", remedy="add an access delay")
+    rows = [msgspec.structs.replace(row, numbers=row.numbers | more, caveats=[ideal]) for row in rows]
     rows[4:6] = (msgspec.structs.replace(row, outcome="stopped", last_final_s=2) for row in rows[4:6])
     figure = chart(analyse(rows, *rest))
-    assert notes_in(figure) == "† The chain stopped after 2 s. ‡ TCP, which is left out, may change this."
+    assert notes_in(figure) == "† The chain stopped after 2 s. ‡ Ground links have no access delay."
     curve, bound = (line.get_ydata() for line in figure.axes[0].get_lines() if len(line.get_ydata()) == 4)
     assert np.isnan(curve).tolist() == np.isnan(bound).tolist() == [False, False, True, False]

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from quorbit.cli import main
 from quorbit.scenario import make_scenario
 from quorbit.scenario.assumptions.alternatives import has_clients_on_stations, has_hosts_on_stations
 from quorbit.study.plan import plan_study
@@ -72,16 +71,6 @@ def test_a_client_has_the_antenna_of_its_station(at, has_antenna):
 def test_worlds_says_if_relayed_hosts_keep_their_fibre(hybrid):
     notes = plan_study(on_ground(hybrid=hybrid), {"worlds": True}).notes
     assert any("also use their stations' fibre" in note.text for note in notes) == hybrid
-
-
-@pytest.mark.validate
-@pytest.mark.cross_check
-@pytest.mark.parametrize("group", [{}, OWN_SITES], ids=["stations", "cities"])
-def test_the_cross_check_tries_one_antenna_where_hosts_have_antennas(tmp_path, monkeypatch, capsys, group):
-    monkeypatch.chdir(tmp_path)
-    Path("s.toml").write_text(on_ground(group).toml())
-    assert main(["run", "s.toml", "--json"]) == 0
-    assert ('"one_antenna": {' in capsys.readouterr().out) == (not group)
 
 
 @pytest.mark.validate

@@ -3,7 +3,7 @@
 import pytest
 
 from quorbit import load_study, run_study
-from quorbit.diagnosis.caveats import NO_TRANSPORT, RunCaveat
+from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.study.analysis import analyse
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.runs.row import Row
@@ -54,10 +54,11 @@ def test_a_trend_leaves_out_clustered_committees():
     assert words_of(study) == {("count 10", "count 7"): "within"}
 
 
-def test_values_without_a_transport_are_marked_and_still_compared():
-    study = study_of("consensus.protocol=raft,pbft", (95, 200), ([NO_TRANSPORT], [NO_TRANSPORT]))
+def test_values_without_an_access_delay_are_marked_and_still_compared():
+    ideal = RunCaveat(kind="no_access_delay", summary="ground links are ideal", detail="", remedy="add an access delay")
+    study = study_of("consensus.protocol=raft,pbft", (95, 200), ([ideal], [ideal]))
     assert words_of(study) == {("pbft", "raft"): "higher"}
-    assert study.footnotes() == [f"† {NO_TRANSPORT.footnote}"]
+    assert study.footnotes() == [f"† {ideal.footnote}"]
     assert study.describe_warnings() == []
 
 

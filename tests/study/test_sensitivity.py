@@ -235,15 +235,6 @@ def test_a_variant_that_cannot_have_a_change_gets_no_run_and_an_empty_cell():
 
 
 @pytest.mark.validate
-def test_the_row_with_queues_is_not_told_that_it_lacks_them():
-    def remedies(model):
-        result = quorbit.simulate(load_scenario("smoke", [f"network.model={model}", *LARGE_BLOCKS]))
-        return [each.remedy for each in result.caveats if each.kind == "no_transport"]
-
-    assert ["queues" in each for each in (*remedies("latency"), *remedies("links"))] == [True, False]
-
-
-@pytest.mark.validate
 def test_a_winner_keeps_a_name_with_brackets(tmp_path):
     (tmp_path / "lab.toml").write_text(LAB)
     variants = '"Near (a)" = ["network.delay_ms=40"]\n"Far (b)" = ["network.delay_ms=60"]'

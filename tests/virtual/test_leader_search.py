@@ -223,4 +223,4 @@ def test_the_command_finds_it_and_a_cross_check_reruns_it(tmp_path, capsys):
     said = capsys.readouterr()
     assert "replica 0 (the leader): 1 crash" in said.out
     assert "left out here" not in said.out + said.err
-    assert Result.read(tmp_path).cross_check.full is not None
+    assert Result.read(tmp_path).fault_costs[0].figures

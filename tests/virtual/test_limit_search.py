@@ -10,9 +10,9 @@ import pytest
 
 from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.cli import main
+from quorbit.diagnosis.compared_times import PROPAGATION_TO_90
 from quorbit.measure.block_log import NOT_YET
-from quorbit.report.answer.compose import answer
-from quorbit.report.answer.compose import other_warnings
+from quorbit.report.answer.compose import answer, other_warnings
 from quorbit.report.page.run_page import report_page
 from quorbit.report.page.time_bars import finality_bar, propagation_bar
 from quorbit.scenario.assumptions.limits import as_settings, find_lifts
@@ -20,8 +20,7 @@ from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.load import changed_scenario
 from quorbit.virtual.reruns import lifted_reruns, search_budget
 from quorbit.virtual.reruns.cross_check import with_cross_check
-from quorbit.virtual.reruns.cross_check_plan import PROPAGATION_TO_90, spent_events
-from quorbit.virtual.reruns.first_blocks import block_times_ns
+from quorbit.virtual.reruns.first_blocks import block_times_ns, rerun_blocks
 from quorbit.virtual.reruns.limit_search import search_limit
 
 slow = pytest.mark.validate
@@ -171,13 +170,20 @@ def test_a_search_that_costs_far_more_than_its_run_is_skipped_unless_it_is_force
 
 
 @slow
-def test_the_search_after_a_thousand_mined_blocks_costs_a_small_share_of_them():
+def test_the_search_after_a_thousand_mined_blocks_costs_a_small_share_of_them(monkeypatch):
     """The run has an engine that is ten times as fast as that of its reruns."""
     result = simulate(load_scenario("internet_gossip", ["duration_s=600000", "network.validation_us=300000"]))
     delivered = []
-    search = search_limit(result, forced=False, on_rerun=lambda _, run: delivered.append(run.report.deliveries))
+
+    def counting(*arguments):
+        run = rerun_blocks(*arguments)
+        delivered.append(run.machine.clock.delivered)
+        return run
+
+    monkeypatch.setattr(lifted_reruns, "rerun_blocks", counting)
+    search = search_limit(result, forced=False)
     assert (result.engine.is_batched, search.names) == (True, ("processors",))
-    assert spent_events(sum(delivered), batched=False) < 0.15 * spent_events(result.engine.deliveries, batched=True)
+    assert 0 < 10 * sum(delivered) < 0.15 * result.engine.deliveries
     whole = simulate(changed_scenario(result.scenario, [*search.settings, "duration_blocks=100"]))
     assert whole.propagation.t90_ms.p50 == pytest.approx(search.estimate_ms, rel=0.2)
 

@@ -224,14 +224,6 @@ def test_trace_repeats_a_run_that_writes_only_if_asked(play):
     assert play("quorbit trace run --block 2 --run-protocol")[0] == 0
 
 
-def test_a_study_makes_no_cross_check_of_code_that_writes(play):
-    write_protocol(APPEND)
-    settings = "--set consensus.protocol=logged:Logged --set duration_s=3 --set workload.block_bytes=100000"
-    code, out, err = play(f"quorbit sweep smoke {settings} --repeat 2 --workers 1 --out study")
-    assert (code, " ".join((out + err).split()).count(SKIPPED)) == (0, 1), out + err
-    assert_log_has_the_studys_runs(2)
-
-
 def assert_log_has_the_studys_runs(count):
     blocks = load_study("study").runs["consensus.committed_blocks"].to_pylist()
     assert len(blocks) == count

@@ -14,7 +14,7 @@ from quorbit.measure.result_structs import flat_numbers
 from quorbit.result.build_result import build_result
 from quorbit.scenario.load import with_queues
 from quorbit.scenario.shared_parameters import waits_for_transactions
-from quorbit.time_units import format_duration
+from quorbit.time_units import three_digits
 from quorbit.virtual.reruns.first_blocks import block_metric_of, rerun_until
 from quorbit.world.build import build_world
 
@@ -86,4 +86,4 @@ def _list_headline_times(scenario: Scenario) -> list[str]:
 
 
 def _format_ms(time_ms: float) -> str:
-    return format_duration(time_ms / 1e3, digits=3)
+    return f"{three_digits(time_ms)} ms"

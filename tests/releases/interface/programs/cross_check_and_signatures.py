@@ -1,4 +1,4 @@
-"""Reads a cross-check, and the signatures that a committee table misses under a protocol's own rule."""
+"""Reads a stored cross-check, and the signatures that a committee table misses under a protocol's own rule."""
 
 from quorbit import Result, load_scenario, run_study, simulate
 from quorbit.consensus.protocols.tendermint import Tendermint
@@ -7,11 +7,11 @@ from quorbit.protocol import CarriedCertificate, ChainedReplica, CollectedVotes,
 scenario = load_scenario("1.3.0/scenarios/satellites_hotstuff.toml")
 plain, checked = simulate(scenario), simulate(scenario, cross_check=True)
 assert plain.cross_check is None and plain.digest == checked.digest
-for check in (checked.cross_check, Result.read("1.3.0/stored/run_on_satellites").cross_check):
-    assert check.adds_transport and check.skipped is None
-    assert any(each.startswith("network.model=") for each in check.full.settings) and check.full.blocks > 0
-    assert check.full.block.metric == "running.finality_ms.p50" and check.full.block.estimate_ms > 0
-    assert check.one_antenna.client.ratio > 1
+check = Result.read("1.3.0/stored/run_on_satellites").cross_check
+assert check.adds_transport and check.skipped is None
+assert any(each.startswith("network.model=") for each in check.full.settings) and check.full.blocks > 0
+assert check.full.block.metric == "running.finality_ms.p50" and check.full.block.estimate_ms > 0
+assert check.one_antenna.client.ratio > 1
 assert not any(checked.blocks["stale"].to_pylist())
 
 assert Replica.certificate_rule is None
