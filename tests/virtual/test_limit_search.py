@@ -62,6 +62,19 @@ def checked(*settings):
     return with_cross_check(plain(*settings), forced=False)
 
 
+@pytest.fixture
+def reruns(monkeypatch):
+    """The reruns that searches make."""
+    made = []
+
+    def keeping(*arguments):
+        made.append(rerun_blocks(*arguments))
+        return made[-1]
+
+    monkeypatch.setattr(lifted_reruns, "rerun_blocks", keeping)
+    return made
+
+
 def test_a_limit_has_the_keys_of_its_roles_that_can_act():
     settings = ["committee.0.uplink_mbps=[1,2,3,4]", "committee.0.compute.execute_us=5", "network.transport.kind=quic"]
     scenario = make_scenario(BASE, settings)
@@ -170,26 +183,18 @@ def test_a_search_that_costs_far_more_than_its_run_is_skipped_unless_it_is_force
 
 
 @slow
-def test_the_search_after_a_thousand_mined_blocks_costs_a_small_share_of_them(monkeypatch):
+def test_the_search_after_a_thousand_mined_blocks_costs_a_small_share_of_them(reruns):
     """The run has an engine that is ten times as fast as that of its reruns."""
     result = simulate(load_scenario("internet_gossip", ["duration_s=600000", "network.validation_us=300000"]))
-    delivered = []
-
-    def counting(*arguments):
-        run = rerun_blocks(*arguments)
-        delivered.append(run.machine.clock.delivered)
-        return run
-
-    monkeypatch.setattr(lifted_reruns, "rerun_blocks", counting)
     search = search_limit(result, forced=False)
     assert (result.engine.is_batched, search.names) == (True, ("processors",))
-    assert 0 < 10 * sum(delivered) < 0.15 * result.engine.deliveries
+    assert 0 < 10 * sum(run.machine.clock.delivered for run in reruns) < 0.15 * result.engine.deliveries
     whole = simulate(changed_scenario(result.scenario, [*search.settings, "duration_blocks=100"]))
     assert whole.propagation.t90_ms.p50 == pytest.approx(search.estimate_ms, rel=0.2)
 
 
 @pytest.mark.parametrize("kind", ["tcp", "quic"])
-def test_the_search_is_skipped_if_a_rerun_would_have_to_send_huge_blocks(kind):
+def test_the_search_is_skipped_if_a_rerun_would_have_to_send_huge_blocks(kind, reruns):
     """The run is cheap, since its uplinks let little through. Without them, one event would compute all windows."""
     tables = {
         "duration_s": 10,
@@ -198,19 +203,16 @@ def test_the_search_is_skipped_if_a_rerun_would_have_to_send_huge_blocks(kind):
         "workload": {"block_bytes": 10**11, "transaction_bytes": 10**9},
         "compute": {"signatures": "modelled"},
     }
-    reruns = []
-    search = search_limit(simulate(make_scenario(tables)), forced=False, on_rerun=lambda _, run: reruns.append(run))
+    search = search_limit(simulate(make_scenario(tables)), forced=False)
     assert not reruns
     assert "--cross-check" in search.skipped
 
 
 @slow
-def test_a_faster_rerun_ends_at_the_blocks_of_its_baseline(monkeypatch):
+def test_a_faster_rerun_ends_at_the_blocks_of_its_baseline(monkeypatch, reruns):
     monkeypatch.setattr("quorbit.virtual.reruns.first_blocks.EVENTS_PER_CHECK", 10)
-    blocks = []
-    search = search_limit(
-        plain(*CASES["uplinks"]), forced=False, on_rerun=lambda _, run: blocks.append(len(run.block_log.blocks))
-    )
+    search = search_limit(plain(*CASES["uplinks"]), forced=False)
+    blocks = [len(run.block_log.blocks) for run in reruns]
     assert search.names == ("uplinks",)
     assert blocks[1] <= blocks[0] + 1 < search_budget.MOST_ROUNDS
 
