@@ -40,6 +40,8 @@ class ModelEntry:
     """Function of the key values that returns the nominal delay between any two endpoints."""
     mean_ms: Callable[..., float] | None = None
     """Function of the key values that returns the exact mean of the random delay."""
+    longest_ms: Callable[..., float] | None = None
+    """Function of the key values that returns a random delay which hardly any message exceeds."""
     draw: Callable[..., FloatArray] | None = None
     """`draw(rng, count, *values)` returns float64[count] random message delays in ms. Negative values count as 0."""
     draw_pairs: Callable[..., FloatArray] | None = None
@@ -105,6 +107,7 @@ MODELS: dict[str, ModelEntry] = {
             ),
             typical_ms=lambda mean_ms, std_ms: mean_ms,
             mean_ms=_mean_above_zero,
+            longest_ms=lambda mean_ms, std_ms: mean_ms + 3 * std_ms,
             draw=lambda rng, count, mean_ms, std_ms: rng.normal(mean_ms, std_ms, count),
         ),
         ModelEntry(
@@ -113,6 +116,7 @@ MODELS: dict[str, ModelEntry] = {
             keys=_INTERVAL,
             typical_ms=_middle,
             mean_ms=_middle,
+            longest_ms=lambda low_ms, high_ms: high_ms,
             draw=lambda rng, count, low_ms, high_ms: rng.uniform(low_ms, high_ms, count),
         ),
         ModelEntry(

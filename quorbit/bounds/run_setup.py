@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from quorbit.bounds.contact_timeouts import derive_timing
+from quorbit.bounds.default_delta import with_default_delta
 from quorbit.bounds.ignored_faults import bound_ignores
 from quorbit.consensus.pace import pace_keys
 from quorbit.consensus.replica import Replica
@@ -52,11 +53,12 @@ def derives_timing(world: World) -> bool:
 def setup_of(world: World, protocol: type[Replica]) -> Setup:
     """Build the `Setup` (the resolved settings) for running `protocol` on `world`.
 
-    In a store-and-forward network, timing settings that the scenario omits are derived from the times at which links
-    are up. Raises `ScenarioError` if the delay bound Δ must be derived but some replicas can never reach each other.
+    A delay bound Δ that the scenario omits is fitted to its routes and blocks. In a store-and-forward network, all
+    omitted timing settings are derived from the times at which links are up. Raises `ScenarioError` if Δ must be
+    derived from those, but some replicas can never reach each other.
     """
     if world.network.contacts is None:
-        return Setup(world, protocol)
+        return Setup(with_default_delta(world, protocol), protocol)
     scenario = world.scenario
     if not derives_timing(world):
         warnings = tuple(dict.fromkeys((*world.warnings, *short_delta_warning(scenario, world.delays))))

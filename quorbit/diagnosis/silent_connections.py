@@ -11,8 +11,8 @@ from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.measure.recovery import recovery
 from quorbit.network.arrays import SECOND_NS
 from quorbit.scenario.assumptions.alternatives import is_cutting
-from quorbit.scenario.assumptions.network import ETCD_GIVE_UP_S
 from quorbit.scenario.quantities import milliseconds
+from quorbit.scenario.transport_keys import ETCD_GIVE_UP_S
 from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
@@ -42,6 +42,9 @@ def silences_by_fault_end(setup: Setup, silences: Sequence[Silence]) -> dict[int
 
 def silence_caveats(setup: Setup, metrics: BlockMetrics, silences: Sequence[Silence]) -> Iterator[RunCaveat]:
     """Yield at most one caveat, and only for a wait that its advice would shorten."""
+    give_up_s = setup.scenario.network.transport.give_up_s
+    if give_up_s is None:  # the default is what this would advise
+        return
     waits_ns: dict[tuple[int, int], list[int]] = {}
     for end_ns, some in silences_by_fault_end(setup, silences).items():
         for each in some:
@@ -54,7 +57,7 @@ def silence_caveats(setup: Setup, metrics: BlockMetrics, silences: Sequence[Sile
                 kind=SILENT_CONNECTIONS,
                 summary="most of a recovery is the transport's wait for its next retransmission",
                 detail=detail,
-                remedy=_remedy(setup.scenario.network.transport.give_up_s),
+                remedy=_remedy(give_up_s),
             )
             return
 

@@ -131,7 +131,7 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
         scale, reason = _estimate(setup, grouping, options)
         setup = _with_time_scale(setup, scale)
         options.tell(f"time scale {scale:g}, {reason}")
-    options.on_duration(scenario.duration_s * setup.scenario.mqtt.fixed_scale)
+    options.on_duration(setup.scenario.duration_s * setup.scenario.mqtt.fixed_scale)
     with Interruption() as interruption, scratch_folder() as folder, CleanupProcess.start(folder) as cleanup:
         run = _Run(setup, grouping, broker, options, cleanup, interruption)
         try:

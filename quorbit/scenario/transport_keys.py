@@ -21,6 +21,11 @@ _Trips = Annotated[int, Strict(), Field(ge=0, le=10), Allowed("between 0 and 10 
 _Buffer = Annotated[float, Strict(), Field(ge=0.004), Allowed("0.004 MB or more (inf: no limit)")]
 _Silence = Annotated[float, Strict(), Field(ge=0.1), Allowed("0.1 seconds or more (inf: never)")]
 
+ETCD_GIVE_UP_S: Final = 5
+"""etcd's `DefaultConnReadTimeout` and `DefaultConnWriteTimeout`, in server/etcdserver/api/rafthttp/peer.go."""
+GIVE_UP_ROUND_TRIPS: Final = 4
+"""On slow routes, an unwritten `give_up_s` lasts this many round trips, in which a connection can repair a loss."""
+
 _KINDS: Final = {"none": "ideal network", "tcp": "TCP", "quic": "QUIC"}
 _CONTROLS: Final = {"cubic": "CUBIC", "bbr": "BBR", "reno": "Reno"}
 _LANES: Final = {"one": "one connection", "by_type": "connections by message type"}
@@ -28,6 +33,10 @@ _LANES: Final = {"one": "one connection", "by_type": "connections by message typ
 _CONNECTIONS: Final = needs.choice("network.transport.kind", "tcp", "quic")
 _TCP: Final = needs.choice("network.transport.kind", "tcp")
 _LOSS_BASED: Final = needs.choice("network.transport.control", "cubic", "reno")
+_REDIALLING: Final = Needs(  # "never" holds without connections too, and older stored scenarios all say it
+    lambda transport, used: transport.give_up_s == math.inf or _CONNECTIONS.holds(transport, used),
+    _CONNECTIONS.otherwise,
+)
 _NEW_CONNECTIONS: Final = Needs(
     lambda transport, used: not transport.warm or used.scenario.active_faults,
     "while all connections start open; set network.transport.warm = false",
@@ -71,11 +80,12 @@ class TransportTable(Table):
     same size would have left. With `restart_after_idle`, that is the initial window unless the connection is never
     idle. Under loss, earlier losses also limit how fast it grows. A connection that is opened after a crash is new.
     When left out, it is true with `network.model = "full"`."""
-    give_up_s: Annotated[_Silence, Label("Redial timeout"), Varied("Transport"), _CONNECTIONS] = math.inf
+    give_up_s: Annotated[_Silence | None, Label("Redial timeout"), Varied("Transport"), _REDIALLING] = None
     """Time in seconds after the loss of a packet at which a program drops a connection that has not repaired it, with
     the messages in it, and dials again. The timer runs only after a loss, so without one even a value below the round
-    trip does nothing. etcd gives up after 5 s. With inf, only the kernel does, after about 15 minutes, and a connection
-    can stay silent for up to 120 s after its path has returned."""
+    trip does nothing. When left out, it is 5 as in etcd, or four round trips of the slowest route if that is longer.
+    With inf, only the kernel gives up, after about 15 minutes, and a connection can stay silent for up to 120 s after
+    its path has returned."""
     lanes: Annotated[
         Literal["one", "by_type"],
         Choice(),
@@ -89,7 +99,7 @@ class TransportTable(Table):
 
     @property
     def rules(self) -> TransportRules | None:
-        """The settings of each connection; None without a transport."""
+        """The settings of each connection; None without a transport. A run lengthens a default redial timeout."""
         if self.kind == "none":
             return None
         return TransportRules(
@@ -102,5 +112,5 @@ class TransportTable(Table):
             handshake_trips=self.handshake_trips,
             lanes=self.lanes,
             warm=self.warm,
-            give_up_ns=self.give_up_s * 1e9,
+            give_up_ns=(self.give_up_s or ETCD_GIVE_UP_S) * 1e9,
         )

@@ -29,6 +29,7 @@ from quorbit.node.protocol_registry import needs_import
 from quorbit.scenario import CommitteeTable, Fault, Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import is_lottery, load_scenario_attacks, load_scenario_protocol
 from quorbit.scenario.cities import cities, suggest_city
+from quorbit.scenario.derived_delta import derives_delta
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.load import load_warnings
@@ -516,7 +517,7 @@ def world_for(scenario: Scenario, world: World) -> World:
     warnings, on_delta = world.warnings, world.delta_warning
     if told != to_tell:
         warnings = (*to_tell, *(each for each in warnings if each not in told))
-    if wanted.consensus.delta_ms != built.consensus.delta_ms or _delta_span(wanted) != _delta_span(built):
+    if len({(each.consensus.delta_ms, derives_delta(each), _delta_span(each)) for each in (wanted, built)}) > 1:
         before = set(short_delta_warning(built, world.delays))
         on_delta = next(short_delta_warning(wanted, world.delays), "")
         warnings = (*(each for each in warnings if each not in before), *filter(None, [on_delta]))
@@ -691,6 +692,8 @@ def broadcast_ms(scenario: Scenario, delays: DelayMap) -> tuple[float, float]:
 
 def short_delta_warning(scenario: Scenario, delays: DelayMap) -> Iterator[str]:
     """Yield a warning if the protocol's delay bound Δ (`consensus.delta_ms`) is too short for a broadcast."""
+    if derives_delta(scenario):
+        return
     (hops, waits_ms), delta_ms = _delta_span(scenario), scenario.consensus.delta_ms
     slowest_ms, _ = broadcast_ms(scenario, delays)
     needed_ms = hops * slowest_ms + waits_ms

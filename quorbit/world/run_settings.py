@@ -32,6 +32,7 @@ from quorbit.scenario.load import has_written_leader
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.quantities import milliseconds, seconds
 from quorbit.scenario.shared_parameters import keys_of_parameter, shared_parameters
+from quorbit.scenario.transport_keys import ETCD_GIVE_UP_S, GIVE_UP_ROUND_TRIPS
 from quorbit.world.client_settings import SubmissionRules, application_config_of, submission_rules_of
 from quorbit.world.fault_effects import crashes_of, windows_down
 from quorbit.world.fault_targets import victims_of
@@ -39,6 +40,7 @@ from quorbit.world.first_leader import FirstLeader
 from quorbit.world.forecasts import Forecaster, endpoint_of
 from quorbit.world.host_rates import host_limits_of
 from quorbit.world.messaging_rules import MessagingRules, messaging_rules_of
+from quorbit.world.slowest_route import scale_with_slowest_route
 from quorbit.world.stakes import committee_with, format_stake
 
 if TYPE_CHECKING:
@@ -380,7 +382,18 @@ def _transport_of(world: World) -> TransportConfig | None:
         return None
     if world.scenario.flown_s:  # a lead-in would warm only the connections of its own few leaders
         rules = replace(rules, warm=True)
+    rules = replace(rules, give_up_ns=give_up_s_of(world) * 1e9)
     return TransportConfig(rules, seconds(world.scenario.run_s), tuple(_downtimes(world)))
+
+
+def give_up_s_of(world: World) -> float:
+    """Return `network.transport.give_up_s`, or its default for the world's routes."""
+
+    def default_s(slowest_ms: float) -> float:
+        return max(ETCD_GIVE_UP_S, GIVE_UP_ROUND_TRIPS * 2 * slowest_ms / 1e3)
+
+    written_s, members = world.scenario.network.transport.give_up_s, len(world.all_delays.endpoints)
+    return written_s or scale_with_slowest_route(world, members, default_s, ETCD_GIVE_UP_S)
 
 
 def _downtimes(world: World) -> Iterator[tuple[tuple[int, int | None], ...]]:

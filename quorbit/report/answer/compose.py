@@ -50,6 +50,7 @@ from quorbit.result.fault_findings import findings_of
 from quorbit.result.outcome import SPLIT, UNDECIDED, UNEVEN, UNSAFE
 from quorbit.result.stable_leader import replicas_with, sole_leader
 from quorbit.scenario.assumptions.replicas import describe_relaying
+from quorbit.scenario.derived_delta import describe_longer_delta, lengthened_delta_ms
 from quorbit.time_units import format_duration, format_timestamps
 
 if TYPE_CHECKING:
@@ -94,6 +95,7 @@ def answer(result: Result) -> Answer:
         *facts,
         *_describe_spread(result),
         *map(Line, describe_heads(result)),
+        *_describe_delta(result),
         *_describe_relaying(result),
         *map(Line, describe_missed_signatures(result.consensus, result.scenario)),
         *map(Line, describe_real_chain(result)),
@@ -330,6 +332,11 @@ def _describe_spread(result: Result) -> Iterator[Line]:
         return
     if not result.consensus.committed_blocks and result.outcome.kind == UNDECIDED:
         yield Line(f"The median propagation time of the run's {blocks} was {time_text(arrivals_ms.p50)}.")
+
+
+def _describe_delta(result: Result) -> Iterator[Line]:
+    if delta_ms := lengthened_delta_ms(result.scenario):
+        yield Line(describe_longer_delta(f"{delta_ms:,.0f}"))
 
 
 def _describe_relaying(result: Result) -> Iterator[Line]:

@@ -31,6 +31,7 @@ from quorbit.scenario.dishes import GOOD, OTHER_LOSS, POOR, SLOT_S
 from quorbit.scenario.models import Scenario, label_of
 from quorbit.scenario.name_lookup import TERRESTRIAL, committee_key
 from quorbit.scenario.network_keys import Elements, Shell, Walker, WalkerDelta
+from quorbit.scenario.transport_keys import ETCD_GIVE_UP_S, GIVE_UP_ROUND_TRIPS
 
 _FIBRE_RATE: Final = "network.terrestrial_rate_gbps"
 _UPLINK: Final = "committee.uplink_mbps"
@@ -38,8 +39,6 @@ _TCP: Final = ("network.transport.kind=tcp", "network.transport.warm=true")
 
 
 NO_RESTART: Final = "network.transport.restart_after_idle=false"
-ETCD_GIVE_UP_S: Final = 5
-"""etcd's `DefaultConnReadTimeout` and `DefaultConnWriteTimeout`, in server/etcdserver/api/rafthttp/peer.go."""
 
 DEFAULT_TCP: Final = Alternative("default TCP", _TCP, "Linux's defaults: CUBIC, and slow start after idle.")
 TUNED_TCP: Final = Alternative("tuned TCP", (NO_RESTART, *_TCP), "Linux with tcp_slow_start_after_idle = 0.")
@@ -312,7 +311,7 @@ def connections(scenario: Scenario) -> Assumption:
     elif transport.kind != "none" and scenario.real_chain is not None:
         others.append(Alternative("new connections", ["network.transport.warm=false"], "Real peers come and go."))
     if transport.kind != "none" and cuts_links(scenario):
-        others += _other_redialling(transport.give_up_s)
+        others += _other_redialling(transport.give_up_s or ETCD_GIVE_UP_S)
     return Assumption(_describe_transport(scenario), "network.transport", others * has_connections(scenario))
 
 
@@ -504,6 +503,9 @@ def _describe_transport(scenario: Scenario) -> str:
     start = "warm, as after long use" if transport.warm else "cold, with a handshake"
     idle = "return to slow start" if restarts else "keep their windows"
     text = f"{kind} with {control}. Connections start {start}. Idle connections {idle}."
+    if transport.give_up_s is None:
+        default = f"{ETCD_GIVE_UP_S} s, or {GIVE_UP_ROUND_TRIPS} round trips if that is longer"
+        return f"{text} Silent ones are replaced after {default}." if cuts_links(scenario) else text
     if transport.give_up_s < math.inf:
         return f"{text} Silent ones are replaced after {transport.give_up_s:g} s."
     return f"{text} Those that are cut off wait for their next retransmission." if cuts_links(scenario) else text

@@ -1,0 +1,71 @@
+"""Gives a loaded scenario the Δ that its network needs, with the times that loading has computed from the usual one."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from quorbit.consensus.replica import Replica
+from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, try_read_pace
+from quorbit.scenario.load import with_derived
+from quorbit.scenario.merge.origin import DELTA, DURATION, TIMEOUT
+from quorbit.scenario.merge.paced_times import paced_timeout_ms
+from quorbit.scenario.merge.run_length import convert_duration
+from quorbit.scenario.mistakes import key_text
+from quorbit.scenario.shared_parameters import shared_parameters
+
+if TYPE_CHECKING:
+    from quorbit.scenario.key_path import KeyPath
+    from quorbit.scenario.models import Scenario
+
+
+def with_derived_delta(scenario: Scenario, protocol: type[Replica], delta_ms: float) -> Scenario:
+    """Return a copy with the times that a written `delta_ms` would give, and the record that Quorbit chose them.
+
+    Raises ScenarioError if its blocks then take longer than a run may last.
+    """
+    keys = {"protocol": scenario.consensus.protocol, "parameters": shared_parameters(scenario), "delta_ms": delta_ms}
+    times: dict[KeyPath, Any] = {DELTA: delta_ms}
+    timeout_ms, pace = scenario.consensus.timeout_ms, try_read_pace(keys, protocol)
+    if pace is not None and is_derived(scenario, TIMEOUT, timeout_ms):
+        timeout_ms = times[TIMEOUT] = paced_timeout_ms(keys, protocol, pace) or timeout_ms
+    changes: dict[str, object] = {
+        "consensus": scenario.consensus.model_copy(update={path[-1]: value for path, value in times.items()})
+    }
+    if is_derived(scenario, DURATION, scenario.duration_s):
+        changes["duration_s"] = times[DURATION] = _duration_s(scenario, protocol, keys | {"timeout_ms": timeout_ms})
+    return with_derived(scenario.model_copy(update=changes), times)
+
+
+def _duration_s(scenario: Scenario, protocol: type[Replica], consensus: dict[str, Any]) -> float:
+    """Convert the scenario's number of blocks again, with the keys in `consensus`."""
+    origin = scenario._origin
+    assert origin is not None, "it records that the duration was derived"
+    tables: dict[str, Any] = {"consensus": consensus, "duration_blocks": origin.duration_blocks}
+    if origin.duration_limit_s is not None:
+        tables["duration_s"] = origin.duration_limit_s
+    if mistakes := list(convert_duration(tables, protocol)):
+        raise scenario.error(mistakes)
+    return float(tables.get("duration_s", scenario.duration_s))
+
+
+def is_derived(scenario: Scenario, path: KeyPath, value: object) -> bool:
+    """Return True if Quorbit, and not the user or a preset, has chosen `value` for the key at `path`."""
+    origin = scenario._origin
+    return value is not None and origin is not None and origin.derived.get(key_text(path)) == value
+
+
+def derives_delta(scenario: Scenario) -> bool:
+    """Return True if a run has yet to fit Δ to the routes and blocks. With store and forward, contacts give it."""
+    return "delta_ms" not in scenario.consensus.model_fields_set and not scenario.network.store_and_forward
+
+
+def lengthened_delta_ms(scenario: Scenario) -> float | None:
+    """Return the Δ of a run's scenario, if routes or blocks have made it longer than the usual one."""
+    delta_ms = scenario.consensus.delta_ms
+    is_longer = delta_ms > DEFAULT_DELTA_MS and not scenario.network.store_and_forward
+    return delta_ms if is_longer and is_derived(scenario, DELTA, delta_ms) else None
+
+
+def describe_longer_delta(values_ms: str) -> str:
+    """Return the sentence with which the answer of a run or a study names a lengthened Δ."""
+    return f"Slow routes or large blocks raised Δ to {values_ms} ms (consensus.delta_ms)."
