@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import cached_property
 from math import ceil, inf, log, sqrt
 from typing import TYPE_CHECKING, Final
 
+import numpy as np
+
 from quorbit.consensus.float_sums import sum_in_order
-from quorbit.consensus.replica import Checkpoints, Dag, Lottery, Replica
+from quorbit.consensus.replica import Chained, Checkpoints, Dag, LaneCuts, Lockstep, Lottery, Replica
+from quorbit.network.delivery.delay_models import MODELS
+from quorbit.network.spreading.dissemination import Unicast
 from quorbit.network.spreading.gossip import Gossip
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS
@@ -15,8 +20,8 @@ from quorbit.scenario.derived_delta import derives_delta, is_derived, with_deriv
 from quorbit.scenario.merge.origin import TIMEOUT
 from quorbit.world.build import World, build_world, world_for
 from quorbit.world.host_rates import uplinks_gbps
-from quorbit.world.run_settings import protocol_parameters, scenario_pace
-from quorbit.world.slowest_route import route_ns_per_byte, scale_with_slowest_route
+from quorbit.world.run_settings import committee_of, protocol_parameters, scenario_pace
+from quorbit.world.slowest_route import intact, route_ns_per_byte, scale_with_slowest_route
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario
@@ -24,11 +29,17 @@ if TYPE_CHECKING:
 STEP_MS: Final = 100.0
 """Δ is a multiple of this, so that similar networks get the same one."""
 ROUTE_MARGIN: Final = 1.25
-"""Δ is at least this multiple of the slowest broadcast at time 0, because routes change."""
+"""Δ is at least this multiple of the slowest route at time 0, because routes change."""
 VIEW_MARGIN: Final = 1.5
-"""The timeout is at least this multiple of a view's time. A protocol that Δ paces has none, as it would slow blocks."""
+"""The timeout is at least this multiple of a view's time."""
+PACED_MARGIN: Final = 1.02
+"""The same where Δ paces the protocol. It only leaves the time to process a block, because more would slow each one."""
 SLOT_DELTAS: Final = 1.5
 """The slots of a protocol that Δ paces last at least this many Δ. Each must hold the upload of a block."""
+ORPHAN_DELTAS: Final = 2
+"""In slots of 3 Δ, a block must arrive within this many Δ. Later ones lose so many votes that some are orphaned."""
+LINKS_IN_USE: Final = 2
+"""A satellite's copies of a block leave by about this many of its links, because routes use them unevenly."""
 MATHIS_CONSTANT: Final = sqrt(1.5)
 """Under a loss p, TCP sends this many segments per round trip, divided by √p (Mathis et al., 1997)."""
 
@@ -57,6 +68,7 @@ class _Views:
 
     def __init__(self, world: World, protocol: type[Replica], voters: int) -> None:
         self._world, self._scenario, self._voters = world, world.scenario, voters
+        self._protocol = protocol
         self._facts = protocol.facts_with(protocol_parameters(world.scenario, protocol))
         self._interval_ms = 1e3 * max(scenario_pace(world.scenario, protocol).waits_s.values(), default=0)
         self._replicas = len(world.delays.endpoints)
@@ -67,7 +79,7 @@ class _Views:
         broadcast_ms = network.delays_per_broadcast * slowest_ms + network.broadcast_wait_ms
         # Miners use Δ only to fetch a block, which they ask one peer for.
         message_ms = slowest_ms if isinstance(self._facts.shape, Lottery) else broadcast_ms
-        delta_ms, needed_ms = 0.0, max(DEFAULT_DELTA_MS, ROUTE_MARGIN * message_ms)
+        delta_ms, needed_ms = 0.0, max(DEFAULT_DELTA_MS, ROUTE_MARGIN * slowest_ms, message_ms)
         while delta_ms < needed_ms:  # a longer view collects a larger block
             delta_ms = STEP_MS * ceil(needed_ms / STEP_MS)
             needed_ms = self._need_for_blocks_ms(delta_ms, slowest_ms, broadcast_ms)
@@ -76,36 +88,64 @@ class _Views:
     def _need_for_blocks_ms(self, delta_ms: float, slowest_ms: float, broadcast_ms: float) -> float:
         """Return the Δ that the blocks of a run with `delta_ms` need; 0 if Δ sets no deadline for them."""
         facts, shape = self._facts, self._facts.shape
-        if isinstance(shape, Checkpoints) and not shape.slot_ms:  # its votes are due Δ after the slot has begun
-            size_bytes = self._block_bytes(shape.slot_ns(round(delta_ms * 1e6)) / 1e6)
-            return self._spread_ms(size_bytes, slowest_ms)
+        if isinstance(shape, Checkpoints) and not shape.slot_ms:
+            slot_ms = shape.slot_ns(round(delta_ms * 1e6)) / 1e6
+            return self._spread_ms(self._block_bytes(slot_ms), slowest_ms) / ORPHAN_DELTAS
         written_ms = self._scenario.consensus.timeout_ms
         if not facts.timeout_deltas or (written_ms and not is_derived(self._scenario, TIMEOUT, written_ms)):
             return 0.0
         timeout_ms = facts.timeout_deltas * delta_ms
         size_bytes = self._block_bytes(max(timeout_ms, self._interval_ms))
-        view_ms = self._spread_ms(size_bytes, slowest_ms) + 2 * broadcast_ms
+        upload_ms = self._upload_ms(size_bytes)
         if facts.paced_by_delta:
-            return max(view_ms / facts.timeout_deltas, self._upload_ms(size_bytes) / SLOT_DELTAS)
-        return VIEW_MARGIN * view_ms / facts.timeout_deltas
+            view_ms = PACED_MARGIN * self._paced_view_ms(size_bytes, slowest_ms)
+            return max(view_ms / facts.timeout_deltas, upload_ms / SLOT_DELTAS)
+        # Lanes keep every uplink busy, so each message waits behind a batch.
+        message_ms = broadcast_ms + (upload_ms if isinstance(shape, LaneCuts) else 0.0)
+        # In a chain, a leader's timer runs from its own upload until the next leader's block has come.
+        own_ms = upload_ms if isinstance(shape, Chained) else 0.0
+        return VIEW_MARGIN * (own_ms + self._spread_ms(size_bytes, slowest_ms) + 2 * message_ms) / facts.timeout_deltas
+
+    def _paced_view_ms(self, size_bytes: float, slowest_ms: float) -> float:
+        """Return the least timeout that lets a quorum vote for a block."""
+        if size_bytes < 1:
+            return 0.0
+        to_quorum_ms = self._spread_ms(size_bytes, min(slowest_ms, self._quorum_route_ms))
+        if isinstance(self._facts.shape, Lockstep):  # the next leader, wherever it is, needs the block and its votes
+            return max(to_quorum_ms + slowest_ms, self._spread_ms(size_bytes, slowest_ms))
+        return to_quorum_ms
+
+    @cached_property
+    def _quorum_route_ms(self) -> float:
+        """The longest route that some leader needs to reach a quorum; infinity if voters or delays vary."""
+        if self._voters > self._replicas or MODELS[self._scenario.network.model].draw is not None:
+            return inf
+        committee = committee_of(self._world, self._protocol)
+        stakes = np.array(committee.stakes or [1] * committee.n)
+        longest_ns = 0
+        for delays_ns in np.asarray(intact(self._world).delays.at(0).delay_ns):
+            nearest = np.argsort(delays_ns, kind="stable")
+            enough = np.searchsorted(np.cumsum(stakes[nearest]), min(committee.quorum, stakes.sum()))
+            longest_ns = max(longest_ns, int(delays_ns[nearest[enough]]))
+        return longest_ns / 1e6
 
     def _block_bytes(self, view_ms: float) -> float:
-        """Return the written size of a block, or else what the load adds up to in `view_ms`."""
-        workload = self._scenario.workload
-        limit_bytes = workload.block_limit_bytes(self._replicas, all_propose=isinstance(self._facts.shape, Dag))
-        if workload.block_bytes is not None:
-            return limit_bytes
+        """Return the bytes that a block takes on the wire: its written size, or else the load of `view_ms`."""
+        workload, all_propose = self._scenario.workload, isinstance(self._facts.shape, Dag)
         if workload.batches is not None:  # blocks only name the batches, which have spread before
             return 0.0
-        return min(limit_bytes, _load_bytes_per_s(self._scenario) * view_ms / 1e3)
+        limit_bytes = workload.block_limit_bytes(self._replicas, all_propose=all_propose)
+        per_s = (workload.transactions_per_s or 0.0) / (self._replicas if all_propose else 1)
+        per_s += sum_in_order(client.transactions_per_s or 0.0 for client in self._scenario.client)
+        load_bytes = inf if workload.block_bytes else per_s * workload.transaction_bytes * view_ms / 1e3
+        return min(limit_bytes, load_bytes) * _sent_share(self._scenario)
 
     def _spread_ms(self, size_bytes: float, slowest_ms: float) -> float:
         """Return the time in which a block reaches all replicas; 0 for an empty one."""
         if size_bytes < 1:
             return 0.0
-        peers, copies = self._replicas - 1, self._copies()
         is_gossip = self._scenario.network.dissemination == Gossip.name
-        hops = ceil(log(peers) / log(max(2, copies))) if is_gossip and copies < peers else 1
+        hops = max(1.0, log(self._replicas) / log(1 + max(1, self._copies()))) if is_gossip else 1.0
         return hops * max(self._connection_ms(size_bytes, slowest_ms), slowest_ms + self._upload_ms(size_bytes))
 
     def _connection_ms(self, size_bytes: float, slowest_ms: float) -> float:
@@ -119,23 +159,28 @@ class _Views:
         return max(window_ms, 2 * slowest_ms * lossy_trips)
 
     def _upload_ms(self, size_bytes: float) -> float:
-        """Return the time in which the slowest uplink sends its copies of a block, or the slowest link one."""
+        """Return the time in which the slowest uplink or link carries its copies of a block."""
         if size_bytes < 1:
             return 0.0
-        uplink_gbps = min(uplinks_gbps(self._world)[: self._voters], default=inf)
-        ns_per_byte = max(self._copies() * 8 / uplink_gbps, route_ns_per_byte(self._world, self._voters))
-        return size_bytes * ns_per_byte / 1e6
+        world, has_queues = self._world, self._world.network.hop_by_hop
+        copies = self._copies() if has_queues or self._scenario.network.transport.rules is not None else 1
+        is_in_orbit = all(host.startswith("sat/") for host in world.hosts[: self._voters])
+        on_one_link = ceil(copies / LINKS_IN_USE) if has_queues and is_in_orbit else 1
+        uplink_ns_per_byte = copies * 8 / min(uplinks_gbps(world)[: self._voters], default=inf)
+        return size_bytes * max(uplink_ns_per_byte, on_one_link * route_ns_per_byte(world, self._voters)) / 1e6
 
     def _copies(self) -> int:
-        """Return how many copies of a block share their sender's uplink."""
+        """Return the number of copies of a block that one replica sends."""
         network, peers = self._scenario.network, self._replicas - 1
-        if network.transport.rules is None:
-            return 1
         if network.dissemination == Gossip.name:
             return min(peers, network.gossip.push or network.gossip.peers)
-        return peers
+        return peers if network.dissemination == Unicast.name else 1
 
 
-def _load_bytes_per_s(scenario: Scenario) -> float:
-    rates = (each.transactions_per_s or 0.0 for each in (scenario.workload, *scenario.client))
-    return sum_in_order(rates) * scenario.workload.transaction_bytes
+def _sent_share(scenario: Scenario) -> float:
+    """Return the largest share of a block's bytes that a replica must receive, which compact blocks reduce."""
+    compact = scenario.network.compact
+    if not compact.enabled or compact.receiver:
+        return 1.0
+    missing = max(compact.missing) if compact.misses else 0.0
+    return min(1.0, compact.reference_bytes / scenario.workload.transaction_bytes + missing)

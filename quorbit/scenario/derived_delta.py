@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from quorbit.consensus.replica import Replica
-from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, try_read_pace
+from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, load_scenario_protocol, try_read_pace
 from quorbit.scenario.load import with_derived
 from quorbit.scenario.merge.origin import DELTA, DURATION, TIMEOUT
 from quorbit.scenario.merge.paced_times import paced_timeout_ms
@@ -66,6 +66,15 @@ def lengthened_delta_ms(scenario: Scenario) -> float | None:
     return delta_ms if is_longer and is_derived(scenario, DELTA, delta_ms) else None
 
 
-def describe_longer_delta(values_ms: str) -> str:
+def with_open_delta(scenario: Scenario) -> Scenario:
+    """Return the scenario of an earlier run so that its Δ is derived anew, as another load or placement needs."""
+    if lengthened_delta_ms(scenario) is None:
+        return scenario
+    usual = with_derived_delta(scenario, load_scenario_protocol(scenario), DEFAULT_DELTA_MS)
+    usual.consensus.model_fields_set.discard("delta_ms")
+    return usual
+
+
+def describe_longer_delta(values: str) -> str:
     """Return the sentence with which the answer of a run or a study names a lengthened Δ."""
-    return f"Slow routes or large blocks raised Δ to {values_ms} ms (consensus.delta_ms)."
+    return f"Slow routes or large blocks raised Δ (consensus.delta_ms): it is {values}."

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from quorbit.network.delay_map import Among, DelayMap
+from quorbit.network.delay_map import Among
 from quorbit.network.delivery.delay_models import MODELS
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ def scale_with_slowest_route(world: World, members: int, rule: Callable[[float],
     network = world.scenario.network
     if (longest_ms := MODELS[network.model].longest_ms) is not None:
         return rule(longest_ms(*network.values_ms))
-    delays = _intact_delays(world)
+    delays = intact(world).all_delays
     if (detour_ns := delays.detour_ns()) is not None and rule(detour_ns / 1e6) <= least:
         return least
     among = Among(delays, members) if members < len(delays.endpoints) else delays
@@ -29,10 +29,10 @@ def scale_with_slowest_route(world: World, members: int, rule: Callable[[float],
 
 def route_ns_per_byte(world: World, members: int) -> float:
     """Return the time per byte of the slowest link on the routes from the first host to the first `members`."""
-    return float(_intact_delays(world).at(0).ns_per_byte[0][:members].max(initial=0))
+    return float(intact(world).all_delays.at(0).ns_per_byte[0][:members].max(initial=0))
 
 
-def _intact_delays(world: World) -> DelayMap:
-    """Return delays that no fault has changed at time 0, so that a run has the same defaults without its faults."""
+def intact(world: World) -> World:
+    """Return a world whose routes at time 0 no fault has changed, so that a rerun without it has the same defaults."""
     is_struck = any(each.window.begin_ns <= 0 for episodes in world.episodes for each in episodes)
-    return (world.without_outages() if is_struck else world).all_delays
+    return world.without_outages() if is_struck else world

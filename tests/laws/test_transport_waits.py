@@ -1,5 +1,7 @@
 """Law 14, for the transport: after a cut, its wait is named, no check blames the protocol, and redialling ends it."""
 
+from math import inf
+
 import pytest
 
 from quorbit import make_scenario, simulate
@@ -14,7 +16,7 @@ def run(protocol, windows_s, duration_s, *, count=4, fault=None, more=(), timeou
     tables = {
         "duration_s": duration_s,
         "consensus": {"protocol": protocol, "timeout_ms": timeout_ms, "parameters": {"block_interval_ms": 500}},
-        "network": {"model": "fixed", "delay_ms": 50, "transport": {"kind": "tcp", **transport}},
+        "network": {"model": "fixed", "delay_ms": 50, "transport": {"kind": "tcp", "give_up_s": inf, **transport}},
         "workload": {"transactions_per_s": 2},
         "committee": [{"on": "laboratory", "count": count}],
         "fault": [fault | {"window_s": each} for each in windows_s] + list(more),
@@ -87,7 +89,7 @@ def test_the_backlog_after_a_silence_is_not_blamed_on_the_protocol():
         "duration_s": 60,
         "seed": 5,
         "consensus": {"protocol": "raft", "delta_ms": 120, "parameters": {"block_interval_ms": 500}},
-        "network": {"model": "fixed", "delay_ms": 50, "transport": {"kind": "tcp"}},
+        "network": {"model": "fixed", "delay_ms": 50, "transport": {"kind": "tcp", "give_up_s": inf}},
         "committee": [{"on": "laboratory", "count": 3}],
         "fault": [{"kind": "partition", "target": "replica/1", "window_s": [5, 35]}],
     }

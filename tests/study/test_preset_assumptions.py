@@ -24,6 +24,7 @@ TRIED = {
     "network.terrestrial_rate_of": lambda _: "link",
     "network.gossip.retry_ms": lambda _: 1000,
     "network.gossip.replace_ms": lambda value: 2 * value,
+    "network.transport.give_up_s": lambda _: 5,
     "compute.signatures": lambda _: "ed25519",
 }
 """How to change each value that may lack a row."""

@@ -336,7 +336,7 @@ def _describe_spread(result: Result) -> Iterator[Line]:
 
 def _describe_delta(result: Result) -> Iterator[Line]:
     if delta_ms := lengthened_delta_ms(result.scenario):
-        yield Line(describe_longer_delta(f"{delta_ms:,.0f}"))
+        yield Line(describe_longer_delta(f"{delta_ms:,.0f} ms"))
 
 
 def _describe_relaying(result: Result) -> Iterator[Line]:

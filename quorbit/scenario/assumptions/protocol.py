@@ -13,6 +13,7 @@ from quorbit.consensus.pace import USUAL_NAMES, units_per_s
 from quorbit.consensus.pacemaker import ViewTimer
 from quorbit.consensus.replica import Checkpoints, Lockstep, Lottery, Replica, TwoPaths
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption, has_connections, loaded_protocol
+from quorbit.scenario.derived_delta import lengthened_delta_ms
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.quantities import milliseconds
 from quorbit.scenario.shared_parameters import keys_of_parameter, shared_parameters
@@ -126,7 +127,7 @@ def _fit_timeouts(
     delta_ms = float(f"{max(DELTA_MARGIN * broadcast_ms, least_ms):.2g}")
     factor = deltas * delta_ms / _first_timeout_ms(scenario, protocol)
     name, source = "a Δ that fits the routes", f"{DELTA_MARGIN:g} times the delays of a broadcast on the slowest route."
-    if not 0 < ALREADY_FITS * factor < 1:
+    if not 0 < ALREADY_FITS * factor < 1 or lengthened_delta_ms(scenario):
         name, source = "twice Δ", "Chains set their timeouts with a wide margin."
         delta_ms, factor = 2 * consensus.delta_ms, 2
     view = [] if timeout_ms is None else [f"consensus.timeout_ms={factor * timeout_ms:.6g}"]

@@ -15,6 +15,7 @@ from typing import Final
 from quorbit.consensus.types import GOLDEN
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import Scenario, Walker
+from quorbit.scenario.derived_delta import with_open_delta
 from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.load import with_drawn_leader
 from quorbit.scenario.name_lookup import DRAWN, Places
@@ -83,6 +84,7 @@ def repetition(scenario: Scenario, number: int, start: datetime | None, over: tu
     def draw(what: str, below: int) -> int:
         return python_random(seed, f"repetition/{number}/{what}").randrange(below)
 
+    scenario = with_open_delta(scenario)
     changes: dict[str, object] = {}
     if "season" in over and start is not None:
         changes["start"] = start = start + timedelta(days=draw("season", YEAR_DAYS))

@@ -10,12 +10,15 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
+from quorbit.bounds.default_delta import with_default_delta
 from quorbit.escaping import command_line
 from quorbit.measure.lead_in import counted_s
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions import TOPICS, list_assumptions
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption
 from quorbit.scenario.assumptions.network import duration_for_dishes_s, duration_for_handovers_s
+from quorbit.scenario.checks.protocol import load_scenario_protocol
+from quorbit.scenario.derived_delta import derives_delta, lengthened_delta_ms
 from quorbit.scenario.labels import Label
 from quorbit.scenario.unused.keys import excuse, unused_keys
 from quorbit.study.design.factors import Design, Factor, Level
@@ -106,10 +109,21 @@ def _collect_alternatives(written: Mapping[str, Scenario]) -> list[tuple[Assumpt
     """Return each alternative's assumption, and its form for each variant to which it applies."""
     found: dict[str, tuple[Assumption, dict[str, Alternative]]] = {}
     for variant, scenario in written.items():
-        for assumption in list_assumptions(scenario):
+        for assumption in list_assumptions(_with_own_delta(scenario)):
             for each in list_alternatives(assumption, scenario):
                 found.setdefault(each.name, (assumption, {}))[1][variant] = each
     return sorted(found.values(), key=lambda entry: list(TOPICS).index(entry[0].topic))
+
+
+def _with_own_delta(scenario: Scenario) -> Scenario:
+    """Return the scenario with the Δ that its run derives, from which the alternative to that Δ must start."""
+    if not derives_delta(scenario):
+        return scenario
+    try:
+        derived = with_default_delta(build_world(scenario, warn=False), load_scenario_protocol(scenario)).scenario
+    except ScenarioError:  # the runs report it
+        return scenario
+    return derived if lengthened_delta_ms(derived) else scenario
 
 
 def list_alternatives(assumption: Assumption, scenario: Scenario) -> Sequence[Alternative]:
@@ -161,7 +175,7 @@ def _can_take(assumption: Assumption, written: Scenario, changed: Scenario) -> b
 
 
 def _list_assumed(scenario: Scenario) -> dict[str, str]:
-    return {each.topic: each.text for each in list_assumptions(scenario)}
+    return {each.topic: each.text for each in list_assumptions(_with_own_delta(scenario))}
 
 
 def shorten_runs(
