@@ -16,7 +16,7 @@ from quorbit.network.spreading.dissemination import Unicast
 from quorbit.network.spreading.gossip import Gossip
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS
-from quorbit.scenario.derived_delta import derives_delta, is_derived, with_derived_delta
+from quorbit.scenario.merge.derived_delta import derives_delta, is_derived, with_derived_delta
 from quorbit.scenario.merge.origin import TIMEOUT
 from quorbit.world.build import World, build_world, world_for
 from quorbit.world.host_rates import uplinks_gbps
@@ -40,6 +40,8 @@ ORPHAN_DELTAS: Final = 2
 """In slots of 3 Δ, a block must arrive within this many Δ. Later ones lose so many votes that some are orphaned."""
 LINKS_IN_USE: Final = 2
 """A satellite's copies of a block leave by about this many of its links, because routes use them unevenly."""
+LOSS_MARGIN: Final = 2
+"""Under random loss, the unluckiest connections take about this multiple of the mean time."""
 MATHIS_CONSTANT: Final = sqrt(1.5)
 """Under a loss p, TCP sends this many segments per round trip, divided by √p (Mathis et al., 1997)."""
 
@@ -156,7 +158,7 @@ class _Views:
         one_way_ns = max(1.0, slowest_ms * 1e6)
         window_ms = Connection(rules).send(0, ceil(size_bytes), Path(one_way_ns, 2 * one_way_ns)) / 1e6
         lossy_trips = size_bytes / rules.segment_bytes * sqrt(network.loss) / MATHIS_CONSTANT
-        return max(window_ms, 2 * slowest_ms * lossy_trips)
+        return max(window_ms, LOSS_MARGIN * 2 * slowest_ms * lossy_trips)
 
     def _upload_ms(self, size_bytes: float) -> float:
         """Return the time in which the slowest uplink or link carries its copies of a block."""

@@ -29,10 +29,10 @@ from quorbit.node.protocol_registry import needs_import
 from quorbit.scenario import CommitteeTable, Fault, Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import is_lottery, load_scenario_attacks, load_scenario_protocol
 from quorbit.scenario.cities import cities, suggest_city
-from quorbit.scenario.derived_delta import derives_delta
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.load import load_warnings
+from quorbit.scenario.merge.derived_delta import derives_delta
 from quorbit.scenario.merge.run_length import joins_flight
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import LEADER

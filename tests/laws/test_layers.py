@@ -329,7 +329,7 @@ def test_edits_of_a_stored_full_scenario_act_or_are_named(tmp_path):
     file = store(load_scenario("smoke", set=FULL), tmp_path / "stored.toml")
     edited(file, "first_leader = 0", "first_leader = 1")
     assert transport_of(load_scenario(file, set={MODEL: "links"})) == ("none", False)
-    assert transport_of(load_scenario(edited(file, "warm = true\ngive_up_s", "warm = false\ngive_up_s"))) == (
+    assert transport_of(load_scenario(edited(file, "warm = true\nlanes", "warm = false\nlanes"))) == (
         "tcp",
         False,
     )

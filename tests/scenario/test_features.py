@@ -124,7 +124,7 @@ def test_emulate_leaves_the_choice_of_leaders_to_the_programs(leaders):
 def test_emulate_reports_the_unused_keys_of_a_preset():
     of_replicas, of_transport = named_as_unused(load_scenario("cosmos_hub", set=PROGRAM))
     assert "network.gossip" in of_replicas
-    assert of_transport == "network.transport.warm is"
+    assert of_transport == "network.transport.warm and network.transport.give_up_s are"
 
 
 def test_emulate_leaves_the_transport_to_the_kernel():

@@ -10,8 +10,8 @@ from quorbit.bounds.prediction import scenario_bound
 from quorbit.bounds.run_setup import setup_of
 from quorbit.report.answer.compose import answer
 from quorbit.scenario.checks.protocol import load_scenario_protocol
-from quorbit.scenario.derived_delta import lengthened_delta_ms
 from quorbit.scenario.load import changed_scenario
+from quorbit.scenario.merge.derived_delta import lengthened_delta_ms
 from quorbit.study.design.factors import Design
 from quorbit.study.design.repetition import repetition
 from quorbit.study.runs.row import Row, row_of

@@ -50,7 +50,7 @@ from quorbit.result.fault_findings import findings_of
 from quorbit.result.outcome import SPLIT, UNDECIDED, UNEVEN, UNSAFE
 from quorbit.result.stable_leader import replicas_with, sole_leader
 from quorbit.scenario.assumptions.replicas import describe_relaying
-from quorbit.scenario.derived_delta import describe_longer_delta, lengthened_delta_ms
+from quorbit.scenario.merge.derived_delta import describe_longer_delta, lengthened_delta_ms
 from quorbit.time_units import format_duration, format_timestamps
 
 if TYPE_CHECKING:

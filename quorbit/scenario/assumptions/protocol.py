@@ -13,7 +13,7 @@ from quorbit.consensus.pace import USUAL_NAMES, units_per_s
 from quorbit.consensus.pacemaker import ViewTimer
 from quorbit.consensus.replica import Checkpoints, Lockstep, Lottery, Replica, TwoPaths
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption, has_connections, loaded_protocol
-from quorbit.scenario.derived_delta import lengthened_delta_ms
+from quorbit.scenario.merge.derived_delta import lengthened_delta_ms
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.quantities import milliseconds
 from quorbit.scenario.shared_parameters import keys_of_parameter, shared_parameters

@@ -15,9 +15,9 @@ from typing import Final
 from quorbit.consensus.types import GOLDEN
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import Scenario, Walker
-from quorbit.scenario.derived_delta import with_open_delta
 from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.load import with_drawn_leader
+from quorbit.scenario.merge.derived_delta import with_open_delta
 from quorbit.scenario.name_lookup import DRAWN, Places
 
 DAY_S: Final = 86_400

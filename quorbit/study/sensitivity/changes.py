@@ -18,8 +18,8 @@ from quorbit.scenario.assumptions import TOPICS, list_assumptions
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption
 from quorbit.scenario.assumptions.network import duration_for_dishes_s, duration_for_handovers_s
 from quorbit.scenario.checks.protocol import load_scenario_protocol
-from quorbit.scenario.derived_delta import derives_delta, lengthened_delta_ms
 from quorbit.scenario.labels import Label
+from quorbit.scenario.merge.derived_delta import derives_delta, lengthened_delta_ms
 from quorbit.scenario.unused.keys import excuse, unused_keys
 from quorbit.study.design.factors import Design, Factor, Level
 from quorbit.study.design.study_options import MergedStudy

@@ -7,7 +7,7 @@ from typing import Final
 
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.protocol import load_scenario_protocol
-from quorbit.scenario.derived_delta import describe_longer_delta, with_derived_delta
+from quorbit.scenario.merge.derived_delta import describe_longer_delta, with_derived_delta
 from quorbit.study.design.factors import MOST_NAMED, Design
 from quorbit.study.design.names import name_condition
 from quorbit.study.findings import Caveat
@@ -29,11 +29,16 @@ def note_deltas(design: Design, rows: Sequence[Row]) -> list[Caveat]:
         names_by_value.setdefault(_format_range(found[name]), []).append(name)
     if len(names_by_value) > MOST_NAMED:
         names_by_value = {_format_range({value for some in found.values() for value in some}): list(found)}
-    values = []
-    for value, names in names_by_value.items():
-        is_everywhere = len(names) == len(design.variants)
-        values.append(value if is_everywhere else f"{value} ({name_condition(design, names)})")
+    values = (f"{value}{_name_variants(design, names)}" for value, names in names_by_value.items())
     return [Caveat(DELTAS, [], "Δ was raised", describe_longer_delta(", ".join(values)), marked=False)]
+
+
+def _name_variants(design: Design, names: Sequence[str]) -> str:
+    if len(names) == len(design.variants):
+        return ""
+    if len(names) > MOST_NAMED:
+        return f" (in {len(names)} of {len(design.variants)} variants)"
+    return f" ({name_condition(design, names)})"
 
 
 def _format_range(values_ms: Collection[float]) -> str:

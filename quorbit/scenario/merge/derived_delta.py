@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorbit.consensus.replica import Replica
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, load_scenario_protocol, try_read_pace
-from quorbit.scenario.load import with_derived
-from quorbit.scenario.merge.origin import DELTA, DURATION, TIMEOUT
+from quorbit.scenario.merge.origin import DELTA, DURATION, TIMEOUT, Origin
 from quorbit.scenario.merge.paced_times import paced_timeout_ms
 from quorbit.scenario.merge.run_length import convert_duration
 from quorbit.scenario.mistakes import key_text
@@ -33,7 +32,9 @@ def with_derived_delta(scenario: Scenario, protocol: type[Replica], delta_ms: fl
     }
     if is_derived(scenario, DURATION, scenario.duration_s):
         changes["duration_s"] = times[DURATION] = _duration_s(scenario, protocol, keys | {"timeout_ms": timeout_ms})
-    return with_derived(scenario.model_copy(update=changes), times)
+    copy = scenario.model_copy(update=changes)
+    copy._origin = (scenario._origin or Origin()).with_derived(times)
+    return copy
 
 
 def _duration_s(scenario: Scenario, protocol: type[Replica], consensus: dict[str, Any]) -> float:
