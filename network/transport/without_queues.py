@@ -57,6 +57,7 @@ class QueuelessTransport(StreamTransport):
     ) -> IntArray:
         listed = targets.tolist()
         if self._in_streams(source, listed, size_bytes, now_ns):
+            self._direct.note_unforeseen(parcel, len(listed))
             return np.array(self.carry_few(source, listed, size_bytes, parcel, actions, now_ns), np.int64)
         return self._direct.carry(source, targets, size_bytes, parcel, actions, now_ns)
 

@@ -8,7 +8,7 @@ from functools import cache, partial
 
 import pytest
 
-from quorbit import make_scenario
+from quorbit import make_scenario, simulate
 from quorbit.bounds.run_setup import setup_of
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
@@ -226,3 +226,17 @@ def test_a_fault_adds_its_delay_to_the_wait_for_a_link(model):
     slow = 'fault=[{kind="slow", target="replica/1", delay_ms=500}]'
     assert Run(model, sends, narrow).left_ms[0] == near(3108)
     assert Run(model, sends, narrow, slow).left_ms[0] == near(3608)
+
+
+@pytest.mark.validate
+def test_direct_broadcasts_take_as_long_without_queues_as_with_them():
+    cities = {"London": 2, "New York": 1, "Tokyo": 1, "Sydney": 1}
+    tables = {
+        "duration_blocks": 6,
+        "consensus": {"protocol": "tendermint", "delta_ms": 2000},
+        "committee": [{"on": "terrestrial", "cities": cities, "uplink_mbps": 10}],
+        "workload": {"block_bytes": 200 * KB},
+        "network": {"transport": {"kind": "tcp", "warm": True}},
+    }
+    plain, full = (simulate(make_scenario(tables, [f"network.model={model}"])) for model in ("latency", "full"))
+    assert plain.consensus.finality_ms.p50 == pytest.approx(full.consensus.finality_ms.p50, rel=0.01)

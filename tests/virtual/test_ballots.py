@@ -387,3 +387,19 @@ def test_no_poll_is_opened_while_most_votes_cross_links_one_by_one(monkeypatch, 
     }
     result = simulate(make_scenario(tables))
     assert 0 < polls.call_count < result.consensus.committed_blocks
+
+
+@pytest.mark.parametrize("block_bytes", validated([20_000, 200_000]))
+def test_votes_behind_a_block_at_a_shared_uplink(
+    block_bytes: int, monkeypatch: pytest.MonkeyPatch, polls: Mock
+) -> None:
+    tables = {
+        "duration_blocks": 4,
+        "consensus": {"protocol": "pbft", "delta_ms": 5000},
+        "committee": [{"on": "laboratory", "count": 17, "uplink_mbps": 20}],
+        "workload": {"block_bytes": block_bytes},
+        "network": {"model": "pairs", "delay_low_ms": 5, "delay_high_ms": 60, "transport": {"kind": "tcp"}},
+    }
+    brought, counted = both(tables, monkeypatch)
+    assert polls.called
+    assert_same(brought, counted)

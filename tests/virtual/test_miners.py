@@ -21,7 +21,7 @@ from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 from quorbit.virtual.event_loop import Progress
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
-from tests.cases import RUNS, SEED, sized
+from tests.cases import RUNS, SEED, sized, validated
 from tests.interrupted import interrupted_run
 
 REGIONS = Path(__file__).parents[2] / "scenarios" / "data" / "internet_2019.csv"
@@ -499,3 +499,16 @@ def draw_slow_checks(rng):
 @pytest.mark.parametrize("number", range(sized(6, 80)))
 def test_blocks_that_are_found_during_a_check_are_the_same(number, runs):
     assert_same_until_batched(draw_slow_checks, SEED + number, runs)
+
+
+@pytest.mark.parametrize("interval_s", validated([0.3, 4]))
+def test_direct_copies_through_shared_uplinks(interval_s: float, runs: Runs) -> None:
+    tables = {
+        "duration_s": 15 * interval_s,
+        "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": interval_s}},
+        "committee": [{"on": "laboratory", "count": 6, "uplink_mbps": [20, 5, 20, 50, 20, 8]}],
+        "workload": {"block_bytes": 50_000},
+        "network": {"model": "pairs", "delay_low_ms": 5, "delay_high_ms": 60, "transport": {"kind": "tcp"}},
+    }
+    assert_same(*runs.both(make_scenario(tables)))
+    assert runs.ended == 1

@@ -43,8 +43,8 @@ class KnownArrivals:
         return until_ns
 
 
-class GossipedArrivals:
-    """Fills the table of arrival times by running the events of the gossip. It takes the place of the hosts."""
+class SimulatedArrivals:
+    """Fills the table of arrival times by running the network's events. It takes the place of the hosts."""
 
     def __init__(self, machine: Machine) -> None:
         config, n = machine.setup.config, len(machine.hosts)
@@ -98,7 +98,7 @@ def mine_in_order(
 ) -> tuple[ArrivalTable, list[MinedBlock], int]:
     """Mine one block at a time, and return the table of arrival times, the blocks, and the time when the run ended."""
     config, mined_blocks = machine.setup.config, list[MinedBlock]()
-    arrivals = KnownArrivals(machine) if machine.setup.messaging.arrivals_known else GossipedArrivals(machine)
+    arrivals = KnownArrivals(machine) if machine.setup.messaging.arrivals_known else SimulatedArrivals(machine)
     known, last_sent_ns = arrivals.known, dict[int, int]()
     while (timer := timers.next).due_ns <= config.duration_ns:
         due_ns, me = timer.due_ns, timer.miner
