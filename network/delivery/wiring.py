@@ -170,6 +170,18 @@ class Wiring(ABC):
         node = self.senders[member]
         return len(self.tree(node, targets)[0].links.get(node, ()))
 
+    def branches(self, member: int, targets: IntArray) -> list[IntArray]:
+        """Group the `targets` of a multicast by its first link from `member`. Those without one come first."""
+        node = self.senders[member]
+        tree, left_out = self.tree(node, targets)
+        groups = [left_out] if left_out else []
+        for first in tree.links.get(node, ()):
+            nodes = [first.head]
+            for each in nodes:
+                nodes += (link.head for link in tree.links.get(each, ()))
+            groups.append([target for each in nodes for target in tree.members.get(each, ())])
+        return [np.array(sorted(group), np.int64) for group in groups]
+
     def catch_up(self) -> None:
         """Update each link's stored delay, which changes as the satellites move."""
         # `change` postpones this work until a delay is needed.

@@ -11,6 +11,7 @@ import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, ClassVar
 
 from quorbit.network.arrays import NOWHERE, UNREACHABLE, IntArray
@@ -20,6 +21,7 @@ from quorbit.network.delivery.forwarding import Forwarding, entered
 from quorbit.network.delivery.meter import Meter
 
 if TYPE_CHECKING:
+    from quorbit.network.delivery.datagram_uplinks import DatagramUplinks
     from quorbit.network.delivery.in_flight import Link
     from quorbit.network.delivery.queued_links import Fabric
     from quorbit.network.transport.connections import Connections
@@ -62,6 +64,8 @@ class Medium:
     """Function that builds the peer graph for relaying; None for a complete graph."""
     connections: Connections | None = None
     """The connections of the transport, if there is one."""
+    uplinks: DatagramUplinks | None = None
+    """The hosts' uplinks without connections, for copies that bypass `forwarding`."""
 
     @property
     def bodies(self) -> Forwarding:
@@ -158,6 +162,7 @@ class Multicast(Dissemination):
         assert medium.links is not None, "a tree is made of links"
         self._fabric, self._channel = medium.links
         self._meter = medium.meter
+        self._uplinks = medium.uplinks
         self._receivers = medium.receivers
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
@@ -169,6 +174,14 @@ class Multicast(Dissemination):
 
     def _enter(self, copies: tuple[int, IntArray, int, object], now_ns: int) -> None:
         source, targets, size_bytes, parcel = copies
+        if self._uplinks is None or not self._uplinks.limits(source):
+            self._depart(source, targets, size_bytes, parcel, now_ns)
+            return
+        branches = self._fabric.wiring.branches(source, targets)
+        departures = [partial(self._depart, source, some, size_bytes, parcel) for some in branches]
+        self._uplinks.send(source, size_bytes, parcel, departures, now_ns)
+
+    def _depart(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> None:
         if self._meter is not None:
             self._meter.send(source, self.egress_bytes(source, targets, size_bytes), now_ns)
         self._fabric.spread(source, targets, size_bytes, parcel, self._receivers, now_ns)
@@ -219,6 +232,7 @@ class Flood(Dissemination):
         assert medium.links is not None, "a flood goes over links"
         self._fabric, self._channel = medium.links
         self._meter = medium.meter
+        self._uplinks = medium.uplinks
         self._clock = medium.clock
         self._receivers = medium.receivers
         self._validation_ns = medium.validation_ns
@@ -275,10 +289,23 @@ class Flood(Dissemination):
     def _pass_on(self, wave: FloodedMessage, node: int, came_from: int, member: int, now_ns: int) -> None:
         hop, arrive = self._fabric.hop, self._arrive
         links = [link for link in self._fabric.wiring.neighbours(node) if link.head != came_from]
+        if self._uplinks is not None and member != NOWHERE and self._uplinks.limits(member):
+            departures = [partial(self._depart, wave, link, member) for link in links]
+            self._uplinks.send(member, wave.size_bytes, wave.parcel, departures, now_ns)
+            return
         if self._meter is not None and member != NOWHERE:
             self._meter.send(member, wave.size_bytes * len(links), now_ns)
         for link in links:
             hop(link, wave.size_bytes, (wave, link), arrive, now_ns)
+
+    def _depart(self, wave: FloodedMessage, link: Link, member: int, now_ns: int) -> None:
+        """Send a copy that has left the uplink of `member`, unless its link has gone meanwhile."""
+        if link not in self._fabric.wiring.neighbours(link.tail):
+            self._fabric.counters.refuse(Drop.LINK_LOST.name.lower(), 1)
+            return
+        if self._meter is not None:
+            self._meter.send(member, wave.size_bytes, now_ns)
+        self._fabric.hop(link, wave.size_bytes, (wave, link), self._arrive, now_ns)
 
     def _hand_over(self, wave: FloodedMessage, member: int, now_ns: int) -> None:
         """Schedule the delivery of `wave` to `member`, unless its copy was dropped or is already scheduled."""

@@ -70,7 +70,7 @@ def packet_network_of(world: World, clock: VirtualClock) -> PacketNetwork:
 def _with_packet_size(scenario: Scenario) -> Scenario:
     """Return the scenario in which links switch the packets of a large segment one by one, as under a transport."""
     network = scenario.network
-    if network.transport.kind == "none":
+    if network.transport.rules is None:
         return scenario
     network = network.model_copy(update={"mtu_bytes": min(network.mtu_bytes, MTU_BYTES)})
     return scenario.model_copy(update={"network": network})

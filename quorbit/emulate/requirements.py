@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 SUPPORTS: Final = frozenset(
     {
-        *(Feature.CONTACT_PLAN, Feature.FULL_NETWORK, Feature.TRANSPORT),
+        *(Feature.CONTACT_PLAN, Feature.FULL_NETWORK, Feature.TRANSPORT, Feature.DATAGRAMS),
         *(Feature.ROUTED_DELAYS, Feature.QUEUED_LINKS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER),
         *(Feature.MESSAGE_LOSS, Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.DUPLICATES),
     }

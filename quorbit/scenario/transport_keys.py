@@ -21,7 +21,7 @@ _Trips = Annotated[int, Strict(), Field(ge=0, le=10), Allowed("between 0 and 10 
 _Buffer = Annotated[float, Strict(), Field(ge=0.004), Allowed("0.004 MB or more (inf: no limit)")]
 _Silence = Annotated[float, Strict(), Field(ge=0.1), Allowed("0.1 seconds or more (inf: never)")]
 
-_KINDS: Final = {"none": "ideal network", "tcp": "TCP", "quic": "QUIC"}
+_KINDS: Final = {"none": "ideal network", "udp": "UDP", "tcp": "TCP", "quic": "QUIC"}
 _CONTROLS: Final = {"cubic": "CUBIC", "bbr": "BBR", "reno": "Reno"}
 _LANES: Final = {"one": "one connection", "by_type": "connections by message type"}
 
@@ -39,11 +39,11 @@ class TransportTable(Table):
     dropping it, and `network.loss` and the `rate` of a loss fault are shares of packets."""
 
     kind: Annotated[
-        Literal["none", "tcp", "quic"], Choice(), Label("Transport", values=_KINDS), Varied("Transport")
+        Literal["none", "tcp", "quic", "udp"], Choice(), Label("Transport", values=_KINDS), Varied("Transport")
     ] = "none"
     """Transport protocol. none: a message of any size is sent at once, without waiting for
-    acknowledgements. tcp: Linux's TCP. quic: QUIC with one stream for each message. With `network.model = "full"`, none
-    becomes tcp."""
+    acknowledgements. tcp: Linux's TCP. quic: QUIC with one stream for each message. udp: like none, but a host's
+    copies leave one after another at the rate of its uplink. With `network.model = "full"`, none becomes tcp."""
     control: Annotated[
         Control, Choice(), Label("Congestion control", values=_CONTROLS), Refines("Transport"), _CONNECTIONS
     ] = "cubic"
@@ -89,8 +89,8 @@ class TransportTable(Table):
 
     @property
     def rules(self) -> TransportRules | None:
-        """The settings of each connection; None without a transport."""
-        if self.kind == "none":
+        """The settings of each connection; None without connections."""
+        if self.kind == "none" or self.kind == "udp":
             return None
         return TransportRules(
             kind=self.kind,

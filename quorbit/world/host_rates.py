@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def host_limits_of(world: World) -> HostLimits | None:
-    """Return the limits on what each host and client sends; None if only the links limit that."""
+    """Return the limits on what the connections of each host and client send; None if only the links limit that."""
     scenario, network = world.scenario, world.scenario.network
     factor = mesh_factor(scenario)
     has_limits = network.terrestrial_rate_of != "link" or scenario.own_uplinks_mbps or factor > 1
@@ -45,7 +45,7 @@ def own_uplinks_gbps(world: World) -> list[float]:
 
 
 def has_own_uplinks(world: World) -> bool:
-    """Return True if a transport limits some host or client by an uplink, and not only by links or connections."""
+    """Return True if some host or client is limited by an uplink, and not only by links or connections."""
     return world.scenario.network.limits_hosts and min(own_uplinks_gbps(world)) < inf
 
 

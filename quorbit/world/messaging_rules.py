@@ -87,7 +87,7 @@ def messaging_rules_of(world: World, features: Features, facts: ProtocolFacts) -
     shares_transactions = Feature.CLIENTS in features and world.scenario.workload.share == "all"
     hosts_relay = method.relayed or network.compact.enabled or shares_transactions or Feature.BATCHES in features
     least_lead_ns = _least_lead_ns(world, features, facts) if hosts_relay else None
-    shares_uplinks = has_own_uplinks(world)
+    shares_uplinks = Feature.TRANSPORT in features and has_own_uplinks(world)
     return MessagingRules(
         dissemination=method,
         spreading=None if method.rules is None else network.rules(method.rules),

@@ -418,7 +418,7 @@ def _message_needs(scenario: Scenario, parameters: object, replicas: int, follow
 def _connection_needs(scenario: Scenario, facts: ProtocolFacts, replicas: int) -> Iterator[Need]:
     """Estimate the memory for the TCP or QUIC connections that replicas open to agree on the first block."""
     network = scenario.network
-    if network.transport.kind == "none":
+    if network.transport.rules is None:
         return
     count, each_bytes = replicas, _CONNECTION_BYTES
     if network.dissemination == Gossip.name:

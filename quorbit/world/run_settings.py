@@ -466,7 +466,7 @@ def _fault_spec(world: World, number: int, fault: Fault) -> FaultSpec:
             for window, at in ((each.window, each.target) for each in world.episodes[number])
         ]
         # Links drop a transport's data in whole bursts, so a share of its packets is left to the connections.
-        drops_some_packets = world.scenario.network.transport.kind != "none" and fault.values.get("rate", 1) < 1
+        drops_some_packets = world.scenario.network.transport.rules is not None and fault.values.get("rate", 1) < 1
         if world.network.hop_by_hop and not drops_some_packets:
             return FaultSpec(number, fault.kind, tuple(places), fault.values)
         return FaultSpec(number, fault.kind, world.network.by_routes(places, len(world.hosts)), fault.values)

@@ -67,6 +67,7 @@ def examples(place):
         Feature.STORAGE_LIMIT: forward | {"network.storage_mb": 1},
         Feature.MESSAGE_LOSS: {"network.loss": 0.02},
         Feature.TRANSPORT: tcp,
+        Feature.DATAGRAMS: {"network.transport.kind": "udp", "committee.0.uplink_mbps": 50},
         Feature.LANES: tcp | {"network.transport.lanes": "by_type"},
         Feature.BLACKHOLES: {"fault": [{"kind": "blackhole", "target": "replica/2", "rate": 0.1}]},
         Feature.MULTICAST: {"network.dissemination": "multicast"},

@@ -174,7 +174,7 @@ def _describe_disturbances(result: Result, suspects: Sequence[FaultReport], span
     if unnamed := faults[MOST_FAULTS:]:
         yield Clause(f"{counted(len(unnamed), 'more fault')} struck")
     if has_harmful_loss(result, *span):
-        sent = "messages" if result.scenario.network.transport.kind == "none" else "packets"
+        sent = "messages" if result.scenario.network.transport.rules is None else "packets"
         yield Clause(f"the network lost {format_percent(result.scenario.network.loss)} of its {sent}")
 
 

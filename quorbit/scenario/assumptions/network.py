@@ -265,7 +265,7 @@ def duration_for_handovers_s(scenario: Scenario) -> float:
 
 def _with_retransmission(scenario: Scenario, lossy: Alternative) -> Alternative:
     """Add TCP to an alternative that loses packets, if nothing else would send them again. Its name then says so."""
-    if scenario.network.transport.kind != "none" or not has_connections(scenario):
+    if scenario.network.transport.rules is not None or not has_connections(scenario):
         return lossy
     return lossy._replace(name=f"{lossy.name} over tuned TCP", settings=[*lossy.settings, NO_RESTART, *_TCP])
 
@@ -285,14 +285,14 @@ def queues(scenario: Scenario) -> Assumption | None:
     others = [QUEUES]
     if allows_full_model(scenario):
         full = QUEUES._replace(settings=full_model_settings(scenario))
-        others = [full._replace(name=TCP_AND_QUEUES), QUEUES] if network.transport.kind == "none" else [full]
+        others = [full._replace(name=TCP_AND_QUEUES), QUEUES] if network.transport.rules is None else [full]
     return Assumption(_describe_queues(scenario), "network.model", () if queued else others)
 
 
 def full_model_settings(scenario: Scenario) -> list[str]:
     """Return the settings that add queues, and warm TCP if there is no transport. A transport stays as it is."""
     transport, model = scenario.network.transport, "network.model=full"
-    if transport.kind != "none":
+    if transport.rules is not None:
         return [model] if transport.warm else [model, "network.transport.warm=false"]
     # The model would report a written "none", and obey a written `warm = false`.
     against = transport.model_fields_set - ({"warm"} if transport.warm else set())
@@ -302,16 +302,16 @@ def full_model_settings(scenario: Scenario) -> list[str]:
 def connections(scenario: Scenario) -> Assumption:
     transport = scenario.network.transport
     others = []
-    if transport.kind == "none":
+    if transport.rules is None:
         others = [DEFAULT_TCP, TUNED_TCP]
     elif transport.kind == "tcp" and transport.control != "bbr":
         restart = DEFAULT_TCP._replace(settings=["network.transport.restart_after_idle=true"])
         others = [TUNED_TCP._replace(settings=[NO_RESTART]) if transport.restart_after_idle else restart]
-    if transport.kind != "none" and not transport.warm:
+    if transport.rules is not None and not transport.warm:
         others.append(Alternative("warm connections", _TCP[1:], "A chain that has run for a long time."))
-    elif transport.kind != "none" and scenario.real_chain is not None:
+    elif transport.rules is not None and scenario.real_chain is not None:
         others.append(Alternative("new connections", ["network.transport.warm=false"], "Real peers come and go."))
-    if transport.kind != "none" and cuts_links(scenario):
+    if transport.rules is not None and cuts_links(scenario):
         others += _other_redialling(transport.give_up_s)
     return Assumption(_describe_transport(scenario), "network.transport", others * has_connections(scenario))
 
@@ -327,7 +327,7 @@ def _other_redialling(give_up_s: float) -> Iterator[Alternative]:
 
 def packet_loss(scenario: Scenario) -> Assumption:
     network = scenario.network
-    ideal = network.transport.kind == "none"
+    ideal = network.transport.rules is None
     if network.loss:
         text = f"{label_of('network.loss').value(network.loss)} of all {'messages' if ideal else 'packets'} are lost."
         return Assumption(text, "network.loss", [Alternative("no loss", ["network.loss=0"], "Quorbit's default.")])
@@ -489,13 +489,15 @@ def _describe_queues(scenario: Scenario) -> str:
         return f"Messages wait only for other traffic, which occupies links {100 * network.isl_busy:g} % of the time."
     if network.limits_hosts and network.terrestrial_rate_of == "connection":
         return "The connections of one sender share only its uplink, if it has one. Messages do not queue at links."
-    if network.transport.kind != "none":
+    if network.transport.rules is not None:
         return "The connections of one sender share its link rate. Messages do not queue at later links."
     return "Messages do not queue at links, so several messages can each use a link's full rate."
 
 
 def _describe_transport(scenario: Scenario) -> str:
     transport = scenario.network.transport
+    if transport.kind == "udp":
+        return "UDP: a host's copies leave one after another, without handshakes, slow start or retransmissions."
     if transport.kind == "none":
         network = "lost messages stay lost" if scenario.network.loss else "the network is ideal"
         return f"None: {network}, without handshakes, slow start or retransmissions."

@@ -62,7 +62,7 @@ def _check_keys(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
 
 def _check_transport(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     kind = NETWORK_FAULTS.get(fault.kind)
-    if kind is not None and not kind.with_transport and places.draft.network.transport.kind != "none":
+    if kind is not None and not kind.with_transport and places.draft.network.transport.rules is not None:
         remedy = 'network.transport.kind = "none"'
         if places.draft.network.has_own_transport:
             remedy = 'network.model = "links", without a transport'

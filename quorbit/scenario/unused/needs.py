@@ -46,7 +46,7 @@ FIBRE: Final = Needs(
 )
 HOST_RATES: Final = Needs(
     lambda _, used: used.scenario.network.limits_hosts,
-    'in a model in which only links have rates; use network.transport.kind = "tcp" or "quic"',
+    'in a model in which only links have rates; use network.transport.kind = "tcp", "quic" or "udp"',
 )
 FIBRE_OR_HOST_RATE: Final = Needs(
     lambda network, used: (

@@ -131,7 +131,7 @@ class _Checker:
 
     def _plan(self, row: Row) -> _Candidate | None:
         job = next(job for job in self.jobs_of(row.repetition) if job.variant == row.variant)
-        tuned = job.scenario.network.transport.kind != "none" and not self._has_tuned_variant
+        tuned = job.scenario.network.transport.rules is not None and not self._has_tuned_variant
         tuned = tuned and not has_short_timeouts(row.numbers, row.caveats)
         often = tuned and restarts_often(job.scenario, row.numbers)
         suspect = often or is_suspect(row.caveats)

@@ -69,7 +69,7 @@ def _double_each_resource(knee: Knee) -> Iterator[tuple[str, Scenario]]:
     yield "the block size", scale_keys(scenario, ["workload.block_max_bytes"], 2)
     yield "the link rate", scale_keys(scenario, _keys_of(["Link rates"], ["Gbit/s", "Mbit/s"]), 2)
     yield "the processor", scale_keys(scenario, _keys_of(["Processors", "Block checks"], ["µs", "µs/MB"]), 0.5)
-    if scenario.network.transport.kind != "none":
+    if scenario.network.transport.rules is not None:
         windows = ["network.transport.initial_window", "network.transport.buffer_mb"]
         yield "the transport's window", scale_keys(scenario, windows, 2)
     if knee.bracket.failed[0].row.numbers.get("consensus.view_changes"):

@@ -237,6 +237,6 @@ def _with_durations(sweep: Sweep, durations_s: Mapping[str, float]) -> dict[str,
 def _is_steady(scenario: Scenario) -> bool:
     """Return True unless a scenario has events at certain times, or a start-up, that a shorter run would distort."""
     network = scenario.network
-    cold = network.transport.kind != "none" and not network.transport.warm
+    cold = network.transport.rules is not None and not network.transport.warm
     timed = scenario.fault or scenario.consensus.epochs or any(client.trace for client in scenario.client)
     return not (cold or timed or network.store_and_forward or network.file)

@@ -44,7 +44,7 @@ def drops_samples(scenario: Scenario) -> bool:
     """Return True if a fault drops blocks for good. Miners fetch those as parents, but samples form no chain."""
     kinds = (FAULTS[fault.kind] for fault in scenario.active_faults if not fault.of_dish)
     drops = any(kind.harms in ("messages", "relays") and kind.loses for kind in kinds)
-    return drops and scenario.network.transport.kind == "none"
+    return drops and scenario.network.transport.rules is None
 
 
 def are_lost(samples: Samples, steady: BoolArray) -> bool:

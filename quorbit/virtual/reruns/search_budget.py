@@ -108,7 +108,7 @@ def _cost_of_windows(result: Result) -> FloatArray:
     A connection may compute all of them within one event, so the clock can neither count nor interrupt that work.
     """
     transport, size_bytes = result.scenario.network.transport, result.blocks["payload_bytes"].to_numpy()
-    window_bytes = inf if transport.kind == "none" else 1e6 * transport.buffer_mb
+    window_bytes = inf if transport.rules is None else 1e6 * transport.buffer_mb
     costs: FloatArray = _WINDOW * (result.committee_size - 1) * (size_bytes // window_bytes)
     return costs
 
