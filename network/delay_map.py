@@ -20,6 +20,26 @@ from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
 from quorbit.network.lazy_matrix import SharedRows, entries_of, map_entries, rows_of, share_rows
 
 
+class FirstLink(NamedTuple):
+    """The link over which a route leaves its sender."""
+
+    head: int
+    """The node at its other end. Unlike the link's own number, that stays the same when other links change."""
+    ns_per_byte: float
+
+
+NO_LINK: Final = FirstLink(-1, 0.0)
+FirstLinks = Callable[[int, Sequence[int]], list[FirstLink]]
+"""`first_links(source, targets)` gives the first link of the route to each target, or `NO_LINK`."""
+
+
+def first_links_from(heads: IntArray, ns_per_byte: FloatArray) -> FirstLinks:
+    """Return the first links whose fields are in these matrices, which are indexed [source, target]."""
+    return lambda source, targets: [
+        FirstLink(heads.item(source, target), ns_per_byte.item(source, target)) for target in targets
+    ]
+
+
 class Routes(Protocol):
     """The routes between replicas and clients during one period in which the links are not reconfigured."""
 
@@ -76,6 +96,8 @@ class Snapshot:
     """None for synthetic networks, which have delays but no links to report traffic on."""
     jitter: Jitter | None = None
     """The random extra delay; None if every message takes exactly `delay_ns`."""
+    first_links: FirstLinks | None = None
+    """None if each pair has a link of its own."""
 
     def __post_init__(self) -> None:
         for array in (self.delay_ns, self.hops, self.ns_per_byte):
@@ -155,7 +177,8 @@ class Snapshot:
         """Return this snapshot restricted to the first `count` senders and receivers."""
         of = slice(count)
         jitter = None if self.jitter is None else self.jitter.among(count)
-        return Snapshot(self.delay_ns[of, of], self.hops[of, of], self.ns_per_byte[of, of], self.routes, jitter)
+        matrices = self.delay_ns[of, of], self.hops[of, of], self.ns_per_byte[of, of]
+        return Snapshot(*matrices, self.routes, jitter, self.first_links)
 
 
 class OneHop(Snapshot):

@@ -28,6 +28,7 @@ from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreAnd
 from quorbit.network.transport.channel import TransportChannel
 from quorbit.network.transport.connections import Connections, TransportConfig
 from quorbit.network.transport.paths import Paths
+from quorbit.network.transport.sender_links import SenderLinks
 from quorbit.network.transport.uplinks import HostLimits, HostRates, Rates, RegionRates, RouteRates, Uplinks
 
 
@@ -115,11 +116,12 @@ def _with_transport(
     connections = Connections(config, paths, random.Random(rng.bytes(16)), uplinks)
     if conditions.by_links:
         return ChannelStack(Entrance(), faults, connections)
-    rates = RouteRates(delays) if conditions.transmission else Rates(len(delays.endpoints))
+    rates = RouteRates(delays, conditions.host_limits) if conditions.transmission else Rates(len(delays.endpoints))
     if internet is not None:
         rates = RegionRates(internet)
         internet = replace(internet, small_below_bytes=sys.maxsize, small_message_ns=0)  # the latency alone
     if conditions.host_limits is not None:
         rates = HostRates(rates, conditions.host_limits)
     latency = _build_delay_channel(replace(conditions, internet=internet, transmission=False), delays, make_rng)
-    return ChannelStack(TransportChannel(latency, rates, connections, rng), faults, connections)
+    links = SenderLinks(delays, config.rules.segment_bytes) if conditions.transmission else None
+    return ChannelStack(TransportChannel(latency, rates, connections, rng, links), faults, connections)

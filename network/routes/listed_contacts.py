@@ -13,7 +13,7 @@ import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.cache import Cache
-from quorbit.network.delay_map import DelayMap, Outage, Snapshot
+from quorbit.network.delay_map import NO_LINK, DelayMap, FirstLink, Outage, Snapshot, first_links_from
 from quorbit.network.routes.contacts import BEGIN, END, Contact, ContactPlan
 from quorbit.network.routes.mesh import LinkClass, Mesh
 from quorbit.network.routes.routing import Graph
@@ -140,28 +140,31 @@ class ListedContacts(DelayMap):
             leaving.setdefault(link.tail, []).append(link)
         shape, targets = (len(self.endpoints), self._receiving), self._members[: self._receiving]
         delay_ns, hops, ns_per_byte = np.full(shape, UNREACHABLE), np.zeros(shape, np.int64), np.zeros(shape)
+        heads, first_ns_per_byte = np.full(shape, NO_LINK.head), np.zeros(shape)
         down = self._down(now_ns)
         for source, start in enumerate(self._members):
             routes = {} if self.endpoints[source] in down else _fastest_routes(start, leaving)
             for target, node in enumerate(targets):
                 if node in routes:
-                    delay_ns[source, target], hops[source, target], ns_per_byte[source, target] = routes[node]
+                    delay_ns[source, target], hops[source, target], ns_per_byte[source, target], first = routes[node]
+                    heads[source, target], first_ns_per_byte[source, target] = first
         np.fill_diagonal(delay_ns, 0)
-        return Snapshot(delay_ns, hops, ns_per_byte)
+        return Snapshot(delay_ns, hops, ns_per_byte, first_links=first_links_from(heads, first_ns_per_byte))
 
 
-def _fastest_routes(start: int, leaving: dict[int, list[Contact]]) -> dict[int, tuple[int, int, float]]:
+def _fastest_routes(start: int, leaving: dict[int, list[Contact]]) -> dict[int, tuple[int, int, float, FirstLink]]:
     """Find the least-delay route from node `start` to every reachable node. `leaving` has each node's outgoing links.
 
-    Returns a mapping from node to (delay in ns, hop count, ns per byte on the route's slowest link).
+    Returns a mapping from node to (delay in ns, hop count, ns per byte on the route's slowest link, first link).
     """
     # `routing.find_routes` is exact only for delays up to 2,199 s, and links in deep space take longer.
-    found: dict[int, tuple[int, int, float]] = {}
-    queue = [(0, 0, 0.0, start)]
+    found: dict[int, tuple[int, int, float, FirstLink]] = {}
+    queue = [(0, 0, 0.0, start, NO_LINK)]
     while queue:
-        delay_ns, hops, ns_per_byte, node = heappop(queue)
+        delay_ns, hops, ns_per_byte, node, first = heappop(queue)
         if node not in found:
-            found[node] = delay_ns, hops, ns_per_byte
+            found[node] = delay_ns, hops, ns_per_byte, first
             for link in leaving.get(node, ()):
-                heappush(queue, (delay_ns + link.delay_ns, hops + 1, max(ns_per_byte, link.ns_per_byte), link.head))
+                route = delay_ns + link.delay_ns, hops + 1, max(ns_per_byte, link.ns_per_byte)
+                heappush(queue, (*route, link.head, first if hops else FirstLink(link.head, link.ns_per_byte)))
     return found

@@ -333,6 +333,7 @@ class OrbitDelays(DelayMap):
             ns_per_byte=interval.slowest,
             routes=routes,
             jitter=interval.jitter,
+            first_links=routes.first_links,
         )
 
     def _build_interval(self, begin_ns: int) -> OrbitInterval:

@@ -5,14 +5,14 @@ Routes are computed on demand, because messages that are forwarded hop by hop do
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
 import numpy as np
 
-from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
-from quorbit.network.delay_map import Jitter
+from quorbit.network.arrays import NOWHERE, UNREACHABLE, BoolArray, FloatArray, IntArray
+from quorbit.network.delay_map import NO_LINK, FirstLink, Jitter
 from quorbit.network.routes.mesh import Mesh
 from quorbit.network.routes.route_cache import ROUTE_CACHE
 from quorbit.network.routes.routing import Graph, RouteTrees
@@ -41,6 +41,11 @@ class OrbitRoutes:
         edges = interval.trees.edges(source, target)
         between = [self.names[interval.graph.head[edge]] for edge in edges[:-1]]
         return (self.endpoints[source], *between, self.endpoints[target]) if edges else ()
+
+    def first_links(self, source: int, targets: Sequence[int]) -> list[FirstLink]:
+        interval = self.find()
+        edges = interval.first_edges[source]
+        return interval.as_first_links(map(edges.item, targets))
 
     @property
     def links(self) -> IntArray:
@@ -132,6 +137,23 @@ class OrbitInterval:
     def slowest(self) -> FloatArray:
         """The time in ns to transmit one byte on each route's slowest link, as a matrix indexed by [source, target]."""
         return np.where(self.together, 0.0, self.trees.slowest(self.ns_per_byte))
+
+    @cached_property
+    def first_edges(self) -> IntArray:
+        """The first edge of each route, as a matrix indexed by [source, target]; `NOWHERE` if it has none."""
+        state = self.trees.state
+        return np.where(self.together | (state == NOWHERE), NOWHERE, self.trees.edge[state])
+
+    def as_first_links(self, edges: Iterable[int]) -> list[FirstLink]:
+        known = self._first_links
+        return [known.get(edge) or self._note_first_link(edge) for edge in edges]
+
+    @cached_property
+    def _first_links(self) -> dict[int, FirstLink]:
+        return {NOWHERE: NO_LINK}
+
+    def _note_first_link(self, edge: int) -> FirstLink:
+        return self._first_links.setdefault(edge, FirstLink(self.graph.head.item(edge), self.ns_per_byte.item(edge)))
 
     @cached_property
     def jitter(self) -> Jitter | None:

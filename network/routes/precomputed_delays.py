@@ -11,7 +11,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import FloatArray, IntArray
-from quorbit.network.delay_map import DelayMap, Jitter, Snapshot
+from quorbit.network.delay_map import DelayMap, Jitter, Snapshot, first_links_from
 
 EVERYBODY: Final = slice(None)
 
@@ -35,6 +35,8 @@ class Timetable(DelayMap):
     returns: tuple[int, IntArray] | None = None
     """The one member whose routes are known, and the mean delays back to it, int64[steps, n]. Only connections need
     them, for their acknowledgements."""
+    first_links: tuple[IntArray, FloatArray] | None = None
+    """The fields of each `FirstLink` of that member, indexed [time, receiver]. They too serve only connections."""
     _snapshots: dict[int, Snapshot] = field(default_factory=dict, init=False)
 
     @cached_property
@@ -58,13 +60,19 @@ class Timetable(DelayMap):
             _stacked([row.jitter for row in rows], source),
         )
 
-    def with_returns(self, delays: DelayMap, source: int) -> Timetable:
-        """Return a copy of this table of delays from `source`, extended with the mean delays back to `source`.
+    def for_connections(self, delays: DelayMap, source: int) -> Timetable:
+        """Return a copy of this table of delays from `source`, with its `returns` and its `first_links`.
 
-        The added delays are read from `delays`. The table must have been built for the same `source`.
+        These are read from `delays`. The table must have been built for the same `source`.
         """
-        back_ns = [delays.at(time_ns).mean_delay_ns[:, source] for time_ns in self._times_ns]
-        return replace(self, returns=(source, np.rint(back_ns).astype(np.int64)))
+        back_ns, links, targets = [], [], range(self.delay_ns.shape[-1])
+        for snapshot in map(delays.at, self._times_ns):
+            back_ns.append(snapshot.mean_delay_ns[:, source])
+            if snapshot.first_links is not None:
+                links.append(snapshot.first_links(source, targets))
+        fields = np.array(links)
+        first_links = (fields[..., 0].astype(np.int64), fields[..., 1]) if links else None
+        return replace(self, returns=(source, np.rint(back_ns).astype(np.int64)), first_links=first_links)
 
     @classmethod
     def without_routes(cls, delays: DelayMap) -> Timetable:
@@ -94,6 +102,12 @@ class Timetable(DelayMap):
         if self.returns is not None:
             delay_ns = delay_ns.copy()
             delay_ns[:, self.returns[0]] = self.returns[1][step]
+        first_links = None
+        if self.first_links is not None:
+            heads, ns_per_byte = self.first_links
+            first_links = first_links_from(
+                np.broadcast_to(heads[step], shape), np.broadcast_to(ns_per_byte[step], shape)
+            )
         return Snapshot(
             delay_ns,
             np.broadcast_to(self.hops[step], shape),
@@ -101,6 +115,7 @@ class Timetable(DelayMap):
             jitter=None
             if jitter is None
             else Jitter(np.broadcast_to(jitter.draws[step], shape), np.broadcast_to(jitter.mean_ns[step], shape)),
+            first_links=first_links,
         )
 
 

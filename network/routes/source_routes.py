@@ -16,9 +16,9 @@ import numpy as np
 import numpy.typing as npt
 
 from quorbit.network import lazy_matrix
-from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
+from quorbit.network.arrays import NOWHERE, UNREACHABLE, BoolArray, FloatArray, IntArray
 from quorbit.network.cache import Cache
-from quorbit.network.delay_map import Jitter, Snapshot
+from quorbit.network.delay_map import FirstLink, Jitter, Snapshot
 from quorbit.network.lazy_matrix import LazyMatrix, Mapped, SparseRows, share_rows
 from quorbit.network.routes.delay_bounds import DelayBounds
 from quorbit.network.routes.orbit_interval import OrbitInterval
@@ -105,6 +105,12 @@ class SourceRoutes:
             edges = self._table.walk(node, self.receivers.item(target)) if is_apart else ()
             found = self._pairs[pair] = array("i", edges)
         return found
+
+    def first_links(self, source: int, targets: Sequence[int]) -> list[FirstLink]:
+        if source in self.broadcasters:
+            return self.find().as_first_links(map(self.broadcasters[source].first_edges.item, targets))
+        routes = (self.edges(source, target) for target in targets)
+        return self.find().as_first_links(edges[-1] if edges else NOWHERE for edges in routes)
 
     def tree(self, source: int) -> SourceTree:
         """Return the routes from `source` to all receivers."""
@@ -276,7 +282,7 @@ class SourceSnapshot(Snapshot):
         delay_ns = along(link_delay_ns, are_delays=True)
         delay_ns.nbytes += link_delay_ns.nbytes
         hops = along(np.broadcast_to(np.int64(1), len(link_delay_ns)))
-        super().__init__(delay_ns, hops, along(interval.ns_per_byte, np.maximum), routes, jitter)
+        super().__init__(delay_ns, hops, along(interval.ns_per_byte, np.maximum), routes, jitter, routes.first_links)
         vars(self)["_link_delay_ns"] = link_delay_ns
 
     @cached_property

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import Any
 
 import numpy as np
@@ -36,6 +37,13 @@ class SourceTree:
         """For k = 0, 1, …, each node's ancestor 2**k hops up, so that a sum over any route takes few array steps."""
         while (higher := self._ancestors[-1].take(self._ancestors[-1])).any():
             self._ancestors.append(higher)
+
+    @cached_property
+    def first_edges(self) -> IntArray:
+        """The edge over which the route to each target leaves the source; `NOWHERE` if it has none."""
+        leaves_source = self._ancestors[0][1:] == 0
+        edges: IntArray = self.along(np.where(leaves_source, self.edges - NOWHERE, 0)) + NOWHERE
+        return edges
 
     def combine(self, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
         """Add up `per_edge` along the route to each target, or combine it with `operation`, such as `np.maximum`."""

@@ -17,6 +17,7 @@ from quorbit.network.arrays import AFTER_ANY_RUN_NS, BoolArray, FloatArray, IntA
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.connections import Connections
+from quorbit.network.transport.sender_links import SenderLinks, Turns
 from quorbit.network.transport.silences import CUTTING_LOSS
 from quorbit.network.transport.uplinks import Rates
 from quorbit.network.transport.vectorised_votes import SparseRow
@@ -29,11 +30,20 @@ ARRAYS_FROM: Final = 16
 class TransportChannel(Channel):
     """Computes the time at which each message is delivered over its TCP or QUIC connection."""
 
-    def __init__(self, latency: Channel, rates: Rates, connections: Connections, rng: np.random.Generator) -> None:
+    def __init__(
+        self,
+        latency: Channel,
+        rates: Rates,
+        connections: Connections,
+        rng: np.random.Generator,
+        links: SenderLinks | None = None,
+    ) -> None:
         """Create a channel that sends messages over TCP or QUIC `connections`.
 
         `latency` computes each message's one-way delay, ignoring its size. `rates` gives the speeds of the links.
+        `links` is None if the links have no rates, or queues of their own.
         """
+        self.links = links
         self.latency = latency
         self._paths = paths = connections.paths
         self.rates = rates
@@ -74,6 +84,14 @@ class TransportChannel(Channel):
         if (row := self._rows.get((source, lane))) is not None:
             row.store(target, connection)
 
+    def line_up_at_links(
+        self, source: int, targets: Sequence[int], blocked: Collection[int], size_bytes: int, now_ns: int
+    ) -> Turns | None:
+        """Queue the copies of a message at the links over which they leave `source`; see `SenderLinks.line_up`."""
+        if self.links is None:
+            return None
+        return self.links.line_up(source, targets, blocked, size_bytes, self.rates.of(source, now_ns)[0], now_ns)
+
     def _send_each(
         self, source: int, targets: Sequence[int], ideal_ns: Sequence[int], size_bytes: int, now_ns: int
     ) -> list[int]:
@@ -87,7 +105,8 @@ class TransportChannel(Channel):
             paths.count_affected(source, np.array(targets, np.int64), now_ns)
         own_ns_per_byte, rates = self.rates.of(source, now_ns)
         copy_ns = own_ns_per_byte * size_bytes
-        blocked = connections.blocked(source, targets, ideal_ns, now_ns) if copy_ns else ()
+        blocked = connections.blocked(source, targets, ideal_ns, now_ns) if copy_ns or self.links else ()
+        turns = self.line_up_at_links(source, targets, blocked, size_bytes, now_ns)
         leaving, turn = len(targets) - len(blocked), 0
         wait_ns = self._reserve(source, size_bytes, copy_ns, leaving, len(blocked), now_ns) if copy_ns else 0.0
         # Copies that fit in one packet leave one after another; larger ones share the sender's link equally.
@@ -101,6 +120,9 @@ class TransportChannel(Channel):
                 shared_ns_per_byte = own_ns_per_byte * len(targets)
             else:
                 shared_ns_per_byte, turn = own_ns_per_byte * leaving, turn + 1
+            if turns is not None:
+                waits_ns = max(waits_ns, turns.waits_ns[index])
+                shared_ns_per_byte = max(shared_ns_per_byte, turns.ns_per_byte[index])
             if round_trip_ns:
                 connection = opened.get(target) or connections.between(source, target, now_ns)
                 if large:
@@ -163,6 +185,8 @@ class TransportChannel(Channel):
             return None
         if not self._warm.takes(source, targets, size_bytes, now_ns):
             return None
+        if self.links is not None and not self.links.are_idle(source, start_ns):
+            return None
         _, round_trip_ns, loss = paths.to_many(source, targets, now_ns)
         if loss.any():
             return None
@@ -172,6 +196,8 @@ class TransportChannel(Channel):
         self.unsent = ()
         one_way_ns, ns_per_byte = ideal_ns - now_ns, rates.take(targets)
         slower_ns = np.maximum(ns_per_byte, own_ns_per_byte * len(targets))
+        if (turns := self.line_up_at_links(source, targets.tolist(), (), size_bytes, now_ns)) is not None:
+            slower_ns = np.maximum(slower_ns, turns.ns_per_byte)
         sent = WarmBroadcast(targets, size_bytes, now_ns, start_ns, one_way_ns, round_trip_ns, slower_ns)
         arrival_ns, idle_ns = self._warm.send(source, sent), one_way_ns + size_bytes * ns_per_byte
         delay_ns, counted = np.maximum(arrival_ns - now_ns, idle_ns), arrival_ns <= paths.end_ns
@@ -301,13 +327,15 @@ class TransportChannel(Channel):
         """Return how long each copy of a one-packet message waits for the link, and which `suspects` are blocked."""
         copy_ns, turns = self.rates.of(source, now_ns)[0] * size_bytes, np.arange(len(targets))
         blocked: Collection[int] = ()
-        if copy_ns and suspects.any():
+        if (copy_ns or self.links) and suspects.any():
             blocked = self._connections.blocked(source, targets[suspects].tolist(), ideal_ns[suspects].tolist(), now_ns)
         if blocked:
             leaves = ~np.isin(targets, list(blocked))
             turns = leaves.cumsum() - leaves
         wait_ns = self._reserve(source, size_bytes, copy_ns, len(targets) - len(blocked), len(blocked), now_ns)
-        return wait_ns + turns * copy_ns, blocked
+        waits_ns = wait_ns + turns * copy_ns
+        at_links = self.line_up_at_links(source, targets.tolist(), blocked, size_bytes, now_ns)
+        return waits_ns if at_links is None else np.maximum(waits_ns, at_links.waits_ns), blocked
 
     def _row(self, source: int) -> SparseRow:
         key = source, self._connections.lane

@@ -22,6 +22,7 @@ from quorbit.network.transport.congestion import Flight
 from quorbit.network.transport.connection import Connection
 from quorbit.network.transport.connections import Connections
 from quorbit.network.transport.departures import Departure, Departures
+from quorbit.network.transport.sender_links import Turns
 from quorbit.network.transport.shared_uplinks import SharedUplinks
 from quorbit.network.transport.streams import Copy, Stream, whole_ns
 from quorbit.network.transport.uplinks import Rates
@@ -62,6 +63,10 @@ class StreamTransport(Forwarding):
     def _delays_ns(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
         """Return the one-way delay of each copy of a message, without its transmission; negative for no route."""
 
+    def _line_up_at_links(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> Turns | None:
+        """Return None. A subclass whose links have no queues says here how the copies share the sender's links."""
+        return None
+
     def settle(self) -> None:
         """Bring the meter up to date."""
         if self._departures is not None:
@@ -89,6 +94,7 @@ class StreamTransport(Forwarding):
         own_ns_per_byte, rates = self._rates.of(source, now_ns)
         uplink_ns_per_byte = 0.0 if self._departures is None else own_ns_per_byte
         delays_ns = self._delays_ns(source, targets, size_bytes, now_ns)
+        turns = self._line_up_at_links(source, targets, size_bytes, now_ns)
         accepted_ns = now_ns if now_ns > self._clock.now_ns else self._clock.now_ns
         for index, target in enumerate(targets):
             path = self._paths.between(source, target, now_ns, rates.item(target), delays_ns[index])
@@ -99,6 +105,11 @@ class StreamTransport(Forwarding):
             stream = self._stream(source, target, now_ns)
             stream.unfinished += 1
             self._on_queued(stream, message)
+            if turns is not None and turns.ns_per_byte[index]:
+                path.ns_per_byte = max(path.ns_per_byte, turns.ns_per_byte[index])
+                path.later = self._paths.later(source, target, path.ns_per_byte)
+                if stream.unfinished == 1:  # otherwise it waits behind the connection's earlier messages
+                    stream.connection.clock_ns = max(stream.connection.clock_ns, now_ns + turns.waits_ns[index])
             if message.links_ns is not None and stream.unfinished == 1 and accepted_ns == self._clock.now_ns:
                 self._accept((stream, message), accepted_ns)  # nothing is ahead of it, and it claims no links
             else:

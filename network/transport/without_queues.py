@@ -14,6 +14,7 @@ from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.traffic import Traffic
 from quorbit.network.transport.channel import TransportChannel
 from quorbit.network.transport.connections import Connections
+from quorbit.network.transport.sender_links import Turns
 from quorbit.network.transport.stream_transport import Lost, StreamTransport
 from quorbit.network.transport.streams import BorrowedConnections, Copy, Stream
 
@@ -104,6 +105,12 @@ class QueuelessTransport(StreamTransport):
         if len(targets) == 1:
             return [self._channel.latency.carry_one(source, targets[0], size_bytes, now_ns) - now_ns]
         return [at_ns - now_ns for at_ns in self._channel.latency.carry_few(source, targets, size_bytes, now_ns)]
+
+    def _line_up_at_links(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> Turns | None:
+        if self._channel.links is None:
+            return None
+        blocked = self._connections.blocked(source, targets, [now_ns] * len(targets), now_ns)
+        return self._channel.line_up_at_links(source, targets, blocked, size_bytes, now_ns)
 
     def _on_queued(self, stream: Stream, message: Copy) -> None:
         self._borrowed.borrow(stream, message.handed_ns)

@@ -53,6 +53,9 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     jitter_mean_ns: bytes
     return_ns: bytes = b""
     """The delays from all endpoints back to this node; empty unless TCP or QUIC is modelled."""
+    first_heads: bytes = b""
+    """With `first_ns_per_byte`, the first link of each route; empty if `Timetable.first_links` is None."""
+    first_ns_per_byte: bytes = b""
     simulates_crashes: bool = False
     """True if the replica's host carries out `windows_down`, because the launcher will not kill a shared process."""
     wall_clock: bool = False
@@ -82,6 +85,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         draws = np.frombuffer(self.jitter_draws, dtype="<i8").reshape(-1, count)
         mean_ns = np.frombuffer(self.jitter_mean_ns, dtype="<f8").reshape(-1, count)
         return_ns = np.frombuffer(self.return_ns, dtype="<i8").reshape(-1, len(self.endpoints))
+        heads = np.frombuffer(self.first_heads, dtype="<i8").reshape(-1, count)
+        first_ns_per_byte = np.frombuffer(self.first_ns_per_byte, dtype="<f8").reshape(-1, count)
         return Timetable(
             self.endpoints,
             np.frombuffer(self.times_ns, dtype="<i8"),
@@ -90,6 +95,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
             np.frombuffer(self.ns_per_byte, dtype="<f8").reshape(-1, count),
             Jitter(draws, mean_ns) if len(draws) else None,
             (self.replica, return_ns) if self.return_ns else None,
+            (heads, first_ns_per_byte) if len(heads) else None,
         )
 
     def boot_ns(self, passed_ns: int) -> int | None:
@@ -132,7 +138,7 @@ def node_config_for(
     `timetable` holds the delays from that replica to all others, and `members` the public keys of all replicas.
     `windows_down` lists the (begin, end) times in ns of the replica's scheduled downtimes.
     """
-    jitter = timetable.jitter
+    jitter, first_links = timetable.jitter, timetable.first_links
     return NodeConfig(
         run=run,
         replica=replica,
@@ -152,6 +158,8 @@ def node_config_for(
         jitter_draws=b"" if jitter is None else jitter.draws.astype("<i8").tobytes(),
         jitter_mean_ns=b"" if jitter is None else jitter.mean_ns.astype("<f8").tobytes(),
         return_ns=b"" if timetable.returns is None else timetable.returns[1].astype("<i8").tobytes(),
+        first_heads=b"" if first_links is None else first_links[0].astype("<i8").tobytes(),
+        first_ns_per_byte=b"" if first_links is None else first_links[1].astype("<f8").tobytes(),
     )
 
 

@@ -51,7 +51,7 @@ def node_configs(
             gossip = msgspec.structs.replace(gossip, changes=own)
         timetable = network.timetable(i, period_ns)
         if setup.config.conditions.transport is not None:
-            timetable = timetable.with_returns(network.delays, i)
+            timetable = timetable.for_connections(network.delays, i)
         config = node_config_for(
             ReplicaId(i),
             setup.config,

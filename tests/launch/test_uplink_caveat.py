@@ -30,7 +30,7 @@ CASES = {
     "one narrow uplink": ({"committee.0.uplink_mbps": [10] + [10_000] * 5}, True),
     "wide uplinks": ({"committee.0.uplink_mbps": 10_000}, False),
     "small blocks": ({"workload.block_bytes": 100}, False),
-    "direct broadcasts": ({"network.dissemination": "unicast"}, False),
+    "direct broadcasts": ({"network.dissemination": "unicast"}, True),
     "no uplinks": ({"committee": [{"on": "laboratory", "count": 6}]}, False),
 }
 

@@ -66,8 +66,8 @@ def test_a_slow_laser_does_not_make_the_uplink_busy(model):
     if model == "full":
         assert "uplink" not in summary_of(result)
         assert not has_link_bars(result)
-    else:
-        assert result.network.uplink_wait_ms is None
+    else:  # the lasers take a hundred times as long
+        assert result.network.uplink_wait_ms.max < 10
 
 
 @pytest.mark.validate

@@ -91,10 +91,10 @@ def test_a_crash_loses_the_transfer_and_the_next_message_pays_a_handshake(crashi
     assert channel.carry_one(0, 1, 100, 2 * S) == 2 * S + 150 * MS
 
 
-def test_the_connections_of_a_sender_share_its_link():
+def test_pairs_with_links_of_their_own_share_no_rate():
     channel = stack(5, ns_per_byte=80.0, initial_window=10_000).channel  # 100 Mbit/s: 80 ms for each megabyte
-    assert channel.carry(0, np.arange(1, 5), 10**6, 0) / MS == pytest.approx([50 + 4 * 80] * 4, rel=0.05)
-    assert channel.carry_one(0, 1, 10**6, 0) / MS == pytest.approx(50 + 5 * 80, rel=0.05)
+    assert channel.carry(0, np.arange(1, 5), 10**6, 0) / MS == pytest.approx([50 + 80] * 4, rel=0.05)
+    assert channel.carry_one(0, 1, 10**6, 0) / MS == pytest.approx(50 + 2 * 80, rel=0.05)
     assert channel.carry_one(1, 0, 10**6, 0) / MS == pytest.approx(50 + 80, rel=0.05)
 
 
@@ -127,7 +127,7 @@ def test_random_loss_delays_that_share_of_small_messages():
 
 def test_a_node_knows_the_route_back():
     plan = MatrixDelays(["lab/0", "lab/1"], np.array([[0, 10 * MS], [70 * MS, 0]]))
-    timetable = Timetable.of(plan, 0, S).with_returns(plan, 0)
+    timetable = Timetable.of(plan, 0, S).for_connections(plan, 0)
     assert stack(plan=timetable, handshake_trips=1).channel.carry_one(0, 1, 100, 0) == 90 * MS
 
 

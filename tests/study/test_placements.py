@@ -168,7 +168,9 @@ def test_a_relay_leaves_the_hosts_in_their_cities_and_takes_them_off_the_fibre(p
         world, network = build_world(moved[name]), moved[name].network
         assert list(world.hosts) == [host.replace("net/", "gs/") for host in ground.hosts]
         assert list(world.weights) == list(ground.weights)
-        assert uplinks_gbps(world) == pytest.approx([min(network.terrestrial_rate_gbps, 0.16)] * len(world.hosts))
+        own_gbps = network.terrestrial_rate_gbps if preset else 0.16  # otherwise each pair had a fibre of its own
+        assert uplinks_gbps(world) == pytest.approx([min(own_gbps, 0.16)] * len(world.hosts))
+        assert network.terrestrial_rate_of == ("host" if preset else "connection")
         assert world.delays.at(0).hops[0, 1:].min() >= 2
         assert (network.gsl_policy, network.access_delay_ms, network.access_jitter_ms) == (policy, 1.33, 2.5)
         assert not [text for text in world.warnings if "no effect" in text]
@@ -290,7 +292,8 @@ def test_gateways_with_unlimited_antennas_are_named():
 @pytest.mark.parametrize("world", [RELAYED, IN_ORBIT])
 def test_hosts_keep_the_fibres_rate_on_a_scenarios_own_satellites(world, on):
     scenario = make_scenario(CHAIN, ["constellation=iridium", f"committee.0.on={on}"])
-    assert uplinks_gbps(build_world(worlds_of(scenario)[world](scenario), warn=False)) == [0.05] * 4
+    moved = worlds_of(scenario)[world](scenario).network
+    assert (moved.terrestrial_rate_of, moved.terrestrial_rate_gbps) == ("connection", 0.05)  # each pair had a fibre
     plain = make_scenario(CHAIN, ["constellation=iridium", "network.transport={kind='none'}"])
     assert worlds_of(plain)[world](plain).network.isl_rate_gbps == 0.05
 

@@ -104,6 +104,11 @@ def test_the_fastest_route_of_a_sender_need_not_be_its_fastest_link(monkeypatch)
     lazy, dense = (each.at(20 * 10**9) for each in maps)
     assert list(map(lazy.fastest_ns_per_byte, range(24))) == list(map(dense.fastest_ns_per_byte, range(24)))
     assert 0 < sum(map(lazy.routes.is_searched, range(24))) < 24
+    for source in range(24):
+        first_links = dense.first_links(source, range(24))
+        assert lazy.first_links(source, range(24)) == first_links
+        lazy.routes.broadcasters[source] = lazy.routes.tree(source)
+        assert lazy.first_links(source, range(24)) == first_links
 
 
 def test_voters_and_clients_keep_their_rows_where_miners_do_not(monkeypatch):

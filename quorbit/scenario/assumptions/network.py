@@ -490,7 +490,9 @@ def _describe_queues(scenario: Scenario) -> str:
     if network.limits_hosts and network.terrestrial_rate_of == "connection":
         return "The connections of one sender share only its uplink, if it has one. Messages do not queue at links."
     if network.transport.rules is not None:
-        return "The connections of one sender share its link rate. Messages do not queue at later links."
+        return (
+            "Connections that leave a sender over the same link share its rate. Messages do not queue at later links."
+        )
     return "Messages do not queue at links, so several messages can each use a link's full rate."
 
 

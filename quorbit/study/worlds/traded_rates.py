@@ -106,6 +106,7 @@ def _sending_gbps(scenario: Scenario, table: CommitteeTable) -> float:
 def _copies(scenario: Scenario) -> int:
     """Return how many copies of a block share a host's fibre."""
     network, others = scenario.network, Places(scenario).replicas - 1
-    if not network.limits_hosts or has_queues(scenario):
+    has_uplinks = network.terrestrial_rate_of == "host" or scenario.own_uplinks_mbps
+    if not (network.limits_hosts and has_uplinks) or has_queues(scenario):
         return 1
     return min(network.rules(GossipRules).peers, others) if network.dissemination == Gossip.name else others
