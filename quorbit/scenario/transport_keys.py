@@ -26,7 +26,7 @@ ETCD_GIVE_UP_S: Final = 5
 GIVE_UP_ROUND_TRIPS: Final = 4
 """On slow routes, an unwritten `give_up_s` lasts this many round trips, in which a connection can repair a loss."""
 
-_KINDS: Final = {"none": "ideal network", "tcp": "TCP", "quic": "QUIC"}
+_KINDS: Final = {"none": "ideal network", "udp": "UDP", "tcp": "TCP", "quic": "QUIC"}
 _CONTROLS: Final = {"cubic": "CUBIC", "bbr": "BBR", "reno": "Reno"}
 _LANES: Final = {"one": "one connection", "by_type": "connections by message type"}
 
@@ -48,11 +48,11 @@ class TransportTable(Table):
     dropping it, and `network.loss` and the `rate` of a loss fault are shares of packets."""
 
     kind: Annotated[
-        Literal["none", "tcp", "quic"], Choice(), Label("Transport", values=_KINDS), Varied("Transport")
+        Literal["none", "tcp", "quic", "udp"], Choice(), Label("Transport", values=_KINDS), Varied("Transport")
     ] = "none"
     """Transport protocol. none: a message of any size is sent at once, without waiting for
-    acknowledgements. tcp: Linux's TCP. quic: QUIC with one stream for each message. With `network.model = "full"`, none
-    becomes tcp."""
+    acknowledgements. tcp: Linux's TCP. quic: QUIC with one stream for each message. udp: like none, but a host's
+    copies leave one after another at the rate of its uplink. With `network.model = "full"`, none becomes tcp."""
     control: Annotated[
         Control, Choice(), Label("Congestion control", values=_CONTROLS), Refines("Transport"), _CONNECTIONS
     ] = "cubic"
@@ -99,8 +99,8 @@ class TransportTable(Table):
 
     @property
     def rules(self) -> TransportRules | None:
-        """The settings of each connection; None without a transport. A run lengthens a default redial timeout."""
-        if self.kind == "none":
+        """The settings of each connection; None without connections. A run lengthens a default redial timeout."""
+        if self.kind == "none" or self.kind == "udp":
             return None
         return TransportRules(
             kind=self.kind,
