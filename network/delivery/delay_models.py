@@ -30,6 +30,10 @@ class ModelEntry:
     """True if messages queue at each link of their route."""
     own_transport: bool = False
     """True if the model always has a transport, which is warm TCP unless the scenario chooses another."""
+    measured: bool = False
+    """True if the delays are those of real paths, so that hosts talk over TCP unless the scenario chooses otherwise."""
+    ideal_keys: tuple[str, ...] = ()
+    """The keys in `[network]` that choose a way of sending in place of that TCP."""
     shortcuts: bool = False
     """True if messages skip the links at which they would not wait. The times at single links are then unknown."""
     keys: tuple[Key, ...] = ()
@@ -126,10 +130,14 @@ MODELS: dict[str, ModelEntry] = {
             typical_ms=_middle,
             draw_pairs=lambda rng, count, low_ms, high_ms: rng.uniform(low_ms, high_ms, count),
         ),
-        ModelEntry("matrix", "the delays of a CSV", file="file"),
+        ModelEntry("matrix", "the delays of a CSV", measured=True, file="file"),
         ModelEntry("contacts", "links exist in the periods that a contact plan lists", file="file"),
         ModelEntry(
-            "internet", "regions with uplinks and downlinks, where each message draws its latency", file="regions_file"
+            "internet",
+            "regions with uplinks and downlinks, where each message draws its latency",
+            measured=True,
+            ideal_keys=("uplink", "small_below_bytes", "small_message_ms"),
+            file="regions_file",
         ),
     )
 }

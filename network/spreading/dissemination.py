@@ -88,6 +88,8 @@ class Dissemination(ABC):
     """A dataclass whose fields are the keys of the table `[network.NAME]`; see `key_declarations.keys_of`."""
     over_links: ClassVar[bool] = False
     """True if the method needs individual links, and therefore `model = "links"`."""
+    datagrams: ClassVar[bool] = False
+    """True if real systems send these messages without connections, so that a scenario gets no TCP by default."""
     relayed: ClassVar[bool] = False
     """True if replicas relay to each other, so that a broadcast can arrive sooner than over the direct route."""
     compacts: ClassVar[bool] = False
@@ -157,6 +159,7 @@ class Multicast(Dissemination):
     name = "multicast"
     does = "one copy over each link of a least-delay tree"
     over_links = True
+    datagrams = True
 
     def __init__(self, medium: Medium) -> None:
         assert medium.links is not None, "a tree is made of links"
@@ -227,6 +230,7 @@ class Flood(Dissemination):
     name = "flood"
     does = "one copy over every link, passed on by every node that has not seen it"
     over_links = True
+    datagrams = True
 
     def __init__(self, medium: Medium) -> None:
         assert medium.links is not None, "a flood goes over links"

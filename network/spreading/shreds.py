@@ -63,6 +63,7 @@ class Shreds(Dissemination):
     name = "shreds"
     does = "erasure-coded pieces of each message, which replicas relay"
     rules = ShredRules
+    datagrams = True
     relayed = True
     delays = 2  # to the root of a shred's tree, and from there
 

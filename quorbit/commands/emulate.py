@@ -69,9 +69,10 @@ def _emulate_programs(
 ) -> int:
     """Run an emulation, store its result and print a summary. Returns the exit code."""
     from quorbit.scenario import load_scenario
+    from quorbit.scenario.merge.default_length import with_default_seconds
     from quorbit.scenario.programs import program_of
 
-    scenario = load_scenario(tell_hidden_example(path), overrides)
+    scenario = with_default_seconds(load_scenario(tell_hidden_example(path), overrides))
     if command:
         # The scenario's question and expectation refer to its own programs, not to this command.
         try:

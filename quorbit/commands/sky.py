@@ -151,12 +151,13 @@ def _load_for_times(
 ) -> tuple[Scenario, tuple[str, ...], tuple[float, ...]]:
     """Load a scenario whose run covers the times of flight `at_s`. Return it, its settings and the times to show."""
     from quorbit.scenario.load import load_scenario
+    from quorbit.scenario.merge.default_length import MINUTE_S, has_default_length
     from quorbit.scenario.merge.run_length import given_limit_s
     from quorbit.scenario.quantities import MAX_TIME_S
 
     loaded, more = load_scenario(file, settings, to_run=domains), []
-    if loaded.duration_blocks is not None:  # only a run can tell how long its blocks take
-        length_s = given_limit_s(loaded) or type(loaded).model_fields["duration_s"].default
+    if loaded.duration_blocks is not None or has_default_length(loaded):  # only a run can tell how long blocks take
+        length_s = given_limit_s(loaded) or MINUTE_S
         settings = (*(each for each in settings if not each.startswith("duration_")), f"duration_s={length_s:.12g}")
         loaded = load_scenario(file, settings, to_run=domains)
     if loaded.at_s:  # a window only supplies the default time

@@ -12,7 +12,7 @@ from quorbit.measure.pauses import STALL_FACTOR
 from quorbit.measure.statistics import MS
 from quorbit.network.space.constants import DAY_S
 from quorbit.scenario.assumptions.network import duration_for_handovers_s
-from quorbit.scenario.checks.timeline import needs_timeline
+from quorbit.scenario.merge.default_length import ENOUGH_BLOCKS, follows_time
 from quorbit.scenario.merge.run_length import find_longer_length, given_blocks
 from quorbit.scenario.unused.keys import unused_keys
 from quorbit.time_units import format_duration
@@ -26,16 +26,13 @@ if TYPE_CHECKING:
 MISSED_EVENTS: Final = "missed_events"
 FEW_BLOCKS: Final = "few_blocks"
 STALLED_LEAD_IN: Final = "stalled_lead_in"
-ENOUGH_BLOCKS: Final = 20
-"""This many blocks usually give a median within a few per cent."""
 ORBIT_S: Final = 5400
 """About the shortest orbit. A shorter run sees only a part of a condition such as the eclipse."""
 
 
 def may_count_blocks(scenario: Scenario, interval_s: float) -> bool:
     """Return True if `duration_blocks` would count the blocks of a run in seconds, and miss nothing by that."""
-    has_events = duration_for_handovers_s(scenario) or any(each.recurs for each in scenario.active_faults)
-    return not (scenario.duration_blocks or interval_s or has_events or needs_timeline(scenario))
+    return not (scenario.duration_blocks or interval_s or follows_time(scenario))
 
 
 def find_needed_blocks(setup: Setup, metrics: BlockMetrics) -> int | None:

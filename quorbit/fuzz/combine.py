@@ -44,6 +44,7 @@ LENGTHS = (20, 60)
 """The minimum and maximum duration of a run, in multiples of the Δ that `draw` chose. Mining runs are `MINING` times as
 long."""
 MINING = 5
+USUAL_LOAD = 1000
 COUNTING_BLOCKS = 0.15
 """The share of scenarios that lose their timed faults, so that they can count blocks."""
 TRANSPORTS = ("tcp", "tcp", "quic", *[None] * 7)
@@ -117,7 +118,21 @@ def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
     if counts_blocks and not needs_timeline(world.scenario):
         _count_blocks(rng_for("blocks"), tables, world.scenario)
     tables["consensus"]["delta_ms"] = max(tables["consensus"]["delta_ms"], _broadcast_ms(world))
-    return {"workload": {}, "compute": {}, **tables, "expect": {}}
+    return {"compute": {}, **_with_plain_choices(tables), "expect": {}}
+
+
+def _with_plain_choices(tables: Tables) -> Tables:
+    """Return a copy with a load, and with the simplest network wherever no other was drawn.
+
+    TCP would hide the messages that faults drop, and warm connections would hide their handshakes.
+    """
+    network = {"model": "latency", **tables["network"]}
+    plain = {} if MODELS[network["model"]].own_transport else {"kind": "none", "warm": False}
+    network["transport"] = {**plain, "give_up_s": math.inf, **network.get("transport", {})}
+    workload = tables.get("workload", {})
+    if not (tables.get("client") or "application" in tables or "block_bytes" in workload):
+        workload = {"transactions_per_s": USUAL_LOAD, **workload}
+    return {**tables, "network": network, "workload": workload}
 
 
 # Shells, stations, epochs, followers, clients and faults, which cannot be drawn from the schema alone
@@ -179,7 +194,7 @@ def _choose_network(rng: random.Random, network: Tables) -> None:
     A synthetic network stays synthetic, and a satellite network keeps using satellite geometry. Models that need a data
     file are never chosen.
     """
-    laboratory = MODELS[network.get("model", "latency")].laboratory
+    laboratory = MODELS[network["model"]].laboratory
     model = rng.choice([each for each in MODELS.values() if each.laboratory == laboratory and each.file is None])
     network["model"] = model.name
     # In ascending order, as the ends of an interval must be.
@@ -363,7 +378,7 @@ def _repair(rng: random.Random, tables: Tables) -> World:
     """
     for attempt in range(ATTEMPTS):
         try:
-            return build_world(make_scenario(tables))
+            return build_world(make_scenario(_with_plain_choices(tables)))
         except ScenarioError as error:
             wrong = error
             if not error.keys:

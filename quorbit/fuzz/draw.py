@@ -5,6 +5,7 @@ A scenario is drawn as the tables of a scenario file, so a failing one can be sa
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cache
@@ -66,8 +67,8 @@ POLAR_SHELL = {
 }
 POLAR_STATION = {"name": "svalbard", "latitude_deg": 78.2, "longitude_deg": 15.4}
 """A station that always sees a satellite of `POLAR_SHELL`."""
-CONNECTED_LINKS = {"isl_max_range_km": 8000, "isl_grazing_altitude_km": 0}
-"""Network settings under which every shell that this module draws is connected."""
+CONNECTED_LINKS = {"model": "latency", "isl_max_range_km": 8000, "isl_grazing_altitude_km": 0}
+"""Network settings under which every shell that this module draws is connected. Without TCP, faults drop messages."""
 SLEEPERS = 25
 """Every `SLEEPERS`-th scenario has a replica that is down for a long time. Such scenarios are much slower to run.
 With a built-in protocol, every second one has a slow uplink too."""
@@ -294,7 +295,7 @@ def _draw_handover_load(rng: random.Random, tables: Tables, candidates: int) -> 
         changed["workload"] = tables["workload"] | {"transaction_bytes": 2_000}
     if rng.random() < 0.15:
         # A handshake and a small block over a new connection must fit into Δ.
-        transport = {"kind": rng.choice(("tcp", "quic"))}
+        transport = {"kind": rng.choice(("tcp", "quic")), "warm": False, "give_up_s": math.inf}
         changed["network"] = {"model": "uniform", "delay_low_ms": 4, "delay_high_ms": 10, "transport": transport}
         changed["workload"] = (tables | changed)["workload"] | {"block_max_bytes": 10_000}
     return changed

@@ -5,7 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from quorbit.scenario.features import IN_SECONDS, Feature, features_of
+from quorbit.scenario.merge.default_length import with_default_seconds
+from quorbit.scenario.merge.default_network import without_queues
 from quorbit.scenario.mistakes import Mistake
+from quorbit.scenario.unused.missing_load import refuse_missing_load
 from quorbit.world.client_settings import refuse_external_application
 from quorbit.world.resource_estimate import check_needs
 
@@ -39,9 +42,14 @@ _REMEDIES: Final = {
 }
 
 
+def in_real_time(scenario: Scenario) -> Scenario:
+    """Return a scenario with the defaults of nodes in real time, which have no queues and count no blocks."""
+    return with_default_seconds(without_queues(scenario))
+
+
 def needs_stepping(scenario: Scenario) -> str | None:
     """Return the part of a scenario that nodes support only with the stepped clock, or None if it has none."""
-    if unsupported := features_of(scenario).outside(SUPPORTS):
+    if unsupported := features_of(in_real_time(scenario)).outside(SUPPORTS):
         return str(unsupported[0])
     if scenario.application is not None and scenario.workload.block_max_bytes > MAX_BLOCK_BYTES:
         return f"an application's blocks of over {MAX_BLOCK_BYTES:,} bytes"
@@ -55,6 +63,7 @@ def check_for_nodes(scenario: Scenario, *, served: bool = False) -> None:
     """
     if not served:
         refuse_external_application(scenario)
+        refuse_missing_load(scenario)
     mistakes = []
     if scenario.mqtt.clock == "stepped":
         why = "a served chain answers its clients" if served else "nodes on Dask or started by hand run"

@@ -53,7 +53,7 @@ def _from_first_format(tables: dict[str, Any]) -> dict[str, Any]:
     is_unedited = origin.get("consensus_hash") == hash_consensus(tables)
     _add_keys(tables)
     _add_parameters(tables)
-    _record_model(tables)
+    _record_network(tables)
     _fix_default_times(tables)
     if is_unedited:
         origin["consensus_hash"] = hash_consensus(tables)
@@ -83,13 +83,19 @@ def _add_parameters(tables: dict[str, Any]) -> None:
             table_at(consensus, "parameters").setdefault(parameter.name, before)
 
 
-def _record_model(tables: dict[str, Any]) -> None:
-    """Record for which model the transport was stored. Only "full" implied one, so an edit to or from it shows."""
+def _record_network(tables: dict[str, Any]) -> None:
+    """Record for which model the transport was stored, and which of its keys had the defaults of that time.
+
+    Only "full" implied a transport, so an edit to or from it shows.
+    """
     origin, model = table_at(tables, TABLE), str(table_at(tables, "network").get("model"))
     if origin.get("implied_transport"):
         origin["transport_model"] = "full"
     elif model != "full":
         origin["transport_model"] = model
+    unwritten = [key for key in ("kind", "warm", "give_up_s") if key not in origin.get("stated_transport", ())]
+    defaults = {key: ADDED_KEYS[f"network.transport.{key}"] for key in unwritten}
+    origin["implied_transport"] = defaults | table_at(origin, "implied_transport")
 
 
 def _fix_default_times(tables: dict[str, Any]) -> None:

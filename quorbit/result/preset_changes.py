@@ -14,6 +14,7 @@ from quorbit.scenario.host_sites import apportion
 from quorbit.scenario.host_values import StationHost, station_hosts
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import tables_at
+from quorbit.scenario.merge.origin import Origin
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.name_lookup import place_of
 from quorbit.world.run_settings import Setup
@@ -30,7 +31,7 @@ def list_preset_changes(setup: Setup) -> list[str] | None:
     if name is None:
         return None
     preset = _load_preset(name)
-    ours, theirs = _settings(scenario), _settings(preset)
+    ours, theirs = _without_default_network(scenario, _settings(scenario)), _settings(preset)
     changes = list(_describe_move(setup))
     if scenario.consensus.protocol != preset.consensus.protocol:
         changes.append(f"{scenario.consensus.protocol} instead of {preset.consensus.protocol}")
@@ -57,6 +58,16 @@ def _settings(scenario: Scenario) -> dict[str, Any]:
             tables[table].pop(key, None)
     if not scenario.client:
         del tables["workload"]["share_interval_ms"]
+    return tables
+
+
+def _without_default_network(scenario: Scenario, tables: dict[str, Any]) -> dict[str, Any]:
+    """Drop the model and the transport where they follow from other changes."""
+    origin, network = scenario._origin or Origin(), tables["network"]
+    if origin.implied_model:
+        del network["model"]
+    for key in origin.implied_transport:
+        del network["transport"][key]
     return tables
 
 

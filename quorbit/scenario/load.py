@@ -42,8 +42,9 @@ from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.conflicts import PROTOCOL, advise_on_relays, settle_conflicts
+from quorbit.scenario.merge.default_length import with_default_length
+from quorbit.scenario.merge.default_network import fill_in_network, imply_network, lost_transport_warnings
 from quorbit.scenario.merge.layers import Input, Layers, name_shells, tables_at, value_at
-from quorbit.scenario.merge.model_transport import fill_in_transport, imply_transport, lost_transport_warnings
 from quorbit.scenario.merge.moved_hosts import keep_host_values
 from quorbit.scenario.merge.origin import (
     DELTA,
@@ -142,7 +143,7 @@ def stored_scenario(path: Path) -> Scenario:
         raise ScenarioError([f"{path}: is incomplete or damaged"]) from None
     tables = upgrade_scenario(tables, path, path.parent)
     origin = take_origin(tables)
-    _fill_in_rates(tables)
+    _fill_in_limits(tables)
     scenario = Reader(path.parent, stored=True).scenario(tables)
     scenario._origin = origin
     mark_unwritten(scenario, open_times(tables, origin or Origin()))
@@ -187,11 +188,6 @@ def changed_scenario(scenario: Scenario, overrides: Sequence[str | Setting]) -> 
     return changed
 
 
-def with_queues(scenario: Scenario) -> Scenario:
-    """Return a scenario for real-time nodes as a simulation would have loaded it."""
-    return scenario
-
-
 def _still_gives(given: Input, scenario: Scenario) -> bool:
     """Return False if the scenario was changed by `model_copy`, or if the files that it was loaded from were."""
     with suppress(ScenarioError):
@@ -227,11 +223,11 @@ def _build(given: Input) -> Scenario:
     protocol = try_load_protocol(tables, folder)
     origin = _adapt(layers, protocol, stored_origin if given.settings else Origin())
     repeats_a_run = TABLE in given.tables and not given.settings
-    record = imply_transport(layers, stored_origin if repeats_a_run else origin)
     mistakes += [*command.mistakes, *convert_duration(tables, protocol), *expand_cities(tables, folder)]
     if stored_stations is None:  # a stored scenario already names these cities, or must repeat an older run
         separate_cities(tables_at(tables, "ground_station"))
     station_table = expand_station_table(tables, folder, protocol)
+    record = imply_network(layers, stored_origin if repeats_a_run else origin)
     sources = replace(
         given.sources,
         lines=layers.lines,
@@ -271,7 +267,8 @@ def _build(given: Input) -> Scenario:
     draft._duration_blocks = origin.duration_blocks
     draft._excused = handed_over | copied | station_table.explained
     draft._origin = record if repeats_a_run else record.with_derived(_filled_in(draft, layers, origin) | unsigned)
-    return draft
+    has_length = "duration_s" in tables or not given.to_run
+    return draft if has_length else with_default_length(draft)
 
 
 def _adapt(layers: Layers, protocol: type[Replica] | None, stored: Origin) -> Origin:
@@ -345,8 +342,9 @@ def _merge(tables: dict[str, object], given: Input) -> tuple[Layers, Origin]:
 def _fill_in_all(tables: dict[str, object], protocol: type[Replica] | None, folder: Path) -> None:
     """Make all of `_build`'s choices of defaults at once, to see which of them an override changes."""
     _fill_in_contact_defaults(tables, folder)
-    fill_in_transport(tables)
-    _ = [*expand_cities(tables, folder), *expand_sites(tables)]  # `_build` reports these mistakes
+    # `_build` reports the mistakes of these steps.
+    _ = [*expand_cities(tables, folder), expand_station_table(tables, folder, protocol), *expand_sites(tables)]
+    fill_in_network(tables)
     zero_signature_times(tables, None if protocol is None else protocol.facts)
     _fill_in_defaults(tables, protocol)
 
@@ -355,7 +353,7 @@ def _fill_in_defaults(tables: dict[str, object], protocol: type[Replica] | None)
     """Fill in the defaults that depend on other keys."""
     fill_in_compute(tables, tables_at(tables, "committee"), None if protocol is None else protocol.facts)
     fill_in_access(tables)
-    _fill_in_rates(tables)
+    _fill_in_limits(tables)
     expand_dishes(tables, tables_at(tables, "ground_station"))
     join_hosts_to_satellites(tables)
     _fill_in_masks(tables)
@@ -407,19 +405,16 @@ def load_warnings(scenario: Scenario) -> tuple[str, ...]:
     return scenario._sources.warnings
 
 
-def _fill_in_rates(tables: dict[str, object]) -> None:
-    """Set the `[workload]` defaults that depend on other parts of the parsed scenario `tables`.
-
-    The default transaction rate is switched off if the scenario has clients, an application or a fixed block size. If
-    it has an application, mempools get a default size limit.
-    """
-    fill_in_block_size(tables)
-    if tables.get("client") or "application" in tables:
-        workload = tables.setdefault("workload", {})
-        if isinstance(workload, dict):
-            workload.setdefault("transactions_per_s", None)
-            if "application" in tables:
-                workload.setdefault("mempool_max_bytes", APPLICATION_MEMPOOL_BYTES)
+def _fill_in_limits(tables: dict[str, object]) -> None:
+    """Limit blocks to their fixed size, and an application's mempools, unless the parsed `tables` give these limits."""
+    workload = tables.setdefault("workload", {})
+    if not isinstance(workload, dict):
+        return
+    size = workload.get("block_bytes")
+    if isinstance(size, int | float) and 1 <= size <= 1e12 and size == int(size):
+        workload.setdefault("block_max_bytes", int(size))
+    if "application" in tables:
+        workload.setdefault("mempool_max_bytes", APPLICATION_MEMPOOL_BYTES)
 
 
 def _fill_in_contact_defaults(tables: dict[str, object], folder: Path) -> None:
@@ -592,12 +587,3 @@ def _odd_character(text: str, line: int, column: int) -> str:
     name = unicodedata.name(found[0], "control character").lower()
     remedy = "type the plain character instead" if found[0].isprintable() else "delete it, or type a plain space"
     return f"; the line has the character U+{ord(found[0]):04X} ({name}): {remedy}"
-
-
-def fill_in_block_size(tables: dict[str, object]) -> None:
-    """If `workload.block_bytes` is set, default `block_max_bytes` to the same size and `transactions_per_s` to None."""
-    workload = tables.get("workload")
-    if isinstance(workload, dict) and "block_bytes" in workload:
-        workload.setdefault("transactions_per_s", None)
-        if isinstance(size := workload["block_bytes"], int | float) and 1 <= size <= 1e12 and size == int(size):
-            workload.setdefault("block_max_bytes", int(size))

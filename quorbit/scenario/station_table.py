@@ -108,10 +108,11 @@ def _use_of(tables: dict[str, object], folder: Path, protocol: type[Replica] | N
     hosts = [each for each in hosts if "cities" not in each]
     has_relays = protocol is not None and isinstance(protocol.facts.shape, Lottery)
     named = cache(lambda: {place_key(name) for name in _named_places(tables, folder)})
+    is_stored = bool(network.get("store_and_forward"))
     return StationUse(
         satellites=bool(tables.get("shell")) and network.get("model") not in LABORATORY_MODELS,
-        store_and_forward=bool(network.get("store_and_forward")),
-        host_rates=bool(hosts) and table_at(network, "transport").get("kind", "none") != "none",
+        store_and_forward=is_stored,
+        host_rates=bool(hosts) and not is_stored and table_at(network, "transport").get("kind") != "none",
         voters=not has_relays and any(isinstance(each.get("select", "spread"), str) for each in hosts),
         epochs="epochs" in table_at(tables, "consensus"),
         names_place=lambda name: place_key(name) in named(),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from typing import Annotated, Final, Literal
 
 from pydantic import Field, Strict
@@ -33,10 +32,6 @@ _LANES: Final = {"one": "one connection", "by_type": "connections by message typ
 _CONNECTIONS: Final = needs.choice("network.transport.kind", "tcp", "quic")
 _TCP: Final = needs.choice("network.transport.kind", "tcp")
 _LOSS_BASED: Final = needs.choice("network.transport.control", "cubic", "reno")
-_REDIALLING: Final = Needs(  # "never" holds without connections too, and older stored scenarios all say it
-    lambda transport, used: transport.give_up_s == math.inf or _CONNECTIONS.holds(transport, used),
-    _CONNECTIONS.otherwise,
-)
 _NEW_CONNECTIONS: Final = Needs(
     lambda transport, used: not transport.warm or used.scenario.active_faults,
     "while all connections start open; set network.transport.warm = false",
@@ -49,17 +44,20 @@ class TransportTable(Table):
 
     kind: Annotated[
         Literal["none", "tcp", "quic", "udp"], Choice(), Label("Transport", values=_KINDS), Varied("Transport")
-    ] = "none"
+    ] = "tcp"
     """Transport protocol. none: a message of any size is sent at once, without waiting for
     acknowledgements. tcp: Linux's TCP. quic: QUIC with one stream for each message. udp: like none, but a host's
-    copies leave one after another at the rate of its uplink. With `network.model = "full"`, none becomes tcp."""
+    copies leave one after another at the rate of its uplink. When left out, it is none for contacts, and none or, with
+    a host's rate, udp for multicast, flooding and shreds. It is also none under the models latency, links, fixed,
+    normal, uniform and pairs, and with SimBlock's keys, unless a host has a rate or this table has another key. A
+    written `network.model = "full"` turns none into tcp."""
     control: Annotated[
         Control, Choice(), Label("Congestion control", values=_CONTROLS), Refines("Transport"), _CONNECTIONS
     ] = "cubic"
     """Congestion control. bbr is version 1."""
     restart_after_idle: Annotated[Flag, Label("Slow start after idle"), Varied("Transport"), _TCP, _LOSS_BASED] = True
     """If true, the window of an idle connection shrinks, as with Linux's tcp_slow_start_after_idle. Only TCP with CUBIC
-    or Reno does this."""
+    or Reno does this. When left out, it is false if only a host's rate has turned the transport on."""
     initial_window: Annotated[
         _Window, Label("Initial window", counts="segments"), Refines("Transport"), _CONNECTIONS
     ] = 10
@@ -75,12 +73,11 @@ class TransportTable(Table):
     ] = 1
     """Round trips before the first message of a connection, and again after a crash of either end: 1 for TCP or QUIC, 2
     for TCP with TLS 1.3, and 0 for connections that were opened beforehand."""
-    warm: Annotated[Flag, Label("Warm connections"), Varied("Transport"), _CONNECTIONS] = False
+    warm: Annotated[Flag, Label("Warm connections"), Varied("Transport"), _CONNECTIONS] = True
     """If true, connections start as after long use: open, and with the congestion window that earlier messages of the
     same size would have left. With `restart_after_idle`, that is the initial window, which the run's own traffic must
-    open. Under loss, earlier losses also limit how fast it grows. A connection that is opened after a crash is new.
-    When left out, it is true with `network.model = "full"`."""
-    give_up_s: Annotated[_Silence | None, Label("Redial timeout"), Varied("Transport"), _REDIALLING] = None
+    open. Under loss, earlier losses also limit how fast it grows. A connection that is opened after a crash is new."""
+    give_up_s: Annotated[_Silence | None, Label("Redial timeout"), Varied("Transport"), _CONNECTIONS] = None
     """Time in seconds after the loss of a packet at which a program drops a connection that has not repaired it, with
     the messages in it, and dials again. The timer runs only after a loss, so without one even a value below the round
     trip does nothing. When left out, it is 5 as in etcd, or four round trips of the slowest route if that is longer.

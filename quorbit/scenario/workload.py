@@ -41,9 +41,10 @@ class Workload(Table):
 
     transactions_per_s: Annotated[
         PerSecond | None, Usual("50", "load, if there is no [[client]]"), Label("Offered load"), Varied("Block size")
-    ] = 1000.0
+    ] = None
     """Mean number of transactions per second, as a Poisson process. Every replica knows a transaction as soon as it
-    arrives. With `[[client]]` tables each client has a rate of its own instead."""
+    arrives. With `[[client]]` tables each client has a rate of its own instead. Without either, or `block_bytes`,
+    blocks are empty."""
     transaction_bytes: Annotated[
         Count, Usual("250"), Label("Transaction size"), Refines("Block size"), needs.TRANSACTIONS
     ] = 250
@@ -94,7 +95,7 @@ class Workload(Table):
     ] = 50.0
     """share = "all": Time in ms for which a replica collects transactions before it passes them on together. The
     default is that of Diem's shared mempool. A value that is inherited from a preset follows the block interval."""
-    batches: Annotated[Batches | None, Refines("Broadcasts")] = None
+    batches: Annotated[Batches | None, Refines("Broadcasts"), needs.TRANSACTIONS] = None
     """Settings for broadcasting transactions in batches, separately from blocks. When left out, blocks carry their
     transactions."""
 

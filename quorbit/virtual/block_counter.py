@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.consensus.pace import blocks_in_flight
 from quorbit.consensus.replica import Dag
-from quorbit.diagnosis.run_length import ENOUGH_BLOCKS
 from quorbit.node.trace_observers import Observer
+from quorbit.scenario.merge.default_length import ENOUGH_BLOCKS
 from quorbit.virtual.leader_turns import LeaderTurns
 from quorbit.virtual.load_build_up import BuildUp, find_supply_delays
 from quorbit.virtual.window_opening import WindowOpening

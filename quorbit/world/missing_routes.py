@@ -101,7 +101,7 @@ def keys_for_waiting(scenario: Scenario) -> str:
     keys, origin = ["network.store_and_forward = true"], scenario._origin
     if scenario.network.transport.kind != "none" and not (origin and "kind" in origin.implied_transport):
         keys.append('network.transport.kind = "none"')
-    if has_queues(scenario):
+    if has_queues(scenario) and not (origin and origin.implied_model):
         keys.append('network.model = "latency"')
     if scenario.network.gsl_acquisition_s:
         keys.append("network.gsl_acquisition_s = 0")

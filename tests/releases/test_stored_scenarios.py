@@ -18,9 +18,8 @@ from quorbit.scenario import load
 from quorbit.scenario.compute import Compute
 from quorbit.scenario.files.bundle_files import Portable
 from quorbit.scenario.load import changed_scenario, stored_scenario
-from quorbit.scenario.merge import model_transport
+from quorbit.scenario.merge import default_network
 from quorbit.scenario.models import Consensus
-from quorbit.scenario.network_keys import Network
 from quorbit.scenario.transport_keys import TransportTable
 from quorbit.scenario.workload import Workload
 from tests.releases.folders import COMMITS, RELEASES, copy_upgraded, find, find_stored
@@ -43,8 +42,15 @@ def keys_from_todays_defaults(file):
     return sorted(values_of(stored_scenario(file).resolved()).keys() - values_of(upgraded).keys())
 
 
+def acting_values(scenario):
+    tables = scenario.resolved()
+    if scenario.network.transport.rules is None:
+        tables["network"]["transport"] = {"kind": scenario.network.transport.kind}
+    return values_of(tables) | values_of(parameters_of(scenario), "parameters")
+
+
 def differences(one, other):
-    one, other = (values_of(each.resolved()) | values_of(parameters_of(each), "parameters") for each in (one, other))
+    one, other = acting_values(one), acting_values(other)
     return {key: (one.get(key), other.get(key)) for key in one.keys() | other.keys() if one.get(key) != other.get(key)}
 
 
@@ -126,15 +132,12 @@ def change_parameter(monkeypatch):
     monkeypatch.setattr(Tendermint, "Parameters", changed)
 
 
-def imply_tcp_everywhere(monkeypatch):
-    def fill_in_transport(tables):
-        table = tables.setdefault("network", {}).setdefault("transport", {})
-        implied = {key: value for key, value in {"kind": "tcp", "warm": True}.items() if key not in table}
-        table |= implied
-        return implied
+def imply_quic(monkeypatch):
+    monkeypatch.setattr(default_network, "_choose_transport", lambda tables: {"kind": "quic"})
 
-    for module in (model_transport, load):
-        monkeypatch.setattr(module, "fill_in_transport", fill_in_transport)
+
+def imply_links(monkeypatch):
+    monkeypatch.setattr(default_network, "_choose_model", lambda tables: "links")
 
 
 def derive_the_load(monkeypatch):
@@ -151,11 +154,11 @@ def derive_the_load(monkeypatch):
 CHANGES = {
     "first key": declare(Workload, "transaction_bytes", 77),
     "later key": declare(Compute, "signature_bytes", 666),
-    "later table": declare(TransportTable, "kind", "quic"),
-    "model": declare(Network, "model", "links"),
+    "later table": declare(TransportTable, "initial_window", 1),
+    "model": imply_links,
     "delta": declare(Consensus, "delta_ms", 3.0),
     "parameter": change_parameter,
-    "implied transport": imply_tcp_everywhere,
+    "implied transport": imply_quic,
     "derived load": derive_the_load,
 }
 STORE = "import sys, quorbit; print(quorbit.load_scenario(sys.argv[1]).toml())"

@@ -52,6 +52,7 @@ from quorbit.result.outcome import SPLIT, UNDECIDED, UNEVEN, UNSAFE
 from quorbit.result.stable_leader import replicas_with, sole_leader
 from quorbit.scenario.assumptions.replicas import describe_relaying
 from quorbit.scenario.merge.derived_delta import describe_longer_delta, lengthened_delta_ms
+from quorbit.scenario.unused.missing_load import BLOCKS_WERE_EMPTY, gives_no_load
 from quorbit.time_units import format_duration, format_timestamps
 
 if TYPE_CHECKING:
@@ -94,6 +95,7 @@ def answer(result: Result) -> Answer:
         *(Line("", "Warning", f": {each.warning}.") for each in result.caveats or () if each.kind == FORKED_GROUP),
         *_describe_programs(result),
         *facts,
+        *_describe_empty_blocks(result),
         *_describe_spread(result),
         *map(Line, describe_heads(result)),
         *_describe_delta(result),
@@ -337,6 +339,12 @@ def _describe_simulation(result: Result) -> Iterator[Line]:
     for caveat in result.caveats or ():
         if caveat.kind == DIFFERS_FROM_SIMULATION:
             yield Line(f"This run differs from its simulation: {caveat.detail}.", option="--clock stepped")
+
+
+def _describe_empty_blocks(result: Result) -> Iterator[Line]:
+    """An attacker, or a user's protocol, can fill its blocks without a load."""
+    if gives_no_load(result.scenario) and len(result.blocks) and not result.blocks["payload_bytes"].to_numpy().any():
+        yield Line(BLOCKS_WERE_EMPTY)
 
 
 def _describe_spread(result: Result) -> Iterator[Line]:

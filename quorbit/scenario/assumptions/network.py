@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import compress
 from typing import Final
 
 from quorbit.network.delivery.delay_models import MODELS
@@ -28,6 +29,7 @@ from quorbit.scenario.constellations import (
     is_starlink,
 )
 from quorbit.scenario.dishes import GOOD, OTHER_LOSS, POOR, SLOT_S
+from quorbit.scenario.merge.origin import Origin
 from quorbit.scenario.models import Scenario, label_of
 from quorbit.scenario.name_lookup import TERRESTRIAL, committee_key
 from quorbit.scenario.network_keys import Elements, Shell, Walker, WalkerDelta
@@ -292,10 +294,16 @@ def full_model_settings(scenario: Scenario) -> list[str]:
     """Return the settings that add queues, and warm TCP if there is no transport. A transport stays as it is."""
     transport, model = scenario.network.transport, "network.model=full"
     if transport.rules is not None:
-        return [model] if transport.warm else [model, "network.transport.warm=false"]
+        return [model, *_keep_tuning(scenario)]
     # The model would report a written "none", and obey a written `warm = false`.
-    against = transport.model_fields_set - ({"warm"} if transport.warm else set())
-    return [model, *(setting for key, setting in zip(("kind", "warm"), _TCP, strict=True) if key in against)]
+    are_against = ("kind" in (scenario._origin or Origin()).stated_transport, not transport.warm)
+    return [model, *compress(_TCP, are_against)]
+
+
+def _keep_tuning(scenario: Scenario) -> list[str]:
+    """Return the setting that keeps the tuned TCP of a host's rate, which another key or model would make Linux's."""
+    implied = (scenario._origin or Origin()).implied_transport
+    return [NO_RESTART] if "restart_after_idle" in implied else []
 
 
 def connections(scenario: Scenario) -> Assumption:
@@ -311,17 +319,18 @@ def connections(scenario: Scenario) -> Assumption:
     elif transport.rules is not None and scenario.real_chain is not None:
         others.append(Alternative("new connections", ["network.transport.warm=false"], "Real peers come and go."))
     if transport.rules is not None and cuts_links(scenario):
-        others += _other_redialling(transport.give_up_s or ETCD_GIVE_UP_S)
+        others += _other_redialling(transport.give_up_s or ETCD_GIVE_UP_S, _keep_tuning(scenario))
     return Assumption(_describe_transport(scenario), "network.transport", others * has_connections(scenario))
 
 
-def _other_redialling(give_up_s: float) -> Iterator[Alternative]:
+def _other_redialling(give_up_s: float, kept: Sequence[str]) -> Iterator[Alternative]:
     key = "network.transport.give_up_s"
     if give_up_s > ETCD_GIVE_UP_S:
         source = f"etcd drops a connection after {ETCD_GIVE_UP_S} s of silence, and dials again."
-        yield Alternative("quick redialling", [f"{key}={ETCD_GIVE_UP_S}"], source)
+        yield Alternative("quick redialling", [f"{key}={ETCD_GIVE_UP_S}", *kept], source)
     if give_up_s < math.inf:
-        yield Alternative("no redialling", [f"{key}=inf"], "A bare socket of Linux retransmits for about 15 minutes.")
+        source = "A bare socket of Linux retransmits for about 15 minutes."
+        yield Alternative("no redialling", [f"{key}=inf", *kept], source)
 
 
 def packet_loss(scenario: Scenario) -> Assumption:

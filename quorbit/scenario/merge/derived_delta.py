@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorbit.consensus.replica import Replica
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, load_scenario_protocol, try_read_pace
+from quorbit.scenario.merge.default_length import has_default_length, with_default_length
 from quorbit.scenario.merge.origin import DELTA, DURATION, TIMEOUT, Origin
 from quorbit.scenario.merge.paced_times import paced_timeout_ms
 from quorbit.scenario.merge.run_length import convert_duration
@@ -30,11 +31,12 @@ def with_derived_delta(scenario: Scenario, protocol: type[Replica], delta_ms: fl
     changes: dict[str, object] = {
         "consensus": scenario.consensus.model_copy(update={path[-1]: value for path, value in times.items()})
     }
-    if is_derived(scenario, DURATION, scenario.duration_s):
+    is_default = has_default_length(scenario)
+    if not is_default and is_derived(scenario, DURATION, scenario.duration_s):
         changes["duration_s"] = times[DURATION] = _duration_s(scenario, protocol, keys | {"timeout_ms": timeout_ms})
     copy = scenario.model_copy(update=changes)
     copy._origin = (scenario._origin or Origin()).with_derived(times)
-    return copy
+    return with_default_length(copy) if is_default else copy
 
 
 def _duration_s(scenario: Scenario, protocol: type[Replica], consensus: dict[str, Any]) -> float:

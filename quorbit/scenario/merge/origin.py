@@ -52,11 +52,13 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
     derived: dict[str, Any] = {}
     """The values that were left out, and computed from other keys or taken from a default."""
     stated_transport: list[str] = []
-    """Which of `kind` and `warm` in `[network.transport]` were written, and not just stored as defaults."""
+    """The keys of `[network.transport]` that were written, and not just stored as defaults."""
     implied_transport: dict[str, Any] = {}
-    """The values that `network.model` gave those keys."""
+    """The values that loading chose for the others."""
     transport_model: str = ""
     """The `network.model` with which those keys were stored. It shows whether the model was edited since."""
+    implied_model: bool = False
+    """True if loading chose that model."""
     stated_leader: bool = False
     """True if `first_leader = 0` was written, and not just stored as the default."""
     drawn_leader: int | None = None

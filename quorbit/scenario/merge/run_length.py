@@ -36,7 +36,7 @@ def convert_duration(tables: dict[str, object], protocol: type[Replica] | None) 
     if pace is None:
         return
     if not pace.interval_s:
-        tables.setdefault("duration_s", _default_limit_s(blocks, table_at(tables, "consensus")))
+        tables.setdefault("duration_s", default_limit_s(blocks, table_at(tables, "consensus")))
         return
     duration_s = _length_s(blocks, pace.interval_s)
     limit_s = tables.get("duration_s", duration_s)
@@ -82,7 +82,7 @@ def _length_s(blocks: float, interval_s: float) -> float:
     return float(f"{blocks * interval_s:.12g}")
 
 
-def _default_limit_s(blocks: float, consensus: dict[str, object]) -> float:
+def default_limit_s(blocks: float, consensus: dict[str, object]) -> float:
     waits_ms = (consensus.get("delta_ms", DEFAULT_DELTA_MS), consensus.get("timeout_ms"))
     longest_ms = max((each for each in waits_ms if _is_positive(each)), default=DEFAULT_DELTA_MS)
     return float(rounded(min(MAX_TIME_S, _LEAST_LIMIT_S + blocks * _DELTAS_PER_BLOCK * longest_ms / 1e3)))

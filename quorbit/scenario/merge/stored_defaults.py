@@ -20,7 +20,6 @@ Tables = dict[str, Any]
 FillIn = Callable[[Tables], None]
 """Fills in the defaults that depend on other keys."""
 _DISPLACED_BY: Final[Mapping[KeyPath, Collection[KeyPath]]] = {
-    ("workload", "transactions_per_s"): (("workload", "block_bytes"), ("client",), ("application",)),
     ("workload", "block_max_bytes"): (("workload", "block_bytes"),),
     ("network", "round_trips"): (("network", "file"),),
 }
@@ -50,7 +49,8 @@ def set_aside_defaults(tables: Tables, path: KeyPath, model: type[Table], fill_i
 
     table = table_at(tables, *path)
     whole = loaded(without="")
-    stated = ("store_and_forward",) if table.get("model") == "contacts" else ()  # a contact plan changes its default
+    # `[origin]` says whether the model was written, and a contact plan changes the default of `store_and_forward`.
+    stated = ("model", "store_and_forward") if table.get("model") == "contacts" else ("model",)
     return [set_aside(table, key) for key in list(table) if key not in stated and loaded(without=key) == whole]
 
 

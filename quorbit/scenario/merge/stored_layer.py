@@ -11,8 +11,8 @@ from quorbit.consensus.replica import Replica
 from quorbit.scenario.compute import Compute, GroupCompute
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_path import KeyPath
+from quorbit.scenario.merge.default_network import restore_network
 from quorbit.scenario.merge.layers import find_preset, keys_of_preset, table_at, tables_at, value_at
-from quorbit.scenario.merge.model_transport import restore_transport
 from quorbit.scenario.merge.origin import (
     DELTA,
     FIRST_LEADER,
@@ -48,7 +48,7 @@ def reopen(tables: Tables, protocol: type[Replica] | None, fill_in: FillIn, sett
     keys = [each.key for each in settings]
     defaults = []
     if is_stored:
-        defaults += restore_transport(tables, origin or Origin())
+        defaults += restore_network(tables, origin or Origin())
         defaults += _set_aside_filled_in(tables, protocol, fill_in)
         # An override of one stored station or endpoint needs them as they are.
         if not any(key.startswith(("ground_station.", "ground_station[")) or ".select." in key for key in keys):

@@ -29,6 +29,7 @@ class _Key(NamedTuple):
     """A key that has a value, or a whole entry of an array of tables."""
 
     path: KeyPath
+    value: object
     is_default: bool
     conditions: tuple[tuple[Needs, Sequence[object]], ...]
     """The conditions of the tables around the key, and then its own. Each must hold for one of the tables beside it."""
@@ -54,10 +55,16 @@ def unused_keys(scenario: Scenario, *, to_run: bool = True) -> dict[KeyPath, str
     return found
 
 
+def keys_lacking(scenario: Scenario, need: Needs) -> list[KeyPath]:
+    """Return the written keys that `need` keeps from acting, even with their defaults, unless they are off."""
+    used = UsedParts(scenario)
+    return [key.path for key in _written_keys(used) if key.value and _failed_need(key, used) is need]
+
+
 def idle_keys(scenario: Scenario) -> set[KeyPath]:
     """Return all keys of the scenario's tables that cannot act, whether the user wrote them or not."""
     used = UsedParts(scenario, to_run=True)
-    keys = _keys_in(scenario, _Key((), is_default=False, conditions=()), lambda _: True)
+    keys = _keys_in(scenario, _Key((), scenario, is_default=False, conditions=()), lambda _: True)
     return {key.path for key in keys if _failed_need(key, used) is not None}
 
 
@@ -123,7 +130,7 @@ def _written_keys(used: UsedParts) -> Iterator[_Key]:
         is_written = path in written or (is_entry_or_column and SHORTHANDS.get(path[0]) in written)
         return is_written and (used.to_run or path[0] in _OF_THE_NETWORK)
 
-    yield from _keys_in(scenario, _Key((), is_default=False, conditions=()), is_examined)
+    yield from _keys_in(scenario, _Key((), scenario, is_default=False, conditions=()), is_examined)
     if used.to_run and written >= {("duration_s",), ("duration_blocks",)}:
         yield _length_key(scenario, "duration_s", other="duration_blocks")
         yield _length_key(scenario, "duration_blocks", other="duration_s")
@@ -137,7 +144,7 @@ def _length_key(scenario: Scenario, name: str, other: str) -> _Key:
         lambda table, _: find_longer_length(table) != name,
         f"beside {other}, which ends the run first, after {scenario.duration_s:,.12g} s; to run longer, remove {other}",
     )
-    return _Key((name,), is_default=False, conditions=((need, [scenario]),))
+    return _Key((name,), getattr(scenario, name), is_default=False, conditions=((need, [scenario]),))
 
 
 def _keys_in(table: Table, outer: _Key, is_examined: Callable[[KeyPath], bool]) -> Iterator[_Key]:
@@ -149,13 +156,15 @@ def _keys_in(table: Table, outer: _Key, is_examined: Callable[[KeyPath], bool]) 
         if isinstance(value, tuple) and value and isinstance(value[0], Table):
             for index, entry in enumerate(value):
                 own = ((need, [entry]) for need in needs)
-                key = _Key((*outer.path, name, index), is_default, (*outer.conditions, *own))
+                key = _Key((*outer.path, name, index), entry, is_default, (*outer.conditions, *own))
                 if key.conditions and is_examined(key.path):
                     yield key
                 yield from _keys_in(entry, key, is_examined)
             continue
-        key = _Key((*outer.path, name), is_default, (*outer.conditions, *((need, [table]) for need in needs)))
+        key = _Key((*outer.path, name), value, is_default, (*outer.conditions, *((need, [table]) for need in needs)))
         if isinstance(value, Table):
+            if default is None and key.conditions and not value.model_fields_set:  # it acts by being there
+                yield key
             yield from _keys_in(value, key, is_examined)
         elif key.conditions:
             yield key
@@ -177,9 +186,8 @@ def _parameters_in(scenario: Scenario) -> Iterator[_Key]:
             if parameter.needs and parameter.name in given:
                 merged = [msgspec.convert(shared | group, model) for group in groups]
                 conditions = tuple((need, merged) for need in parameter.needs)
-                yield _Key(
-                    (*path, "parameters", parameter.name), given[parameter.name] == parameter.default, conditions
-                )
+                value = given[parameter.name]
+                yield _Key((*path, "parameters", parameter.name), value, value == parameter.default, conditions)
 
 
 def _subject(scenario: Scenario, paths: Sequence[KeyPath]) -> str:

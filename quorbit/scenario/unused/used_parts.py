@@ -135,7 +135,7 @@ class UsedParts:
     @property
     def transactions(self) -> bool:
         """True if a block may have content. An attacker, or a user's protocol, can make up its own."""
-        return self.scenario.workload.transactions_per_s != 0 or self._attacked or self.facts is None
+        return self.scenario.has_load or self._attacked or self.facts is None
 
     @cached_property
     def facts(self) -> ProtocolFacts | None:

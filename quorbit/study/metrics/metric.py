@@ -211,6 +211,12 @@ class Metric:
         return not re.match(early, self.key)
 
     @property
+    def needs_transactions(self) -> bool:
+        """True if empty blocks give this metric no value, or always the same."""
+        of_transactions = r"workload\.|(consensus|running)\.(transaction|confirmation|median_parts)"
+        return any(re.match(of_transactions, key) for key in self.inputs)
+
+    @property
     def inputs(self) -> list[str]:
         """The keys of the numbers from which a run's value is taken."""
         return [part.key for part in self._formula[1].values()] if _is_formula(self.key) else [self.key]
@@ -324,6 +330,11 @@ class Metric:
     def suits_counted_runs(self) -> bool:
         """True for a latency, share or rate. A total, such as committed blocks, compares only runs of equal time."""
         return bool(self.among) or self.is_steady or self.is_success or self.key.endswith("_per_s")
+
+    @property
+    def is_total(self) -> bool:
+        """True for a count over the whole run, such as its blocks or its messages."""
+        return self._definition.type is int
 
     @cached_property
     def label(self) -> Label:

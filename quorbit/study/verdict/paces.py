@@ -14,6 +14,7 @@ from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.scenario.models import label_of
+from quorbit.scenario.unused.missing_load import BLOCKS_WERE_EMPTY, gives_no_load
 from quorbit.study.design.factors import Design, join_words
 from quorbit.study.findings import Caveat
 from quorbit.study.runs.row import Row
@@ -23,6 +24,7 @@ from quorbit.world.run_settings import scenario_pace
 PACES: Final = "paces"
 LOADS_DIFFER: Final = 3.0
 """Protocols fill blocks of one size at their own pace. A footnote says so if their loads differ by this factor."""
+EMPTY_BLOCKS: Final = "empty_blocks"
 _CARRIED: Final = "workload.goodput_bytes_per_s"
 
 
@@ -90,6 +92,13 @@ def note_loads(scenarios: Mapping[str, Scenario], design: Design, rows: Sequence
         " block_bytes."
     )
     return [Caveat("loads", [*dict.fromkeys(name for _, name, _ in found)], "the loads differ", text, comparable=True)]
+
+
+def note_empty_blocks(scenarios: Collection[Scenario], rows: Sequence[Row]) -> list[Caveat]:
+    """Return a note if no variant gives a load. An attacker, or a user's protocol, can fill its blocks without one."""
+    if not all(map(gives_no_load, scenarios)) or any(row.numbers.get(_CARRIED) for row in rows):
+        return []
+    return [Caveat(EMPTY_BLOCKS, [], "the blocks were empty", BLOCKS_WERE_EMPTY, marked=False)]
 
 
 def _format_pace(interval_s: float) -> str:

@@ -12,7 +12,7 @@ from quorbit.diagnosis.caveats import DIFFERS_FROM_SIMULATION, RunCaveat
 from quorbit.diagnosis.compared_times import CONFIRMATION, MEDIANS, TRANSACTION_LATENCY
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.result.build_result import build_result
-from quorbit.scenario.load import with_queues
+from quorbit.scenario.merge.default_network import with_queues
 from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.time_units import three_digits
 from quorbit.virtual.reruns.first_blocks import block_metric_of, rerun_until

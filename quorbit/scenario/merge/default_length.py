@@ -1,0 +1,76 @@
+"""The length of a run whose scenario gives none: 20 blocks, or a minute if something depends on the time."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorbit.scenario.assumptions.network import duration_for_handovers_s
+from quorbit.scenario.checks.protocol import load_scenario_protocol, try_read_pace
+from quorbit.scenario.checks.timeline import needs_timeline
+from quorbit.scenario.merge.origin import BLOCKS, DURATION, Origin
+from quorbit.scenario.merge.paced_times import rounded
+from quorbit.scenario.merge.run_length import default_limit_s
+from quorbit.scenario.mistakes import key_text
+from quorbit.scenario.models import Scenario
+from quorbit.scenario.quantities import MAX_TIME_S
+from quorbit.scenario.shared_parameters import shared_parameters
+
+ENOUGH_BLOCKS: Final = 20
+"""This many blocks usually give a median within a few per cent."""
+MINUTE_S: Final[float] = Scenario.model_fields["duration_s"].default
+
+
+def with_default_length(scenario: Scenario) -> Scenario:
+    """Return a copy that runs until `ENOUGH_BLOCKS` can be final."""
+    paced_s = _paced_length_s(scenario)
+    if follows_time(scenario) or not scenario.expect.progress:
+        return _with_length(scenario, max(MINUTE_S, paced_s))
+    if paced_s:
+        return _with_length(scenario, paced_s)
+    return _with_length(scenario, default_limit_s(ENOUGH_BLOCKS, dict(scenario.consensus)), ENOUGH_BLOCKS)
+
+
+def follows_time(scenario: Scenario) -> bool:
+    """Return True if a run that counts blocks would be refused, or would end before events that repeat in time."""
+    has_events = duration_for_handovers_s(scenario) or any(each.recurs for each in scenario.active_faults)
+    return bool(has_events) or needs_timeline(scenario)
+
+
+def _paced_length_s(scenario: Scenario) -> float:
+    """Return the time that the blocks take if an interval paces them; else 0."""
+    protocol, delta_ms = load_scenario_protocol(scenario), scenario.consensus.delta_ms
+    pace = try_read_pace({"parameters": shared_parameters(scenario), "delta_ms": delta_ms}, protocol)
+    if pace is None or not pace.interval_s:
+        return 0.0
+    # A leader waits for the votes too, which may take far longer than the interval. Miners and slots do not wait.
+    block_s = pace.interval_s if protocol.facts.forks else pace.interval_s + delta_ms / 1e3
+    return float(rounded(min(MAX_TIME_S, (ENOUGH_BLOCKS + pace.finality_blocks) * block_s)))
+
+
+def has_default_length(scenario: Scenario) -> bool:
+    origin = scenario._origin or Origin()
+    chosen = origin.derived.get(key_text(DURATION)), origin.derived.get(key_text(BLOCKS))
+    return origin.duration_blocks is None and chosen == (scenario.duration_s, scenario.duration_blocks)
+
+
+def with_default_seconds(scenario: Scenario, duration_s: float = MINUTE_S) -> Scenario:
+    """Return a scenario that runs for `duration_s` as if that were written, unless the user has given it a length."""
+    if not has_default_length(scenario):
+        return scenario
+    copy = scenario.model_copy(update={"duration_s": duration_s, "duration_blocks": None})
+    copy._origin = _without_length(scenario)
+    return copy
+
+
+def _with_length(scenario: Scenario, duration_s: float, blocks: int | None = None) -> Scenario:
+    copy = scenario.model_copy(update={"duration_s": duration_s, "duration_blocks": blocks})
+    lengths = {DURATION: duration_s} if blocks is None else {DURATION: duration_s, BLOCKS: blocks}
+    copy._origin = _without_length(scenario).with_derived(lengths)
+    return copy
+
+
+def _without_length(scenario: Scenario) -> Origin:
+    origin, lengths = scenario._origin or Origin(), (key_text(DURATION), key_text(BLOCKS))
+    return replace(origin, derived={key: value for key, value in origin.derived.items() if key not in lengths})
