@@ -14,7 +14,8 @@ import numpy as np
 from quorbit.network.arrays import FloatArray
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.walker import inclination_at, kozai_mean_motion_rad_min
-from quorbit.scenario import Scenario, make_scenario
+from quorbit.scenario import Scenario
+from tests.ideal import make_scenario
 
 HOUR_NS = 3600 * 10**9
 HOUR_MS = 3.6e6

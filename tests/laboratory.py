@@ -12,11 +12,12 @@ import numpy as np
 from quorbit.network.arrays import IntArray
 from quorbit.network.delay_map import DelayMap, MatrixDelays, Snapshot
 from quorbit.result.model import Result
-from quorbit.scenario import Scenario, make_scenario
+from quorbit.scenario import Scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.fault_targets import Directory
 from quorbit.world.fault_windows import episodes_of
 from quorbit.world.network_objects import network_model_of
+from tests.ideal import make_scenario
 
 MS = 1_000_000
 ZERO_LOAD = {

@@ -1,9 +1,10 @@
 """Protocols that report values, for tests."""
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.protocol import Measured, SetTimer
+from tests.ideal import make_scenario
 
 MS = 1_000_000
 LABORATORY = {

@@ -8,7 +8,8 @@ from benchmarks.transport import blocks, comparison, measure
 from benchmarks.transport.__main__ import main, medians
 from benchmarks.transport.cases import SUITES
 from benchmarks.transport.comparison import Measurement, Row
-from quorbit.scenario import load_scenario, make_scenario
+from quorbit.scenario import load_scenario
+from tests.ideal import make_scenario
 
 STORED = comparison.stored()
 

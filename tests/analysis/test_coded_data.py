@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from quorbit import make_scenario
 from quorbit.analysis.data_availability import Coding, client_rows, column_holders, sample_rows
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 FIRST_SHELL = {"planes": 72, "satellites_per_plane": 22, "phasing": 1, "altitude_km": 550, "inclination_deg": 53}
 CITIES = {"singapore": (1.35, 103.8), "london": (51.5, -0.1), "nairobi": (-1.3, 36.8), "santiago": (-33.4, -70.7)}

@@ -5,7 +5,7 @@ from itertools import combinations
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.analysis.cuts import Cut, VotingGraph, fewest_with_votes, smallest_cut
 from quorbit.analysis.data_availability import Coding
 from quorbit.analysis.domains import domain_rows, voting_graph
@@ -13,6 +13,7 @@ from quorbit.consensus.types import Committee
 from quorbit.network.arrays import NOWHERE
 from quorbit.world.build import build_world
 from tests.few_satellites import five_satellites
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD
 
 FIRST_SHELL = {"planes": 72, "satellites_per_plane": 22, "phasing": 1, "altitude_km": 550, "inclination_deg": 53}

@@ -4,8 +4,8 @@ import pytest
 from skyfield.api import wgs84
 
 from quorbit.analysis.link_graph import link_graph, write_graph
-from quorbit.scenario import make_scenario
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 STATION = {"name": "quito", "latitude_deg": -0.18, "longitude_deg": -78.47, "elevation_mask_deg": 10}
 SCENARIO = {

@@ -17,8 +17,9 @@ from quorbit.analysis.block_propagation import (
 )
 from quorbit.analysis.link_graph import link_graph
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.scenario import Scenario, make_scenario
+from quorbit.scenario import Scenario
 from quorbit.world.build import World, build_world
+from tests.ideal import make_scenario
 
 SHELL = {"planes": 9, "satellites_per_plane": 12, "phasing": 4, "altitude_km": 1200, "inclination_deg": 60}
 TOKYO = {"name": "tokyo", "latitude_deg": 35.7, "longitude_deg": 139.7, "elevation_mask_deg": 10, "access_delay_ms": 2}

@@ -15,9 +15,10 @@ from quorbit.analysis.station_coverage import station_rows, why_uncounted
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.conditions import Shadow
-from quorbit.scenario import Scenario, load_scenario, make_scenario
+from quorbit.scenario import Scenario, load_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 SHELL = {
     "pattern": "walker_delta",

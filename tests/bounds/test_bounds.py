@@ -33,10 +33,11 @@ from quorbit.network.delivery.channel import Propagation
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.protocol import Committee, Replica, ReplicaId, Seat
 from quorbit.result.model import Result
-from quorbit.scenario import Scenario, make_scenario
+from quorbit.scenario import Scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import drawn, validated
+from tests.ideal import make_scenario
 from tests.laboratory import MS, ZERO_LOAD, Stepping, constant, run_matrix, world_over
 from tests.papers.measured import measured
 from tests.papers.oracle import leader_and_rounds, still, vote_to_next

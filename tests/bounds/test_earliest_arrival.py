@@ -19,9 +19,10 @@ from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.routing import Graph
-from quorbit.scenario import Scenario, make_scenario
+from quorbit.scenario import Scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD, Stepping
 from tests.network.meshes import HandMade
 

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from quorbit import Result, make_scenario, simulate
+from quorbit import Result, simulate
 from quorbit.bounds.fork_estimates import MinedBlocks, estimate_forks
 from quorbit.measure.statistics import proportion
 from quorbit.report.answer.compose import answer
@@ -15,6 +15,7 @@ from quorbit.report.run_tables import cells, facts_table
 from quorbit.report.summary import summary_table
 from quorbit.virtual.reruns import sample_blocks
 from tests.bounds.test_fork_rates import mining
+from tests.ideal import make_scenario
 
 S = 10**9
 POWER = np.array([0.5, 0.3, 0.2])

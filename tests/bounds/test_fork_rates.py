@@ -11,7 +11,7 @@ from quorbit import simulate
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.cli import main
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters
-from quorbit.scenario import make_scenario
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD
 
 SLOT_NS = 1_000_000_000

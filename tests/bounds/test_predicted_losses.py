@@ -6,12 +6,13 @@ from unittest.mock import Mock
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.bounds.simulated_races import MiningRules
 from quorbit.bounds.stale_races import Samples, predict_losses
 from quorbit.report.answer.compose import answer
 from quorbit.virtual.reruns import sample_blocks
 from tests.cases import sample
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD
 from tests.simulation import test_busy_miners as busy
 

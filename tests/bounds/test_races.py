@@ -6,10 +6,11 @@ import tracemalloc
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.bounds.reorg_theory import RULES, race
 from quorbit.consensus.byzantine.mining import PrivateAttack, SelfishMining
 from quorbit.measure.statistics import Rate
+from tests.ideal import make_scenario
 from tests.simulation.test_adversaries import mine, revenue
 
 SELFISH, PRIVATE = RULES[SelfishMining.name], RULES[PrivateAttack.name]

@@ -2,7 +2,8 @@
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
+from tests.ideal import make_scenario
 
 pytestmark = pytest.mark.validate
 OUTAGE = {"kind": "outage", "target": "replica/3", "window_s": [30, 90], "every_s": 300}

@@ -6,10 +6,11 @@ import msgspec
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters
 from quorbit.measure.stale_shares import ENOUGH_STALE
 from quorbit.virtual.reruns.sample_checks import rests_on_few_samples
+from tests.ideal import make_scenario
 
 pytestmark = pytest.mark.validate
 

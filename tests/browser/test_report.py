@@ -9,11 +9,12 @@ import pytest
 from msgspec.structs import replace
 from playwright.sync_api import Page
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.report.page.run_page import report_page
 from quorbit.result.model import Result
 from quorbit.study.output.study_page import study_page
 from tests.browser.pages import OpenPage
+from tests.ideal import make_scenario
 from tests.report.test_names import study_of
 from tests.shipped_runs import demo, shipped_run
 

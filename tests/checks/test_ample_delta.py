@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
+from tests.ideal import make_scenario
 from tests.laws.harness import advice_on_timeouts, settings_in
 
 CRASH = {"kind": "crash", "target": "replica/1"}

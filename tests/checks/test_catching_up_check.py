@@ -7,13 +7,14 @@ import re
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.checks.catching_up import CATCHING_UP, _late_spans
 from quorbit.consensus.epochs.chain_server import ChainServer
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.fuzz.trial import attempt
 from quorbit.protocol import Fetch
+from tests.ideal import make_scenario
 from tests.laboratory import constant
 from tests.simulation.runs import crash, partition
 from tests.simulation.test_view_changes import run

@@ -16,8 +16,8 @@ from quorbit.report.answer.compose import answer, other_warnings
 from quorbit.report.page.run_page import report_page
 from quorbit.report.summary import render_summary
 from quorbit.result.model import Result
-from quorbit.scenario import make_scenario
 from tests.few_satellites import START, five_satellites
+from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 from tests.laws.harness import advice_on_timeouts, settings_in
 from tests.simulation.client_runs import run

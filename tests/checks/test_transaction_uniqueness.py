@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.checks.transaction_uniqueness import TransactionUniqueness
 from quorbit.consensus.effects import Broadcast, SetTimer
 from quorbit.consensus.messages import GENESIS, Block, LanePayload, Payload
@@ -14,6 +14,7 @@ from quorbit.consensus.protocols.autobahn import Autobahn
 from quorbit.consensus.protocols.autobahn_messages import Car
 from quorbit.consensus.protocols.mysticeti import Mysticeti, Vertex
 from quorbit.measure.dag_as_chain import as_child_of
+from tests.ideal import make_scenario
 from tests.simulation.runs import crash, failed
 from tests.simulation.test_epochs import LABORATORY
 

@@ -14,7 +14,7 @@ import numpy as np
 import pytest
 from pyarrow import parquet
 
-from quorbit import load_scenario, make_scenario, run_study, simulate
+from quorbit import load_scenario, run_study, simulate
 from quorbit.cli import main
 from quorbit.commands import plot_several
 from quorbit.report.figures import several_runs as drawing
@@ -23,6 +23,7 @@ from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.study.design.run_labels import label_runs
 from quorbit.study.output.stored_study import read_stored_study
 from quorbit.study.runs import first_runs
+from tests.ideal import make_scenario
 from tests.releases.folders import find_stored
 
 LAB = """

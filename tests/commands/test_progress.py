@@ -16,9 +16,9 @@ from quorbit.commands.forecasts import StudyForecast
 from quorbit.commands.fuzz import format_progress
 from quorbit.commands.progress import ProgressLine
 from quorbit.fuzz.campaign import Campaign
-from quorbit.scenario import make_scenario
 from quorbit.virtual.event_loop import Progress
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 
 LABORATORY = {
     "duration_s": 2,

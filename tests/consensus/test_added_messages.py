@@ -7,7 +7,7 @@ from typing import TypeVar, get_args
 import msgspec
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.added_messages import with_added
 from quorbit.consensus.epochs.messages import wire_messages, wrapper_type
 from quorbit.consensus.protocols.raft import Behind, Raft, RequestVote
@@ -15,6 +15,7 @@ from quorbit.consensus.reminders import Reminder
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.node.wire import decoder, encode
 from quorbit.protocol import Message, Within
+from tests.ideal import make_scenario
 
 FIRST_MESSAGES = {
     "alpenglow": "Ancestors Certificates Fetch NotarizeFallback Skip SlotBlock Vote",

@@ -6,9 +6,10 @@ import msgspec
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.scenario import ScenarioError
+from tests.ideal import make_scenario
 from tests.laboratory import MS, ZERO_LOAD, constant, run_matrix
 
 

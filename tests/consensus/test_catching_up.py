@@ -6,13 +6,14 @@ from itertools import pairwise
 
 import pytest
 
-from quorbit import Observer, make_scenario, simulate
+from quorbit import Observer, simulate
 from quorbit.consensus.protocols.orbitbft import InPlane, OrbitBft
 from quorbit.consensus.protocols.pbft import PREPARE, Pbft, PrePrepare, StableCheckpoint
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import GENESIS, Ancestors, Block, Broadcast, ChainReplica, Payload, Send, SetTimer, Vote
 from quorbit.starter.my_protocol import MyProtocol
 from tests.consensus.broken_fetcher import count_unasked_answers
+from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 
 SLEEPER = 3

@@ -6,11 +6,12 @@ from itertools import combinations
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.fetcher import MAX_ANSWER_BYTES, TURN_DELTAS, Fetcher, Timing
 from quorbit.consensus.messages import MIN_ANSWER_BYTES
 from tests.cases import sample, validated
 from tests.consensus.stage import DELTA_NS, seat
+from tests.ideal import make_scenario
 
 
 def fetch_from(source, n=7):

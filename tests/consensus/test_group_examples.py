@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from quorbit import Observer, load_scenario, make_scenario, run_study, simulate
+from quorbit import Observer, load_scenario, run_study, simulate
 from quorbit.launch.launcher import Options
 from quorbit.launch.stepped.run import simulate_stepped
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol, protocol_of
@@ -17,6 +17,7 @@ from quorbit.report.answer.compose import answer, other_warnings
 from quorbit.world.build import build_world
 from tests.cases import quickly
 from tests.consensus.stage import seat
+from tests.ideal import make_scenario
 from tests.simulation.runs import crash
 
 ROOT = Path(__file__).parents[2]

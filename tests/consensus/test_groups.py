@@ -37,9 +37,9 @@ from quorbit.protocol import (
     View,
     Vote,
 )
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from tests.consensus.stage import certificate, seat, vote
+from tests.ideal import make_scenario
 from tests.laboratory import MatrixDelays, world_over
 
 MEMBERS = tuple(map(ReplicaId, (1, 3, 4, 6, 7, 11)))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import ProtocolError, Result, ScenarioError, load_scenario, make_scenario, run_study, simulate
+from quorbit import ProtocolError, Result, ScenarioError, load_scenario, run_study, simulate
 from quorbit.cli import main
 from quorbit.commands.run_folder import run_folder
 from quorbit.launch.launcher import Options
@@ -19,6 +19,7 @@ from quorbit.study.runs.run_key import run_key
 from quorbit.study.runs.sweep import Sweep
 from quorbit.world.build import build_world
 from tests.cases import quickly
+from tests.ideal import make_scenario
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]

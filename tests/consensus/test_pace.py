@@ -5,12 +5,13 @@ from typing import Annotated
 import msgspec
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.consensus.pace import pace_keys, pace_of, units_per_s
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.protocol import PACE, ProtocolFacts, Replica
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import scenario_pace
+from tests.ideal import make_scenario
 
 
 @pytest.mark.parametrize("name", BUILT_IN)

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.messages import Payload
 from quorbit.consensus.pacemaker import ViewTimer, WindowPace
 from quorbit.consensus.protocols.pbft import PbftParameters
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.protocol import BftParameters, ProposalPace, timeout_ns
 from tests.consensus.stage import DELTA_NS, seat
+from tests.ideal import make_scenario
 
 
 def pace(**parameters: object) -> ProposalPace:

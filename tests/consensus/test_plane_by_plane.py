@@ -11,9 +11,9 @@ from quorbit.consensus.protocols.orbitbft import InPlane, OrbitBft, OrbitBftPara
 from quorbit.consensus.protocols.pbft import COMMIT, PREPARE, PrePrepare, StableCheckpoint
 from quorbit.protocol import GENESIS, Broadcast, Committed, Committee, Reason, Rejected, ReplicaId, Send, View, Vote
 from quorbit.result.model import Result
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from tests.consensus.stage import certificate, child, seat, tell, vote
+from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 
 PLANES = tuple(tuple(ReplicaId(4 * plane + i) for i in range(4)) for plane in range(4))

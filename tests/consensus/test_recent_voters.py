@@ -32,8 +32,8 @@ from quorbit.protocol import (
     genesis_certificate,
 )
 from quorbit.result.stable_leader import lasting_leaders, sole_leader
-from quorbit.scenario import make_scenario
 from tests.consensus.stage import certificate, chain, child, seat, tell, timeout_certificate, vote
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD, constant, run_matrix
 
 FIRST, SECOND = chain(2)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorbit import Observer, make_scenario, simulate
+from quorbit import Observer, simulate
 from quorbit.consensus.epochs.messages import InEpoch
 from quorbit.consensus.reminders import Reminder, is_cheap_to_repeat
 from quorbit.node.connection_lanes import BLOCKS, lane_of
@@ -12,6 +12,7 @@ from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.node.wire import Envelope
 from quorbit.protocol import GENESIS, Block, Broadcast, Committee, Payload, Send
 from tests.consensus.stage import DELTA_NS, seat, tell
+from tests.ideal import make_scenario
 
 FULL_UPLINKS = {
     "duration_s": 12,

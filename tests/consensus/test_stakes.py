@@ -20,8 +20,9 @@ from quorbit.consensus.tally import Ballot
 from quorbit.consensus.types import round_robin
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import GENESIS, Committee, ReplicaId, Tally, View
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError
 from tests.consensus.stage import certificate, child, vote
+from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 
 VOTE = vote("vote", 1, child(GENESIS, 1))

@@ -3,9 +3,9 @@
 import pytest
 
 from quorbit.emulate import host_uplinks
-from quorbit.scenario import make_scenario
 from quorbit.world.build import build_world
 from tests.emulate.packets import deliver
+from tests.ideal import make_scenario
 
 FIBRE = {
     "duration_s": 5,

@@ -17,7 +17,8 @@ from quorbit.emulate.isolation import environment_inside
 from quorbit.emulate.log_text import MOST_PRINTED, last_line
 from quorbit.emulate.running_emulations import FolderError, check_unclaimed, claimed
 from quorbit.report.page.emulation_page import answer_from_last_lines, program_rows
-from quorbit.scenario import load_scenario, make_scenario
+from quorbit.scenario import load_scenario
+from tests.ideal import make_scenario
 from tests.realtime.emulations import in_orbit
 
 needs_locks = pytest.mark.skipif(sys.platform != "linux", reason="nothing is emulated elsewhere")

@@ -19,9 +19,9 @@ from quorbit.emulate.timestamp_output import LogClock
 from quorbit.network.delay_map import MatrixDelays
 from quorbit.report.figures.event_timeline import event_durations, event_summary, event_timeline
 from quorbit.report.page.emulation_page import answer_from_events, event_latency_header, event_latency_rows
-from quorbit.scenario import make_scenario
 from quorbit.scenario.formulas import Formula
 from quorbit.scenario.programs import LogEvent
+from tests.ideal import make_scenario
 from tests.realtime.emulations import in_orbit
 
 BEGAN = RunStart(start_s=1000, unix_s=1000.25, monotonic_ns=7_000_000_000)

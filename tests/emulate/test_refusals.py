@@ -13,8 +13,9 @@ from quorbit.cli import main
 from quorbit.emulate.emulation import Emulation
 from quorbit.emulate.isolation import IsolatedMember, IsolationError, MemberNetwork, refusal
 from quorbit.emulate.requirements import check_for_emulation
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.realtime.emulations import in_orbit
 
 SLEEP = {"command": ["sleep", "1"]}

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import make_scenario
+from tests.ideal import make_scenario
 
 ROOT = Path(__file__).parents[2]
 needs_node = pytest.mark.skipif(shutil.which("node") is None, reason="needs Node.js")

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.cli import main
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.fuzz.steps.replay import replay
@@ -12,6 +12,7 @@ from quorbit.fuzz.steps.scheduler import play_steps
 from quorbit.fuzz.steps.script import format_script, read_script
 from quorbit.virtual.repeatability import find_nondeterminism
 from tests.external.programs import LABORATORY, ROOT, copy_starter, needs_go, needs_node, starter_scenario
+from tests.ideal import make_scenario
 
 ETCD = ROOT / "examples/etcd_raft/scenario.toml"
 needs_etcd = pytest.mark.skipif(

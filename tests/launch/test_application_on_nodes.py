@@ -2,12 +2,13 @@
 
 import pytest
 
-from quorbit import ScenarioError, make_scenario, simulate
+from quorbit import ScenarioError, simulate
 from quorbit.application import account_key, address_of, sign_transfer
 from quorbit.launch.nodes_result import replay_result
 from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.node.process import node_clients
 from quorbit.node.trace_observers import Observer
+from tests.ideal import make_scenario
 from tests.launch.instant_nodes import InstantNodes
 
 ALONE = [(0,), (1,), (2,), (3,)]

@@ -2,11 +2,12 @@
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.launch.nodes_result import replay_result
 from quorbit.node.applications.execution import ApplicationError
 from quorbit.node.process import replica_runner
 from quorbit.node.process.node_clients import NodeCommitteeIntake
+from tests.ideal import make_scenario
 from tests.launch.instant_nodes import InstantNodes
 from tests.launch.test_application_on_nodes import Roots
 from tests.simulation.test_epochs import FOLLOWERS, LABORATORY, crash, from_file

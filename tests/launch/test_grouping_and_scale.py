@@ -15,10 +15,11 @@ from quorbit.launch.launcher import _with_time_scale
 from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.launch.time_scale import Machine, estimate_time_scale, round_up, scale_after_late_run
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError
 from quorbit.world.build import build_world
 from tests.external.programs import needs_node, starter_scenario
 from tests.few_satellites import five_satellites
+from tests.ideal import make_scenario
 from tests.launch.test_packed_parity import CASES, scenario
 
 

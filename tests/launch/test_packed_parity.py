@@ -7,8 +7,8 @@ import pytest
 
 from quorbit.node.process.frame_types import parse_frame
 from quorbit.node.process.parcels import GossipCopy, decode_parcel, encode_parcel
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 from tests.launch.instant_nodes import InstantNodes
 
 GROUPS = [(0, 2, 4), (1, 3), (5,)]

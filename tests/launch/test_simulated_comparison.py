@@ -5,13 +5,14 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from quorbit import Result, make_scenario, simulate
+from quorbit import Result, simulate
 from quorbit.commands.cross_check import cross_checked
 from quorbit.node.user_files.file_use import RefusedWriteError
 from quorbit.report.answer.compose import other_warnings
 from quorbit.scenario.load import changed_scenario
 from quorbit.virtual.reruns import real_time_comparison
 from quorbit.virtual.reruns.real_time_comparison import find_difference
+from tests.ideal import make_scenario
 from tests.launch.instant_nodes import InstantNodes
 
 GOSSIP = {

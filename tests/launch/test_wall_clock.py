@@ -6,12 +6,12 @@ from types import SimpleNamespace
 import pytest
 from rich.console import Console
 
-from quorbit import make_scenario
 from quorbit.cli import main
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.protocol import Proposal
 from quorbit.report.summary import render_summary
 from quorbit.result.model import Result
+from tests.ideal import make_scenario
 from tests.launch.instant_nodes import InstantNodes
 
 ALONE = [(i,) for i in range(4)]

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 import tomli_w
 
-from quorbit import make_scenario
+from tests.ideal import make_scenario
 
 PROTOCOLS = ("hotstuff", "jolteon", "hotstuff2", "monadbft", "raft", "pbft", "tendermint", "simplex", "streamlet")
 CITIES = ["London", "New York", "Frankfurt", "Tokyo"]

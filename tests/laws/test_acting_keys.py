@@ -11,9 +11,9 @@ import pytest
 import tomli_w
 
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
-from quorbit.scenario import make_scenario
 from quorbit.scenario.reference import scenario_schema
 from quorbit.scenario.unused.keys import unused_keys
+from tests.ideal import make_scenario
 from tests.laws.harness import Case
 from tests.laws.key_trials import faults, network, places, processes, protocols, replicas, unlike_tables
 from tests.laws.key_trials.scenarios import FILES, LAB

@@ -9,7 +9,7 @@ from itertools import product
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.bounds.run_setup import setup_of
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
@@ -18,6 +18,7 @@ from quorbit.network.model import DeliveryParts
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 S = 10**9
 BEGIN_S, END_S = 1000, 2000

@@ -12,12 +12,13 @@ import pytest
 from quorbit.emulate.emulation import Emulation
 from quorbit.emulate.keys_left_to_programs import UNUSED
 from quorbit.emulate.requirements import check_for_emulation
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError
 from quorbit.scenario.features import scenario_keys
 from quorbit.scenario.quantities import seconds
 from quorbit.world.build import build_world
 from quorbit.world.fault_effects import crashes_of
 from tests.emulate.packets import deliver
+from tests.ideal import make_scenario
 from tests.laws.key_trials import processes
 from tests.laws.key_trials.scenarios import LAB
 from tests.laws.key_trials.trial import trials, written

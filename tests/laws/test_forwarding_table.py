@@ -6,7 +6,7 @@ neighbours as peers take the shortcuts that spare a sender its tree.
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.network import lazy_matrix
 from quorbit.network.routes import delay_bounds, orbit_interval, route_cache
 from quorbit.network.routes.search_meter import SEARCHES
@@ -14,6 +14,7 @@ from quorbit.network.routes.source_routes import SourceRoutes
 from quorbit.report.globe.page import globe_page
 from quorbit.world.build import build_world
 from quorbit.world.link_limits import SAMPLED_REPLICAS
+from tests.ideal import make_scenario
 
 MINERS = {
     "duration_s": 20,

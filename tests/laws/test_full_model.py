@@ -10,8 +10,9 @@ import random
 import pytest
 import tomli_w
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from tests.cases import SEED
+from tests.ideal import make_scenario
 
 pytestmark = pytest.mark.validate
 

@@ -14,7 +14,6 @@ from statistics import geometric_mean
 import msgspec
 import pytest
 
-from quorbit import make_scenario
 from quorbit.study.analysis import analyse
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.metrics.ranking import NEGLIGIBLE
@@ -24,6 +23,7 @@ from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.substitutes import Preferences
 from tests.cases import sized
+from tests.ideal import make_scenario
 from tests.laws.harness import rng_for
 
 pytestmark = pytest.mark.validate

@@ -10,10 +10,11 @@ from pathlib import Path
 import pytest
 import tomli_w
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.saturation.loads import offered_rate, with_load
+from tests.ideal import make_scenario
 from tests.laws.harness import rng_for
 
 CHAINS, DAGS = ("pbft", "jolteon", "hotstuff", "tendermint", "simplex", "raft"), ("mysticeti", "mahi_mahi", "autobahn")

@@ -5,11 +5,12 @@ from collections import Counter
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.report.figures.block_times import block_times
 from quorbit.scenario.fault_kinds import FAULTS
 from tests.cases import SEED, sample, sized
+from tests.ideal import make_scenario
 from tests.laws.harness import SMALL_PRESETS, Case, rng_for
 
 VOTING = [name for name in BUILT_IN if not (load_protocol(name).facts.forks or load_protocol(name).facts.by_plane)]

@@ -2,9 +2,10 @@
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.replica import Dag
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
+from tests.ideal import make_scenario
 from tests.laws.harness import advice_on_timeouts, settings_in
 
 REPLICAS, UPLINK_MBPS, TRANSACTION_BYTES = 7, 20, 10_000

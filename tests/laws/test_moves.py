@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 import tomli_w
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.study.worlds.host_moves import MOVED, move_hosts
 from quorbit.study.worlds.network_variants import worlds_of
@@ -16,6 +16,7 @@ from quorbit.world.build import build_world
 from quorbit.world.host_rates import uplinks_gbps
 from quorbit.world.run_settings import run_config_of
 from tests.cases import quickly, sample
+from tests.ideal import make_scenario
 from tests.laws.harness import SMALL_PRESETS, Case, rng_for
 
 SATELLITES = {"constellation": "iridium"}

@@ -4,9 +4,10 @@ from operator import attrgetter
 
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.scenario.load import changed_scenario
 from quorbit.virtual.reruns.limit_search import search_limit
+from tests.ideal import make_scenario
 from tests.laws.limited_scenarios import draw
 
 pytestmark = pytest.mark.validate

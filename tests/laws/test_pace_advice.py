@@ -7,9 +7,10 @@ a confirmation should take as long as the transaction's wait for the next pass.
 import numpy as np
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.world.contact_waits import contacts_until
+from tests.ideal import make_scenario
 
 pytestmark = pytest.mark.validate
 

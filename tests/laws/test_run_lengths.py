@@ -6,10 +6,11 @@ from statistics import median
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.scenario.load import changed_scenario
 from tests.cases import SEED, sample
+from tests.ideal import make_scenario
 from tests.laws.harness import SMALL_EXAMPLES, SMALL_PRESETS, Case
 
 pytestmark = pytest.mark.validate

@@ -2,8 +2,9 @@
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from tests.cases import SEED
+from tests.ideal import make_scenario
 
 pytestmark = pytest.mark.validate
 

@@ -5,7 +5,7 @@ from unittest import mock
 
 import pytest
 
-from quorbit import Observer, ScenarioError, make_scenario, simulate
+from quorbit import Observer, ScenarioError, simulate
 from quorbit.example_menu import Example, example_names
 from quorbit.fuzz.draw import draw_handovers
 from quorbit.launch.launcher import Options
@@ -17,6 +17,7 @@ from quorbit.protocol import Persist
 from quorbit.virtual.assemble import assemble
 from quorbit.world.build import build_world
 from tests.cases import SEED, sample, sized
+from tests.ideal import make_scenario
 from tests.laws.harness import BASES, Case, draw_change, draw_fault, rng_for
 from tests.simulation.test_execution_on_arrival import both_protocols, chain, crashes
 

@@ -2,10 +2,11 @@
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.replica import Dag
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from tests.cases import sized
+from tests.ideal import make_scenario
 from tests.laws.harness import advice_on_timeouts, rng_for, settings_in
 
 pytestmark = pytest.mark.validate

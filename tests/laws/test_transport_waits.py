@@ -4,8 +4,9 @@ from math import inf
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from tests.cases import validated
+from tests.ideal import make_scenario
 from tests.study.test_chart import study_of
 
 OUTAGES_S = [[10, 30], [60, 105], [135, 225], [255, 415]]

@@ -11,8 +11,9 @@ from statistics import mean, stdev
 import pytest
 import tomli_w
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from tests.cases import sized
+from tests.ideal import make_scenario
 from tests.laws.harness import rng_for
 
 NETWORKS = (

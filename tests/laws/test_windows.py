@@ -3,8 +3,9 @@
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from tests.cases import sized
+from tests.ideal import make_scenario
 
 pytestmark = pytest.mark.validate
 

@@ -3,7 +3,7 @@
 import numpy as np
 
 from quorbit import simulate
-from quorbit.scenario import make_scenario
+from tests.ideal import make_scenario
 
 ONE_PROPOSER = ("pbft", "tendermint", "hotstuff", "hotstuff2", "jolteon", "simplex", "streamlet", "alpenglow", "raft")
 ALL_PROPOSE = {"mysticeti": "round_interval_ms", "autobahn": "batch_interval_ms"}

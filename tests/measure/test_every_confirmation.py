@@ -2,11 +2,12 @@
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.measure.confirmation import _Replies
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import row_of
 from quorbit.study.verdict.side_metrics import _pace_metrics
+from tests.ideal import make_scenario
 
 
 @pytest.fixture(scope="module")

@@ -9,9 +9,9 @@ import pytest
 
 from quorbit.report.answer.compose import answer
 from quorbit.result.model import Result
-from quorbit.scenario import make_scenario
 from quorbit.starter.my_protocol import MyProtocol
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 
 

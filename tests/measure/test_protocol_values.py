@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from quorbit import Result, load_scenario, make_scenario, simulate
+from quorbit import Result, load_scenario, simulate
 from quorbit.consensus.membership import Membership
 from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.play import play_all
@@ -23,6 +23,7 @@ from quorbit.protocol import Committee, Measured
 from quorbit.world.build import build_world
 from tests.consensus.test_groups import MEMBERS, few
 from tests.external.programs import small_scenario
+from tests.ideal import make_scenario
 from tests.launch.instant_nodes import InstantNodes
 from tests.measuring import LABORATORY, MS, Talkative, TalkativePbft, run_ticking, ticking
 

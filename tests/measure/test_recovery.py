@@ -7,11 +7,12 @@ from typing import Any
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.measure.recovery import FaultRecovery, recovery
 from quorbit.protocol import ReplicaId
 from quorbit.result.model import Result
 from tests.checks.test_catching_up_check import other_voters_in, tables
+from tests.ideal import make_scenario
 from tests.laboratory import MS, constant, run_matrix
 from tests.measure.test_metrics import Story
 from tests.simulation.runs import crash, failed, partition

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorbit import Observer, make_scenario, simulate
+from quorbit import Observer, simulate
 from quorbit.consensus.protocols.tendermint import NIL, PRECOMMIT, Tendermint
 from quorbit.launch.launcher import Options
 from quorbit.launch.stepped.run import simulate_stepped
@@ -23,6 +23,7 @@ from quorbit.study.worlds.host_moves import MOVED
 from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
 from quorbit.virtual import assemble
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.laboratory import MS, constant, run_matrix
 from tests.launch.instant_nodes import InstantNodes
 

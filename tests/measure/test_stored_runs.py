@@ -15,13 +15,14 @@ import pytest
 from msgspec.structs import replace
 from pyarrow import parquet
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.result import stored_run
 from quorbit.result.columns import COLUMNS
 from quorbit.result.model import TABLES, Result
 from quorbit.result.stored_run import UnreadableRunError
 from quorbit.stored_format import NewerFormatError
 from quorbit.study.design.scenario_diff import differences
+from tests.ideal import make_scenario
 from tests.network.element_files import element_file, orbits
 
 START = datetime(2026, 11, 22, tzinfo=UTC)

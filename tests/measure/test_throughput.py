@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.consensus.protocols.longest_chain import Mined
 from quorbit.measure.backlog import STUDENT
 from quorbit.measure.block_log import BlockLog
@@ -16,6 +16,7 @@ from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.throughput import WorkloadMetrics, workload_metrics, workload_warnings
 from quorbit.node.transactions.mempool import Mempool
 from quorbit.protocol import GENESIS, Block, Height, Payload, ReplicaId, View
+from tests.ideal import make_scenario
 from tests.laboratory import MS
 
 

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from matplotlib.colors import to_hex
 
-from quorbit import Result, make_scenario, simulate
+from quorbit import Result, simulate
 from quorbit.report.answer.compose import answer
 from quorbit.report.client_rows import client_rows
 from quorbit.report.figures.canvas import DIM, LOST
@@ -15,6 +15,7 @@ from quorbit.report.summary import summary_table
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs import row
 from quorbit.study.runs.row import row_of
+from tests.ideal import make_scenario
 
 LAB = {
     "duration_s": 4,

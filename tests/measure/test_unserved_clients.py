@@ -5,8 +5,8 @@ import pytest
 from quorbit.report.answer.compose import answer
 from quorbit.report.answer.time_sentences import describe_unfinished
 from quorbit.report.run_tables import is_overloaded
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 
 pytestmark = pytest.mark.validate
 CITIES = ("toronto", "sao-paulo", "new-york", "mumbai")

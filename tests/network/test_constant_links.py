@@ -6,8 +6,8 @@ from quorbit.network.arrays import SECOND_NS
 from quorbit.network.delay_map import Outage
 from quorbit.network.routes.handover import CHECK_CONSTANT_FROM, Handover, ReconfigurationSchedule
 from quorbit.network.space.links import Topology
-from quorbit.scenario import make_scenario
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 STEP_NS, STEPS = 60 * SECOND_NS, CHECK_CONSTANT_FROM + 30
 SHELL = {"name": "s", "planes": 12, "satellites_per_plane": 12, "altitude_km": 1_400, "inclination_deg": 60}

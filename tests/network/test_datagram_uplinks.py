@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from quorbit import ScenarioError, make_scenario, simulate
+from quorbit import ScenarioError, simulate
 from quorbit.bounds.run_setup import setup_of
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
@@ -13,6 +13,7 @@ from quorbit.node.protocol_registry import load_protocol
 from quorbit.virtual.messaging import build_messaging
 from quorbit.world.build import build_world
 from tests.cases import validated
+from tests.ideal import make_scenario
 
 MS, KB = 10**6, 1000
 CITIES = ("London", "Paris", "Madrid", "Rome")

@@ -14,8 +14,9 @@ from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.faults import Duplicate, DuplicatingForwarding, FaultyChannel, Window
 from quorbit.network.delivery.forwarding import Direct
-from quorbit.scenario import Scenario, ScenarioError, make_scenario
+from quorbit.scenario import Scenario, ScenarioError
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 
 ORBIT = {
     "committee": [{"on": "s1", "count": 4}],

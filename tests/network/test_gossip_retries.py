@@ -9,7 +9,6 @@ from functools import partial
 import numpy as np
 import pytest
 
-from quorbit import make_scenario
 from quorbit.bounds.run_setup import setup_of
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
@@ -22,6 +21,7 @@ from quorbit.node.process.node_gossip import NamedRumour, NodeGossip
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.transactions.client_intake import Batch
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 pytestmark = pytest.mark.validate
 

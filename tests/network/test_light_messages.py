@@ -9,7 +9,6 @@ from itertools import accumulate, pairwise
 import numpy as np
 import pytest
 
-from quorbit import make_scenario
 from quorbit.bounds.run_setup import setup_of
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
@@ -21,6 +20,7 @@ from quorbit.network.transport.rules import TransportRules
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 MS, S, N = 10**6, 10**9, 20
 TABLES = {

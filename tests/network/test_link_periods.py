@@ -7,9 +7,9 @@ from quorbit.network.model import DAY_NS
 from quorbit.network.routes import link_periods
 from quorbit.network.routes.contacts import ContactFinder
 from quorbit.network.space.links import Topology
-from quorbit.scenario import make_scenario
 from quorbit.world.build import build_world
 from tests.few_satellites import HOUR_NS, drawn_satellites, five_satellites
+from tests.ideal import make_scenario
 
 SHELL = {"name": "s", "planes": 3, "satellites_per_plane": 4, "phasing": 0, "isl": "nearest"}
 SHELL |= {"altitude_km": 1_000, "inclination_deg": 60}

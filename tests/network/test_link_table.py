@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.direct_links import DirectLinks
@@ -12,6 +12,7 @@ from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.routes.mesh import PrivateLinks
 from quorbit.network.routes.routing import Graph
 from quorbit.network.routes.shortest_paths import ShortestPaths
+from tests.ideal import make_scenario
 
 MINERS = {
     "duration_blocks": 4,

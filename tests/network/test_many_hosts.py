@@ -6,7 +6,7 @@ from unittest import mock
 import numpy as np
 import pytest
 
-from quorbit import ScenarioError, make_scenario, simulate
+from quorbit import ScenarioError, simulate
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery import hazards, queued_links
@@ -21,6 +21,7 @@ from quorbit.report.globe.page import globe_page
 from quorbit.virtual.assemble import assemble
 from quorbit.world import resource_estimate
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 MINERS = {
     "duration_s": 4,

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.bounds.run_setup import setup_of
 from quorbit.launch.node_configs import node_configs
 from quorbit.network.delivery.channel_stack import ChannelConfig, channels
@@ -14,6 +14,7 @@ from quorbit.node.process.node_config import pack, unpack
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.world.build import build_world
 from tests.cases import validated
+from tests.ideal import make_scenario
 
 MS, KB = 10**6, 1000
 TCP = {"kind": "tcp", "warm": True, "restart_after_idle": False}

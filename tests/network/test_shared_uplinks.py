@@ -8,7 +8,7 @@ from functools import cache, partial
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.bounds.run_setup import setup_of
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
@@ -19,6 +19,7 @@ from quorbit.network.transport.shared_uplinks import SharedUplinks
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.world.build import build_world
 from tests.cases import validated
+from tests.ideal import make_scenario
 
 MS, KB = 10**6, 1000
 TABLES = {

@@ -8,7 +8,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from quorbit import Observer, make_scenario, simulate
+from quorbit import Observer, simulate
+from tests.ideal import make_scenario
 
 FOLDER = Path(__file__).parents[1] / "reference" / "ns3"
 DEFINITIONS = tomllib.loads((FOLDER / "cases.toml").read_text())

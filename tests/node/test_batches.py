@@ -6,7 +6,7 @@ from itertools import pairwise
 import msgspec
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.messages import GENESIS, LanePayload
 from quorbit.consensus.replica import Dag
 from quorbit.launch.supported_on_nodes import check_for_nodes
@@ -24,6 +24,7 @@ from quorbit.node.transactions.batches import DIGEST_BYTES, BatchedLanes
 from quorbit.scenario import ScenarioError
 from quorbit.virtual.assemble import assemble
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 MS = 1_000_000
 TABLES = {

@@ -9,7 +9,7 @@ from importlib import import_module, resources
 
 import pytest
 
-from quorbit import Result, load_scenario, make_scenario, simulate
+from quorbit import Result, load_scenario, simulate
 from quorbit.cli import main
 from quorbit.node import protocol_source
 from quorbit.node.fresh_modules import fresh_modules
@@ -17,6 +17,7 @@ from quorbit.node.protocol_source import import_protocol, loaded_source, unload_
 from quorbit.study.runs import job_runner
 from quorbit.study.runs.job_runner import run_jobs, run_jobs_in_worker
 from quorbit.study.runs.sweep import Sweep
+from tests.ideal import make_scenario
 
 
 @pytest.fixture

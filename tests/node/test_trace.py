@@ -8,11 +8,12 @@ from typing import Any
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.wire import Envelope
 from quorbit.protocol import GENESIS, Block, BlockId, Height, ReplicaId, View, Vote
+from tests.ideal import make_scenario
 from tests.logged import EVENTS
 
 ME = ReplicaId(1)

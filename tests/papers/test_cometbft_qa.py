@@ -14,8 +14,9 @@ from typing import Any
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.result.model import Result
+from tests.ideal import make_scenario
 
 SCENARIO = Path(__file__).parents[2] / "scenarios/papers/cometbft_qa.toml"
 ZONES = 13

@@ -12,8 +12,8 @@ from quorbit.emulate.emulation import Emulation
 from quorbit.emulate.emulation_result import EmulationResult
 from quorbit.emulate.isolation import IsolatedMember, IsolationError, MemberNetwork
 from quorbit.emulate.requirements import check_for_emulation
-from quorbit.scenario import make_scenario
 from quorbit.world.build import World, build_world
+from tests.ideal import make_scenario
 from tests.realtime.nodes import starlink
 
 PROGRAMS = Path(__file__).parent / "programs"

@@ -15,8 +15,9 @@ import pytest
 from quorbit.launch.brokers import BROKERS
 from quorbit.launch.launcher import Options, simulate_on_nodes
 from quorbit.result.model import Result
-from quorbit.scenario import Scenario, make_scenario
+from quorbit.scenario import Scenario
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 QUORBIT = [sys.executable, "-m", "quorbit.cli"]
 DEADLINE_S = 150.0

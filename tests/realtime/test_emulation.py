@@ -23,8 +23,8 @@ from quorbit.emulate.emulation_result import EmulationResult
 from quorbit.emulate.program_logs import ProgramLogs
 from quorbit.network.delay_map import DelayMap
 from quorbit.report.page.emulation_page import emulation_facts
-from quorbit.scenario import make_scenario
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.realtime.emulations import PROGRAMS, PYTHON, emulated, in_orbit, need_isolation
 from tests.simulation.runs import crash
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.launch.nodes_result import replay_result
 from quorbit.measure.digest import Digest
+from tests.ideal import make_scenario
 from tests.realtime.nodes import run_in_time, run_on_nodes
 
 pytestmark = [pytest.mark.validate, pytest.mark.realtime]

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from quorbit.launch.launcher import Options, simulate_on_nodes
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.external.programs import needs_node, starter_scenario
+from tests.ideal import make_scenario
 from tests.realtime.nodes import run_in_time, run_on_nodes, starlink
 from tests.simulation.runs import crash, partition
 

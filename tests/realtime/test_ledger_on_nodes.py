@@ -2,7 +2,8 @@
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
+from tests.ideal import make_scenario
 from tests.realtime.nodes import run_in_time, starlink
 from tests.simulation.client_runs import trace
 

@@ -33,10 +33,10 @@ from quorbit.node.process.node_config import NodeConfig, node_config_for
 from quorbit.node.process.trace_log import DeliveredRecord, record_decoder
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.protocol import ReplicaId
-from quorbit.scenario import make_scenario
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import run_config_of
 from tests.brokers import await_broker
+from tests.ideal import make_scenario
 from tests.realtime.frames_mill import Mill, Parcel
 
 pytestmark = [

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from quorbit.result.model import Result
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 from tests.realtime.nodes import needs_broker, run_on_nodes, starlink
 
 pytestmark = [pytest.mark.validate, pytest.mark.realtime]

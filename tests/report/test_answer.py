@@ -13,7 +13,7 @@ import pytest
 from msgspec.structs import replace
 from rich.console import Console
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.checks.invariants import Violation
 from quorbit.diagnosis.limit_search import LimitSearch
 from quorbit.report.answer.compose import answer, other_violations
@@ -26,6 +26,7 @@ from quorbit.report.summary import render_summary
 from quorbit.result.model import LatenessPercentiles
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from tests.few_satellites import HOUR_MS, five_satellites
+from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 from tests.report.finality import gain_without, shown_parts
 from tests.shipped_runs import demo

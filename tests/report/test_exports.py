@@ -18,7 +18,7 @@ import pytest
 from pyarrow import csv, types
 from scipy.interpolate import BarycentricInterpolator
 
-from quorbit import Result, make_scenario, simulate
+from quorbit import Result, simulate
 from quorbit.cli import main
 from quorbit.report.answer.compose import answer
 from quorbit.report.exports import workbook
@@ -26,6 +26,7 @@ from quorbit.report.exports.czml import czml_packets
 from quorbit.report.exports.formats import CSV_TABLES, EXPORTS, export_run
 from quorbit.report.exports.perfetto import trace_of
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 FILES = ("run.xlsx", "blocks.csv", "run.czml", "run.graphml", "run.trace.json")
 LABORATORY = {

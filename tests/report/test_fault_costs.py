@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from quorbit import Result, load_scenario, make_scenario, simulate
+from quorbit import Result, load_scenario, simulate
 from quorbit.diagnosis.fault_cost import FaultCost
 from quorbit.node.trace_observers import Observer
 from quorbit.report.answer.compose import answer
@@ -21,6 +21,7 @@ from quorbit.virtual.reruns import fault_reruns
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from quorbit.virtual.reruns.first_blocks import rerun_until
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 FIBRE = {"committee": [{"on": "terrestrial"}], "network": {}}
 SLOW = {"kind": "slow", "target": "replica/0", "delay_ms": 150}

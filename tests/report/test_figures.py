@@ -18,13 +18,14 @@ from xml.etree import ElementTree
 import numpy as np
 import pytest
 
-from quorbit import Result, load_scenario, make_scenario, simulate
+from quorbit import Result, load_scenario, simulate
 from quorbit.report.figures.canvas import COLOURS, HELD, RULE, label_lines, new_figure
 from quorbit.report.figures.laser_map import laser_map
 from quorbit.report.figures.latency_curves import finality_curves, propagation_curves, propagation_delay_curves
 from quorbit.report.figures.message_log import message_log
 from quorbit.report.figures.message_picker import message_picker
 from quorbit.report.figures.registry import FIGURES, figure_svg, figures_of
+from tests.ideal import make_scenario
 from tests.shipped_runs import demo
 
 ROOT = Path(__file__).parents[2]

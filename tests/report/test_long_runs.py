@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 from rich.console import Console
 
-from quorbit import Result, make_scenario, simulate
+from quorbit import Result, simulate
 from quorbit.report.figures.canvas import new_figure
 from quorbit.report.figures.registry import FIGURES, figures_of
 from quorbit.report.figures.scales import set_time_range, with_unit
@@ -22,6 +22,7 @@ from quorbit.report.run_tables import cells, head, times_table
 from quorbit.report.summary import render_summary
 from quorbit.report.trace.excerpts import Selection, excerpt
 from quorbit.time_units import unit_of
+from tests.ideal import make_scenario
 
 UNREADABLE = re.compile(r"(?<![\d.,])\d[\d,]{4,}(?:\.\d+)?(?: |\u00a0)(?:ms|s|min)\b")
 """Times with five digits or more before their unit."""

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.analysis.link_graph import write_graph
 from quorbit.cli import main
 from quorbit.report.exports.perfetto import trace_of
@@ -22,6 +22,7 @@ from quorbit.report.page.run_page import report_page
 from quorbit.study.analysis import analyse
 from quorbit.study.output.study_page import study_page
 from quorbit.study.runs.row import Row
+from tests.ideal import make_scenario
 
 STATIONS = ["[b]", '"東京"', "a#b\\c.d", "<i>&amp;'", "$x$_^{%}", "=1+1", "long" * 60]
 TEXTS = st.text("ab <>&;\"'`$_[]\\/#|", min_size=1, max_size=12).filter(str.strip)

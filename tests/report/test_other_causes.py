@@ -8,11 +8,12 @@ import pytest
 from msgspec.structs import replace
 from rich.console import Console
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.diagnosis.limit_search import LimitSearch
 from quorbit.report.answer.compose import answer
 from quorbit.report.answer.line import SHORT_TIMEOUT
 from quorbit.report.summary import render_summary
+from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 
 

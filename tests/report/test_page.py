@@ -9,11 +9,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.cli import main
 from quorbit.report.page.run_page import report_page
 from quorbit.result.model import Result
 from quorbit.world import build
+from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 from tests.shipped_runs import demo
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.cli import main
 from quorbit.measure import message_recorder
 from quorbit.report.figures.message_picker import message_picker
@@ -19,6 +19,7 @@ from quorbit.report.page import run_page
 from quorbit.report.race_tables import describe_race, race_as_json, receipt_rows
 from quorbit.report.races import Races
 from quorbit.report.trace.excerpts import find_blocks
+from tests.ideal import make_scenario
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "traces.md"
 NETWORK = {"model": "fixed", "delay_ms": 40}

@@ -5,8 +5,9 @@ import pytest
 from quorbit.cli import main
 from quorbit.report.globe.scene import Scene
 from quorbit.report.globe.sky_scene import sky_scene
-from quorbit.scenario import load_scenario, make_scenario
+from quorbit.scenario import load_scenario
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.report.test_scene import column
 
 SKY = """

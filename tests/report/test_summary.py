@@ -8,7 +8,7 @@ from io import StringIO
 import pytest
 from rich.console import Console
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.commands.terminal import warn
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.report.answer.stall_sentences import has_stalled
@@ -16,6 +16,7 @@ from quorbit.report.page.glossary import Glossary
 from quorbit.report.run_tables import cells, times_table
 from quorbit.report.summary import render_summary, summary_table
 from quorbit.scenario.assumptions import list_assumptions
+from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 
 

@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.report.run_tables import _downtime, is_overloaded
+from tests.ideal import make_scenario
 
 pytestmark = pytest.mark.validate
 COUNCIL = {"protocol": "elected:Elected", "delta_ms": 50, "parameters": {"seats": 4, "block_interval_ms": 100}}

@@ -22,9 +22,9 @@ from quorbit.report.trace.event_words import phrase
 from quorbit.report.trace.excerpts import Excerpt, Selection, around_failure, excerpt, find_blocks, first_final
 from quorbit.report.trace.violation_causes import MOST_LINES
 from quorbit.result.model import Result
-from quorbit.scenario import make_scenario
 from quorbit.starter import my_protocol
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 from tests.launch.test_launch_fold import folded, gathered, in_virtual_time
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "traces.md"

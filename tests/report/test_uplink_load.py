@@ -7,9 +7,10 @@ import pytest
 from rich.console import Console
 from rich.table import Table
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.report.figures.link_bars import has_link_bars, links, links_summary
 from quorbit.report.run_tables import _add_load
+from tests.ideal import make_scenario
 
 PACED = {
     "duration_s": 6,

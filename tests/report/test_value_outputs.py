@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.cli import main
 from quorbit.report.exports.formats import export_run
 from quorbit.report.figures.value_curves import Curve, choose_named, mean_curve, thinned
@@ -18,6 +18,7 @@ from quorbit.report.page.run_page import report_page
 from quorbit.study.analysis import analyse
 from quorbit.study.metrics.metric import Metric, split_metrics
 from quorbit.study.runs.row import row_of
+from tests.ideal import make_scenario
 from tests.measuring import LABORATORY, run_ticking
 from tests.report.test_names import Page
 

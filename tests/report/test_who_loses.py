@@ -6,7 +6,6 @@ from io import StringIO
 import pytest
 from msgspec.structs import replace
 
-from quorbit import make_scenario
 from quorbit.commands.literal_console import LiteralConsole
 from quorbit.measure.head_results import HeadMetrics, MainChain
 from quorbit.measure.stale_shares import CommitteeShare
@@ -19,6 +18,7 @@ from quorbit.report.notebook import notebook_html
 from quorbit.report.page.run_page import report_page
 from quorbit.report.run_tables import cells, head
 from quorbit.report.summary import render_summary
+from tests.ideal import make_scenario
 from tests.measure.test_signatures import run
 
 sample = cache(lambda: run(wait_ms=70))

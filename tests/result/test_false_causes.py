@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.network.delivery.faults import NETWORK_FAULTS, Duplicate, Slow
 from quorbit.report.answer.compose import answer
 from quorbit.report.answer.line import SHORT_TIMEOUT
@@ -11,6 +11,7 @@ from quorbit.report.answer.stall_sentences import describe_timeouts, has_many_ti
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from quorbit.virtual.reruns.sample_checks import drops_samples
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD
 from tests.report.test_answer import crash
 

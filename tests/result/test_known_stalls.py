@@ -5,9 +5,10 @@ from typing import NamedTuple
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.measure.stalls import Stalls, total_ns
 from quorbit.measure.statistics import MS
+from tests.ideal import make_scenario
 
 CHAINED = ["hotstuff", "jolteon", "hotstuff2", "monadbft"]
 WAITING = ["pbft", *CHAINED, "tendermint", "simplex", "streamlet", "minimmit", "raft", "orbitbft"]

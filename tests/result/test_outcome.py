@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 from rich.console import Console
 
-from quorbit import Result, load_scenario, make_scenario, simulate
+from quorbit import Result, load_scenario, simulate
 from quorbit.cli import main
 from quorbit.measure.stale_shares import BlockCounts, find_losers
 from quorbit.report.answer.compose import answer
@@ -20,6 +20,7 @@ from quorbit.report.summary import render_summary
 from quorbit.study.analysis import analyse
 from quorbit.study.output.tables import as_markdown
 from quorbit.study.runs.row import row_of
+from tests.ideal import make_scenario
 
 
 def run(protocol, duration_s, *faults, count=4, **settings):

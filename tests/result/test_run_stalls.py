@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.diagnosis import route_gaps
 from quorbit.measure.latency_windows import LatencyWindow
 from quorbit.measure.stalls import Period, StallEvidence, find_stalls
@@ -18,6 +18,7 @@ from quorbit.report.answer.compose import answer
 from quorbit.result.model import Result
 from quorbit.result.run_stalls import stalls_of
 from quorbit.study.runs.row import row_of
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD, constant, run_matrix, world_over
 from tests.report.test_answer import crash
 from tests.world.test_contact_plans import scenario_of

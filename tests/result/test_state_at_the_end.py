@@ -2,10 +2,11 @@
 
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.report.answer.compose import answer
 from quorbit.study.analysis import analyse
 from quorbit.study.runs.row import row_of
+from tests.ideal import make_scenario
 from tests.result.test_outcome import fault, run
 
 

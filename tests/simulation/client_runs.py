@@ -11,8 +11,8 @@ from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.trace_observers import Observer
 from quorbit.protocol import GENESIS, Block, Dag
 from quorbit.result.model import Result
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 
 FREE = {"signatures": "modelled", "sign_us": 0, "verify_us": 0}
 MINING = {"protocol": "longest_chain", "parameters": {"block_interval_s": 0.5, "confirmations": 6}}

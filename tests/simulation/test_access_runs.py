@@ -11,8 +11,9 @@ from quorbit.bounds.prediction import scenario_bound
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.channel import RouteJitter
 from quorbit.result.model import Result
-from quorbit.scenario import Scenario, make_scenario
+from quorbit.scenario import Scenario
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 from tests.simulation.runs import failed
 from tests.simulation.test_links_runs import FROZEN, STATIONS, UNLIMITED, scenario
 

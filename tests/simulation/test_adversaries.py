@@ -17,11 +17,11 @@ from quorbit.diagnosis.stop_causes import lost_quorum_warning
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import Effect
 from quorbit.result.model import Result
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import Setup, adversaries_of
 from tests.cases import quickly
+from tests.ideal import make_scenario
 from tests.laboratory import MS, ZERO_LOAD, constant, run_matrix
 from tests.simulation.runs import failed, partition
 

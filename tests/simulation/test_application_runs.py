@@ -4,12 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from quorbit import ProtocolError, Result, ScenarioError, make_scenario, simulate
+from quorbit import ProtocolError, Result, ScenarioError, simulate
 from quorbit.application import Context, FinalBlock, Ledger
 from quorbit.consensus.messages import Content, content_of
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.node.applications.ledger import LedgerParameters
 from quorbit.node.protocol_registry import PROTOCOLS
+from tests.ideal import make_scenario
 from tests.simulation.client_runs import run, trace
 
 CLIENTS = [{"at": f"lab/{i}", "to": f"replica/{i}", "transactions_per_s": 40} for i in (1, 2)]

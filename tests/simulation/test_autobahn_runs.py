@@ -5,10 +5,11 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from quorbit import Observer, make_scenario, simulate
+from quorbit import Observer, simulate
 from quorbit.consensus.protocols.autobahn import Acknowledge, Autobahn, Tip
 from quorbit.protocol import Broadcast, Send
 from tests.cases import quickly
+from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 from tests.simulation.runs import crash, heights, partition
 

@@ -7,11 +7,12 @@ import networkx as nx
 import numpy as np
 import pytest
 
-from quorbit import ScenarioError, load_scenario, make_scenario, simulate
+from quorbit import ScenarioError, load_scenario, simulate
 from quorbit.network.routes.crossings import count_crossings
 from quorbit.report.answer.compose import answer
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.launch.instant_nodes import InstantNodes
 
 SHELL = {"name": "s", "planes": 6, "satellites_per_plane": 8, "phasing": 1, "altitude_km": 1600, "inclination_deg": 53}

@@ -5,7 +5,7 @@ from unittest import mock
 
 import pytest
 
-from quorbit import Result, ScenarioError, load_scenario, make_scenario, run_study, simulate
+from quorbit import Result, ScenarioError, load_scenario, run_study, simulate
 from quorbit.cli import main, spread_options
 from quorbit.commands.progress import progress_text
 from quorbit.consensus.protocols.pbft import Pbft
@@ -20,6 +20,7 @@ from quorbit.virtual.block_counter import LEAD_IN_BLOCKS
 from quorbit.world import resource_estimate
 from quorbit.world.build import build_world, world_for
 from tests.cases import quickly
+from tests.ideal import make_scenario
 
 LABORATORY = {
     "committee": [{"on": "laboratory", "count": 4}],

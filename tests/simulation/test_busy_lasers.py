@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD
 
 SHELL = {"name": "s1", "planes": 8, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 70}

@@ -5,9 +5,10 @@ import math
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, run_study, simulate
+from quorbit import run_study, simulate
 from quorbit.bounds.prediction import scenario_bound
 from tests.cases import sample
+from tests.ideal import make_scenario
 
 CHECKING = {"compute.verify_us": 200_000}
 HASHING = {"compute.hash_us_per_mb": 2e6, "workload.block_bytes": 100_000}

@@ -3,13 +3,14 @@
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Forwarding
 from quorbit.network.delivery.time_order import InTimeOrder
 from quorbit.virtual.assemble import assemble
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 MS = 10**6
 TUNED_TCP = {"kind": "tcp", "warm": True, "restart_after_idle": False}

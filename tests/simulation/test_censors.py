@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from quorbit.report.run_tables import cells, facts_table
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.simulation.client_runs import Diary, run
 
 HERE, THERE = 4, 5

@@ -19,10 +19,10 @@ from quorbit.node.protocol_registry import protocol_names
 from quorbit.node.random_streams import numpy_random
 from quorbit.protocol import AnyPayload, Block, Seat
 from quorbit.report.run_tables import cells, times_table
-from quorbit.scenario import make_scenario
 from quorbit.virtual.client_streams import poisson
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.laboratory import MS
 from tests.simulation.client_runs import FREE, MINING, Diary, run, trace
 from tests.simulation.runs import crash, failed, kinds, partition

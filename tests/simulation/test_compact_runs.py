@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 
 DELAY_MS = 10
 

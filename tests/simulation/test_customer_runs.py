@@ -12,12 +12,13 @@ from quorbit.report.answer.time_sentences import client_wait_parts
 from quorbit.report.number_format import time_text
 from quorbit.report.run_tables import cells
 from quorbit.report.summary import summary_table
-from quorbit.scenario import ScenarioError, load_scenario, make_scenario
+from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.study.metrics.metric import Metric
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.few_satellites import HOUR_MS, HOUR_NS, five_satellites
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD
 from tests.network.test_contacts import SECOND_NS, contact, delays_between
 

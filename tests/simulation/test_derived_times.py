@@ -5,7 +5,7 @@ from math import inf
 
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.bounds.run_setup import setup_of
 from quorbit.report.answer.compose import answer
@@ -20,6 +20,7 @@ from quorbit.study.sensitivity.changes import _collect_alternatives
 from quorbit.study.verdict.deltas import note_deltas
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import give_up_s_of
+from tests.ideal import make_scenario
 
 TABLES = {
     "duration_blocks": 4,

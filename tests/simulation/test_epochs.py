@@ -8,7 +8,7 @@ from functools import cache
 import numpy as np
 import pytest
 
-from quorbit import ScenarioError, make_scenario, simulate
+from quorbit import ScenarioError, simulate
 from quorbit.cli import main
 from quorbit.consensus.epochs.messages import InEpoch
 from quorbit.consensus.epochs.participant import Participant
@@ -22,6 +22,7 @@ from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.result.model import Result
 from quorbit.world.build import build_world
 from tests.external.programs import small_scenario
+from tests.ideal import make_scenario
 
 DELAY_MS = 20
 LABORATORY = {

@@ -6,12 +6,13 @@ from collections import Counter
 import numpy as np
 import pytest
 
-from quorbit import Observer, load_scenario, make_scenario, simulate
+from quorbit import Observer, load_scenario, simulate
 from quorbit.consensus.protocols.gasper import Gasper
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.node.cpu import Processor
 from tests.cases import sample
+from tests.ideal import make_scenario
 
 SECOND = 10**9
 ON_COMMIT = {"compute.execute": "on_commit"}

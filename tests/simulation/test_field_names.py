@@ -3,12 +3,13 @@
 import msgspec
 import pytest
 
-from quorbit import ScenarioError, make_scenario, simulate
+from quorbit import ScenarioError, simulate
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.protocol import Broadcast, Message
 from quorbit.starter.my_protocol import MyProtocol
 from tests.cases import quickly
+from tests.ideal import make_scenario
 
 OURS = {field for name in BUILT_IN for kind in load_protocol(name).messages for field in kind.__struct_fields__}
 NAMES = sorted((OURS | {"signers", "signatures"}) - set(dir(Message)))

@@ -7,7 +7,7 @@ from itertools import combinations
 import numpy as np
 import pytest
 
-from quorbit import Result, ScenarioError, make_scenario, simulate
+from quorbit import Result, ScenarioError, simulate
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.cli import main
 from quorbit.measure.cpu_load import compute_metrics
@@ -18,6 +18,7 @@ from quorbit.report.exports.czml import czml_packets
 from quorbit.report.figures.latency_curves import finality_curves
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from quorbit.world.build import build_world, world_for
+from tests.ideal import make_scenario
 
 SHORT = {"network.reconfiguration_interval_s": 2, "network.isl_acquisition_s": 1}
 LABORATORY = {

@@ -4,7 +4,7 @@ from functools import cache
 
 import pytest
 
-from quorbit import Result, ScenarioError, load_scenario, make_scenario, simulate
+from quorbit import Result, ScenarioError, load_scenario, simulate
 from quorbit.emulate.requirements import check_for_emulation
 from quorbit.launch.supported_on_nodes import check_for_nodes, needs_stepping
 from quorbit.network.delivery.faults import Slow
@@ -16,6 +16,7 @@ from quorbit.scenario.load import changed_scenario, load_warnings
 from quorbit.scenario.unused.keys import unused_key_warnings
 from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.report.finality import gain_without
 
 FULL = "network.model=full"

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.protocols.gasper import Gasper
 from quorbit.consensus.protocols.gasper_duties import Duties
@@ -19,6 +19,7 @@ from quorbit.protocol import GENESIS, Adopted, Attestation, Broadcast, Checkpoin
 from quorbit.report.answer.compose import answer
 from quorbit.scenario import ScenarioError
 from tests.cases import quickly
+from tests.ideal import make_scenario
 
 SLOT_S, EPOCH_S = 0.3, 1.2
 

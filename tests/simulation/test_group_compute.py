@@ -4,9 +4,10 @@ import tomllib
 
 import pytest
 
-from quorbit import ScenarioError, make_scenario, simulate
+from quorbit import ScenarioError, simulate
 from quorbit.scenario.assumptions import TOPICS
 from quorbit.virtual import assemble
+from tests.ideal import make_scenario
 from tests.report.finality import gain_without
 
 FREE = {"signatures": "modelled", "sign_us": 0, "verify_us": 0}

@@ -5,7 +5,8 @@ import pstats
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
+from tests.ideal import make_scenario
 
 LABORATORY = {
     "duration_s": 5,

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorbit import ScenarioError, make_scenario, simulate
+from quorbit import ScenarioError, simulate
 from quorbit.adversary import Byzantine
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.consensus.epochs import assembly
@@ -19,6 +19,7 @@ from quorbit.consensus.messages import MIN_ANSWER_BYTES
 from quorbit.fuzz.trial import attempt
 from quorbit.node.transactions.mempool_handover import CommitteeIntake
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.simulation.runs import failed
 
 LABORATORY = {

@@ -2,11 +2,12 @@
 
 import pytest
 
-from quorbit import ScenarioError, load_scenario, make_scenario, simulate
+from quorbit import ScenarioError, load_scenario, simulate
 from quorbit.network.delivery.channel_stack import channels
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import run_config_of
+from tests.ideal import make_scenario
 
 ORBIT = {"constellation": "iridium", "committee.0.on": "orbit", "committee.0.select": "random"}
 SMALL = {"committee.0.count": 8, "committee.0.weight": 1}

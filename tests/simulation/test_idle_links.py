@@ -2,9 +2,10 @@
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.network.delivery.queued_links import Fabric
 from quorbit.result.model import TABLES
+from tests.ideal import make_scenario
 
 pytestmark = pytest.mark.validate
 

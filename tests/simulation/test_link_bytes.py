@@ -2,7 +2,8 @@
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
+from tests.ideal import make_scenario
 
 
 @pytest.mark.validate

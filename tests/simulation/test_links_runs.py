@@ -20,11 +20,12 @@ from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 from quorbit.protocol import ReplicaId
 from quorbit.result.model import Result
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError
 from quorbit.virtual.assemble import assemble
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import validated
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD, constant, run_matrix
 from tests.simulation.runs import failed, kinds
 

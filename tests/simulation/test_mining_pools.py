@@ -8,12 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import Result, make_scenario, simulate
+from quorbit import Result, simulate
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.launch.stepped.run import simulate_stepped
 from quorbit.report.answer.unpublished_lead import describe_unpublished_lead
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import adversaries_of
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD
 from tests.realtime.nodes import starlink
 from tests.simulation.test_adversaries import revenue

@@ -2,7 +2,8 @@
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
+from tests.ideal import make_scenario
 
 TUNED_TCP = {"kind": "tcp", "warm": True, "restart_after_idle": False}
 LEADER = {

@@ -7,8 +7,9 @@ from collections import defaultdict
 import numpy as np
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.scenario import ScenarioError
+from tests.ideal import make_scenario
 from tests.laboratory import MS, constant, run_matrix
 
 

@@ -3,13 +3,14 @@
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.network.delivery.faults import FaultSpec, Strike
 from quorbit.network.spreading.gossip import regular_peers
 from quorbit.network.spreading.peer_mesh import PeerMesh, adjacency, components
 from quorbit.network.spreading.reachability import Reachability
 from quorbit.report.figures.block_times import block_times
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD
 
 TCP = {"kind": "tcp", "warm": True}

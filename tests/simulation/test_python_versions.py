@@ -6,10 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.scenario.files.station_files import read_stations
 from quorbit.study.plan import plan_study
+from tests.ideal import make_scenario
 from tests.laws.harness import BASES, Case
 from tests.releases.folders import copy_upgraded, find
 

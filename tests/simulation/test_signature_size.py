@@ -4,13 +4,14 @@ import asyncio
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.messages import Vote, genesis_certificate
 from quorbit.consensus.protocols.pbft import NewView, ViewChange
 from quorbit.consensus.tally import Tally
 from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 from quorbit.scenario.unused.keys import unused_key_warnings
+from tests.ideal import make_scenario
 from tests.launch.instant_nodes import InstantNodes
 from tests.laws import test_irrelevant_changes as engines
 from tests.laws import test_stepped_nodes as stepped

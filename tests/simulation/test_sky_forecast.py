@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from quorbit import ScenarioError, load_scenario, make_scenario, simulate
+from quorbit import ScenarioError, load_scenario, simulate
 from quorbit.bounds.run_setup import setup_of
 from quorbit.consensus.protocols.raft import Raft
 from quorbit.network.space.conditions import Shadow, windows
@@ -21,6 +21,7 @@ from quorbit.node.protocol_registry import load_protocol
 from quorbit.protocol import Endpoint, Forecast, Group, SetTimer
 from quorbit.world.build import build_world
 from tests.consensus.stage import seat
+from tests.ideal import make_scenario
 from tests.launch.instant_nodes import InstantNodes
 from tests.simulation.test_variants import FREE, LABORATORY, ORBIT, Central
 

@@ -7,13 +7,14 @@ from hashlib import sha256
 import msgspec
 import pytest
 
-from quorbit import ScenarioError, make_scenario, simulate
+from quorbit import ScenarioError, simulate
 from quorbit.application import Application, Reply
 from quorbit.consensus.epochs.false_states import near_copies
 from quorbit.consensus.epochs.participant import Participant
 from quorbit.node.applications.execution import ApplicationError, Executor
 from quorbit.node.applications.history import StateTransfer
 from quorbit.node.applications.ledger import Account, Ledger
+from tests.ideal import make_scenario
 from tests.simulation.runs import failed
 from tests.simulation.test_epochs import LABORATORY, crash, from_file, run
 

@@ -4,9 +4,10 @@ from math import inf, sqrt
 
 import pytest
 
-from quorbit import make_scenario, run_study, simulate
+from quorbit import run_study, simulate
 from quorbit.virtual import block_counter
 from quorbit.virtual.block_counter import BUILD_UP_BLOCKS, LEAD_IN_BLOCKS
+from tests.ideal import make_scenario
 from tests.laws.harness import advice_on_timeouts, settings_in
 from tests.simulation.test_block_counts import LABORATORY, EveryArrival, counting, notes, with_duration_s
 

@@ -5,11 +5,12 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.transport.over_links import LinkTransport
+from tests.ideal import make_scenario
 from tests.laboratory import MS
 from tests.laws.harness import advice_on_timeouts
 from tests.simulation.test_transport_runs import FREE, S, in_orbit, run, stack

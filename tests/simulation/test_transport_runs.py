@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.channel_stack import ChannelConfig, channels
@@ -15,6 +15,7 @@ from quorbit.report.page.run_page import report_page
 from quorbit.report.page.time_parts import split_finality
 from quorbit.scenario import ScenarioError
 from quorbit.virtual.reruns.cross_check import with_cross_check
+from tests.ideal import make_scenario
 from tests.laboratory import MS, constant
 from tests.laws.harness import advice_on_timeouts, settings_in
 from tests.report.finality import gain_without

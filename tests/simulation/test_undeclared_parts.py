@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.protocol import (
     BftParameters,
     Block,
@@ -16,6 +16,7 @@ from quorbit.protocol import (
     Tally,
     Vote,
 )
+from tests.ideal import make_scenario
 from tests.simulation.runs import crash
 
 KIND = "undeclared_contents"

@@ -5,8 +5,8 @@ import pytest
 from quorbit.cli import main
 from quorbit.node.protocol_registry import PROTOCOLS
 from quorbit.report.figures.timeline import block_tree
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 
 MINING = {"protocol": "longest_chain", "parameters": {"block_interval_s": 10}}
 

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from quorbit import Observer, ScenarioError, make_scenario, simulate
+from quorbit import Observer, ScenarioError, simulate
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.bounds.run_setup import setup_of
 from quorbit.consensus.protocols.hotstuff import HotStuff
@@ -18,6 +18,7 @@ from quorbit.protocol import Endpoint, Forecast, Group, Replica, Within
 from quorbit.world.build import build_world
 from tests.consensus.stage import seat
 from tests.external.programs import small_scenario
+from tests.ideal import make_scenario
 from tests.launch.instant_nodes import InstantNodes
 
 MS, S = 10**6, 10**9

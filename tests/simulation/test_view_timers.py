@@ -5,11 +5,12 @@ from typing import Annotated
 import numpy as np
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.consensus.pacemaker import ViewTimer
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.protocol import PACE, BftParameters, ProtocolFacts
 from quorbit.world.run_settings import view_timer_of
+from tests.ideal import make_scenario
 from tests.laboratory import MS, constant, run_matrix
 from tests.simulation.runs import crash
 

@@ -20,11 +20,12 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.routes.contacts import Contact, ContactFinder, ContactPlan
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.result.model import Result
-from quorbit.scenario import ScenarioError, load_scenario, make_scenario
+from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import quickly
 from tests.few_satellites import HOUR_MS, HOUR_NS, POLAR, drawn_satellites, five_satellites
+from tests.ideal import make_scenario
 
 A_DAY = [
     ("fibre", "pbft", 1.20, 15),

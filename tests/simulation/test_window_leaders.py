@@ -2,13 +2,14 @@
 
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.consensus.replica import Dag
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.study.design.repetition import repetition
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import Setup
+from tests.ideal import make_scenario
 
 LABORATORY = {
     "at_s": 100,

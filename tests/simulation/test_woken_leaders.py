@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 from msgspec.structs import replace
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.membership import timestamp_ns
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
@@ -33,6 +33,7 @@ from quorbit.protocol import (
     Within,
 )
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.laboratory import MS
 from tests.launch.instant_nodes import InstantNodes
 from tests.launch.test_application_on_nodes import submit, transfer

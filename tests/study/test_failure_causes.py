@@ -4,13 +4,14 @@ import sys
 
 import pytest
 
-from quorbit import load_scenario, make_scenario
+from quorbit import load_scenario
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.node.protocol_source import unload_modules
 from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.run_key import run_key
 from quorbit.study.runs.sweep import Sweep
 from tests.external.programs import LABORATORY, small_scenario
+from tests.ideal import make_scenario
 
 FAILING = """
 from quorbit.consensus.protocols.pbft import Pbft

@@ -3,7 +3,6 @@
 import msgspec
 import pytest
 
-from quorbit import make_scenario
 from quorbit.study.analysis import reanalyse
 from quorbit.study.design.figure_names import find_client_places
 from quorbit.study.design.run_labels import label_variant
@@ -12,6 +11,7 @@ from quorbit.study.output.chart import chart
 from quorbit.study.output.tables import FORMATS
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.job_runner import run_jobs
+from tests.ideal import make_scenario
 
 GROUP = {"on": "terrestrial", "cities": {"London": 1}}
 TABLES = {

@@ -6,7 +6,7 @@ import zipfile
 import pyarrow as pa
 import pytest
 
-from quorbit import load_study, make_scenario, run_study
+from quorbit import load_study, run_study
 from quorbit.cli import main
 from quorbit.migrations.rows import STEADY_RATES
 from quorbit.migrations.run_tables import upgrade_runs
@@ -15,6 +15,7 @@ from quorbit.study.analysis import analyse
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row, read_row
 from quorbit.study.verdict.comparison import Comparison
+from tests.ideal import make_scenario
 from tests.releases.folders import RELEASES
 from tests.study.old_tables import without_outcomes
 

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from quorbit.scenario import make_scenario
 from quorbit.scenario.assumptions.alternatives import has_clients_on_stations, has_hosts_on_stations
 from quorbit.study.plan import plan_study
 from quorbit.study.sensitivity.variant_assumptions import describe_assumptions
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 CITIES = ["London", "New York", "Tokyo", "Sydney"]
 OWN_SITES = {"cities": dict.fromkeys(CITIES, 1)}

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import Result, make_scenario, run_study, simulate
+from quorbit import Result, run_study, simulate
 from quorbit.cli import main
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.fuzz import pauses
@@ -25,6 +25,7 @@ from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.study.runs.workers import on_all_cores
 from quorbit.virtual import event_loop
 from quorbit.virtual.repeatability import find_nondeterminism
+from tests.ideal import make_scenario
 from tests.interrupted import interrupted_run
 from tests.test_without_unix import SITECUSTOMIZE
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from quorbit import load_scenario, make_scenario, run_study
+from quorbit import load_scenario, run_study
+from tests.ideal import make_scenario
 
 
 @pytest.mark.validate

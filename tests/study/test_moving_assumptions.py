@@ -2,10 +2,11 @@
 
 import pytest
 
-from quorbit import load_scenario, make_scenario
+from quorbit import load_scenario
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row
+from tests.ideal import make_scenario
 from tests.laws.key_trials.scenarios import FIBRE, GROUND, ORBIT, PASSES, SHELL, STATIONS
 from tests.laws.key_trials.trial import written
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse, reanalyse
 from quorbit.study.design.factors import Design
@@ -19,6 +19,7 @@ from quorbit.study.worlds.notes import IN_A_ROW, MOVE, STILL, note_worlds
 from quorbit.study.worlds.orbit_study import check_movable
 from quorbit.study.worlds.placements import FILED, FLOWN, NETWORK, ON_GROUND
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 SMALL = ("committee.0.count=10", "duration_blocks=12")
 

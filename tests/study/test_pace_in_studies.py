@@ -2,12 +2,13 @@
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.study.analysis import analyse
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.metrics.defaults import FINALITY
 from quorbit.study.runs.row import Row, row_of
 from quorbit.study.verdict.side_metrics import THROUGHPUT, WAITS
+from tests.ideal import make_scenario
 from tests.study.verdicts import words_of
 
 CHAIN = {

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from quorbit import load_scenario, make_scenario, run_study, simulate
+from quorbit import load_scenario, run_study, simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse, reanalyse
 from quorbit.study.design.factors import Design, Factor
@@ -32,6 +32,7 @@ from quorbit.study.worlds.placements import (
 from quorbit.study.worlds.traded_rates import RATES, note_traded_rates
 from quorbit.world.build import build_world
 from quorbit.world.host_rates import uplinks_gbps
+from tests.ideal import make_scenario
 
 CHAIN = {
     "duration_s": 3,

@@ -6,7 +6,7 @@ import shlex
 
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.cli import main
 from quorbit.report.answer.compose import answer
 from quorbit.report.figures.latency_curves import propagation
@@ -18,6 +18,7 @@ from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.metrics.defaults import FINALITY
 from quorbit.study.runs.row import Row
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 LABORATORY = {
     "duration_s": 3,

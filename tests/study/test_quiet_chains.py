@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.cli import main
 from quorbit.report.answer.compose import answer
 from quorbit.report.number_format import time_text
@@ -17,6 +17,7 @@ from quorbit.study.output.tables import as_markdown, make_tables
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row
 from quorbit.study.runs.run_table import tabulate_runs
+from tests.ideal import make_scenario
 from tests.study.in_process import in_this_process
 from tests.study.verdicts import words_of
 

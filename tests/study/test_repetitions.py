@@ -8,7 +8,7 @@ from statistics import mean
 import numpy as np
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.consensus.types import Committee, View, round_robin
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.strides import Strides
@@ -21,6 +21,7 @@ from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.metrics.units import limit_decimals
 from quorbit.study.runs.sweep import Sweep
 from quorbit.world.build import build_world, constellation_of, start_of
+from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 
 ALL = tuple(OVER)

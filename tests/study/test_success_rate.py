@@ -3,13 +3,14 @@
 import pytest
 from scipy.stats import binomtest
 
-from quorbit import make_scenario, run_study, simulate
+from quorbit import run_study, simulate
 from quorbit.study.analysis import analyse
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.output.chart import chart
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row, row_of
 from quorbit.study.verdict.comparison import Comparison
+from tests.ideal import make_scenario
 
 LABORATORY = {
     "duration_s": 2,

@@ -17,7 +17,7 @@ import numpy as np
 import pytest
 from pyarrow import parquet
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse
 from quorbit.study.design.scenario_diff import differences
@@ -30,6 +30,7 @@ from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.sweep import Rows, Sweep, run_missing_jobs
 from quorbit.study.runs.workers import on_all_cores
+from tests.ideal import make_scenario
 from tests.study.verdicts import words_of
 
 VARIANTS = {

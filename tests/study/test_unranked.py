@@ -8,13 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse
 from quorbit.study.design.factors import Design
 from quorbit.study.findings import Findings
 from quorbit.study.output.tables import as_markdown, make_tables
 from quorbit.study.runs.row import Row, row_of
+from tests.ideal import make_scenario
 from tests.study.old_tables import without_outcomes
 from tests.study.verdicts import words_of
 

@@ -4,10 +4,11 @@ import json
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.study.runs.row import read_row, row_of
 from quorbit.study.saturation.knee import Lengths, _try_load, search_knee
 from quorbit.study.saturation.loads import with_load
+from tests.ideal import make_scenario
 
 CLIENTS = [{"at": f"lab/{number}", "transactions_per_s": 5} for number in range(7)]
 PBFT = {"consensus": {"protocol": "pbft"}, "client": CLIENTS, "workload": {"block_max_bytes": 10_000}}

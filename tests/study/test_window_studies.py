@@ -2,13 +2,14 @@
 
 import pytest
 
-from quorbit import make_scenario, run_study
+from quorbit import run_study
 from quorbit.study.design.names import name_condition
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row
 from quorbit.study.runs.sweep import Rows, run_missing_jobs
 from quorbit.study.runs.window_trials import count_repetitions
+from tests.ideal import make_scenario
 
 FINALITY = "consensus.finality_ms.p50"
 SEAM = {

@@ -5,11 +5,12 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.network.space.ground import positions_itrs_km
 from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.world.build import build_world
 from quorbit.world.network_objects import stations_of
+from tests.ideal import make_scenario
 
 
 def test_every_world_has_the_same_replicas_in_the_same_order() -> None:

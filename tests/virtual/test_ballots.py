@@ -15,12 +15,13 @@ from quorbit.consensus.protocols.streamlet import Streamlet
 from quorbit.consensus.protocols.tendermint import Tendermint
 from quorbit.protocol import Broadcast, Effect, Reason, Replica, ReplicaId, Seat, Vote
 from quorbit.result.model import Result
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError
 from quorbit.virtual import assemble
 from quorbit.virtual.batched_votes.vote_table import Poll
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import RUNS, SEED, quickly, sample, sized, validated
+from tests.ideal import make_scenario
 
 
 class CountedSimplex(Simplex):

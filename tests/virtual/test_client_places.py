@@ -8,10 +8,11 @@ from typing import Any
 import numpy as np
 import pytest
 
-from quorbit.scenario import Scenario, make_scenario
+from quorbit.scenario import Scenario
 from quorbit.world.build import build_world
 from quorbit.world.fault_effects import fault_effects
 from quorbit.world.run_settings import conditions_of
+from tests.ideal import make_scenario
 
 ORBIT: dict[str, Any] = {
     "consensus": {"protocol": "pbft"},

@@ -14,7 +14,7 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.cli import main
 from quorbit.commands import study_runner
 from quorbit.commands.forecasts import RunForecast, StudyForecast, expect_rerun_share
@@ -29,6 +29,7 @@ from quorbit.virtual.cost_meter import Arrivals, Cost, CostMeter, Deferred, Memo
 from quorbit.virtual.cost_text import rough_duration
 from quorbit.virtual.event_loop import Progress, gc_disabled
 from quorbit.virtual.routing_costs import routing_of
+from tests.ideal import make_scenario
 
 GB = 1e9
 MANY_GOSSIP = ["committee.0.count=1500", "network.dissemination=gossip", "duration_blocks=10"]

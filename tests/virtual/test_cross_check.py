@@ -7,11 +7,12 @@ from pathlib import Path
 import pytest
 import tomli_w
 
-from quorbit import Result, load_study, make_scenario, simulate
+from quorbit import Result, load_study, simulate
 from quorbit.cli import main
 from quorbit.diagnosis.caveats import as_notes
 from quorbit.report.answer.compose import other_warnings
 from quorbit.virtual.reruns import lifted_reruns
+from tests.ideal import make_scenario
 
 pytestmark = [pytest.mark.validate, pytest.mark.cross_check]
 

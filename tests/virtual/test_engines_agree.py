@@ -13,13 +13,14 @@ from pathlib import Path
 import pytest
 
 from quorbit.fuzz.combine import _draw_value, _resolve_reference, _schema
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError
 from quorbit.virtual import assemble
 from quorbit.virtual.batched_mining import engine as mining
 from quorbit.virtual.batched_mining import fixed_point
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import SHARE
+from tests.ideal import make_scenario
 
 REGIONS = Path(__file__).parents[2] / "scenarios" / "data" / "internet_2019.csv"
 SHELL = {"name": "s", "pattern": "walker_star", "planes": 6, "satellites_per_plane": 11, "phasing": 2}

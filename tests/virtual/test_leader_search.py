@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorbit import Result, ScenarioError, load_scenario, make_scenario, simulate
+from quorbit import Result, ScenarioError, load_scenario, simulate
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.cli import main
 from quorbit.emulate.requirements import check_for_emulation
@@ -17,6 +17,7 @@ from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.virtual.leader_search import find_leaders
 from quorbit.world.build import build_world
 from quorbit.world.fault_leaders import Leader
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD
 
 BEGIN_S = 0.33

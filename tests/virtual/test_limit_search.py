@@ -8,7 +8,7 @@ import msgspec
 import numpy as np
 import pytest
 
-from quorbit import Result, load_scenario, make_scenario, simulate
+from quorbit import Result, load_scenario, simulate
 from quorbit.cli import main
 from quorbit.diagnosis.compared_times import PROPAGATION_TO_90
 from quorbit.measure.block_log import NOT_YET
@@ -22,6 +22,7 @@ from quorbit.virtual.reruns import lifted_reruns, search_budget
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from quorbit.virtual.reruns.first_blocks import block_times_ns, rerun_blocks
 from quorbit.virtual.reruns.limit_search import search_limit
+from tests.ideal import make_scenario
 
 slow = pytest.mark.validate
 BASE = {

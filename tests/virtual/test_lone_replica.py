@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from quorbit import ScenarioError, load_scenario, simulate
-from quorbit.scenario import make_scenario
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.run_limits import MIN_BLOCKS_TO_EXTRAPOLATE, check_pace
 from quorbit.world.build import build_world
 from quorbit.world.resource_estimate import LIMITS_VARIABLE
+from tests.ideal import make_scenario
 
 ALONE = ["committee.0.count=1", "duration_s=60", "compute.signatures=modelled"]
 ISS = """\

@@ -13,7 +13,7 @@ import pytest
 from quorbit.consensus import rival_branches
 from quorbit.node.trace_observers import Observer
 from quorbit.result.model import Result
-from quorbit.scenario import Scenario, make_scenario
+from quorbit.scenario import Scenario
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.batched_mining import engine as mining
 from quorbit.virtual.batched_mining import fixed_point
@@ -22,6 +22,7 @@ from quorbit.virtual.event_loop import Progress
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import RUNS, SEED, sized, validated
+from tests.ideal import make_scenario
 from tests.interrupted import interrupted_run
 
 REGIONS = Path(__file__).parents[2] / "scenarios" / "data" / "internet_2019.csv"

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from quorbit import ProtocolError, make_scenario, simulate
+from quorbit import ProtocolError, simulate
 from quorbit.cli import main
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.node.contract import TRACEBACK
@@ -43,6 +43,7 @@ from quorbit.protocol import (
     Vote,
 )
 from quorbit.result.model import Result
+from tests.ideal import make_scenario
 
 ROOT = Path(__file__).parents[2]
 LABORATORY = {

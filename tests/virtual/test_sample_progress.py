@@ -5,12 +5,13 @@ from io import StringIO
 
 import pytest
 
-from quorbit import Result, make_scenario, simulate
+from quorbit import Result, simulate
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run import print_and_store
 from quorbit.launch.launcher import Options
 from quorbit.launch.stepped.run import simulate_stepped
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.interrupted import interrupted_run
 
 POOLS = {

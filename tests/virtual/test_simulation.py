@@ -28,13 +28,14 @@ from quorbit.report.run_tables import bound_table
 from quorbit.report.summary import render_summary
 from quorbit.result.model import TABLES, EngineMetrics, LatenessPercentiles, Result
 from quorbit.result.schema import result_schema
-from quorbit.scenario import load_scenario, make_scenario
+from quorbit.scenario import load_scenario
 from quorbit.virtual import event_loop
 from quorbit.virtual.assemble import assemble
 from quorbit.virtual.event_loop import Progress, result_of, run_events
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import validated
+from tests.ideal import make_scenario
 from tests.interrupted import interrupted_run
 from tests.laboratory import MS, constant, run_matrix
 

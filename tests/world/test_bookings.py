@@ -16,7 +16,7 @@ from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.passes import find_passes
 from quorbit.network.tables.table_files import TableError
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.scenario import ScenarioError, load_scenario, make_scenario
+from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.time_windows import parse_timestamp_ns, unix_ns
@@ -25,6 +25,7 @@ from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from quorbit.world.contact_waits import longest_wait_s
 from tests.few_satellites import START, five_satellites
+from tests.ideal import make_scenario
 
 S = 10**9
 HEADER = "station,satellite,start,end\n"

@@ -19,10 +19,11 @@ from quorbit.network.routes.handover import Handover
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.gsl import GslPolicy
-from quorbit.scenario import ScenarioError, load_scenario, make_scenario
+from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
 from quorbit.world.fault_targets import Target
+from tests.ideal import make_scenario
 from tests.network.element_files import element_file, orbits
 
 SHELL = {"name": "s1", "planes": 12, "satellites_per_plane": 10, "altitude_km": 1200, "inclination_deg": 60}

@@ -16,7 +16,7 @@ from quorbit.network.routes.contact_graph import ContactDelays
 from quorbit.network.routes.contacts import Contact, ContactPlan
 from quorbit.network.routes.slowest_delivery import longest_delivery_ns
 from quorbit.network.tables.table_files import TableError
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.load import stored_scenario
 from quorbit.study.runs.run_key import run_key
@@ -24,6 +24,7 @@ from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from quorbit.world.contact_waits import longest_wait_s
 from tests.few_satellites import five_satellites
+from tests.ideal import make_scenario
 
 S = 10**9
 TWO_WINDOWS = "".join(

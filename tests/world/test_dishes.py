@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorbit import ScenarioError, load_scenario, make_scenario, simulate
+from quorbit import ScenarioError, load_scenario, simulate
 from quorbit.cli import main
 from quorbit.network.delivery.faults import Phases, Strike
 from quorbit.network.routes.orbit_delays import OrbitDelays
@@ -10,6 +10,7 @@ from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.assumptions.network import nearest_dish_warnings, starlink_model
 from quorbit.study.metrics.defaults import choose_metrics
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 
 SHELL = {"planes": 12, "satellites_per_plane": 12, "altitude_km": 1600, "inclination_deg": 53}

@@ -4,10 +4,10 @@ from itertools import pairwise
 
 import pytest
 
-from quorbit import make_scenario
 from quorbit.node.random_streams import sample_indices
 from quorbit.world.build import constellation_of
 from quorbit.world.committee_schedule import place_hosts
+from tests.ideal import make_scenario
 
 LABORATORY = {
     "duration_s": 1000,

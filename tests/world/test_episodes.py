@@ -8,11 +8,12 @@ from itertools import pairwise
 import numpy as np
 import pytest
 
-from quorbit import ScenarioError, make_scenario, simulate
+from quorbit import ScenarioError, simulate
 from quorbit.network.space.conditions import Shadow
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import run_config_of
+from tests.ideal import make_scenario
 
 ORBIT = {
     "duration_s": 1500,

@@ -3,9 +3,10 @@
 import numpy as np
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.scenario import ScenarioError
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 HOSTS = {"on": "terrestrial", "cities": {"London": 2, "Sydney": 1, "Singapore": 1}}
 GROUND = {

@@ -19,10 +19,10 @@ from quorbit.network.routes.route_cache import RecentSearches
 from quorbit.network.routes.routing import Graph, find_routes
 from quorbit.network.routes.shortest_paths import ShortestPaths
 from quorbit.network.space.links import LinkRates
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world import network_objects
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 SHELL = {"name": "s", "pattern": "walker_delta", "planes": 6, "satellites_per_plane": 10, "phasing": 0}
 MINERS = {

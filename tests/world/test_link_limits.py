@@ -4,10 +4,10 @@ import re
 
 import pytest
 
-from quorbit.scenario import make_scenario
 from quorbit.scenario.constellations import CONSTELLATIONS
 from quorbit.world import link_limits
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 SHORT_RANGE = {"planes": 12, "satellites_per_plane": 9, "altitude_km": 1400, "inclination_deg": 55, "phasing": 1}
 THROUGH_EARTH = SHORT_RANGE | {"satellites_per_plane": 8, "altitude_km": 550}

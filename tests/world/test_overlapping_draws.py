@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorbit import make_scenario
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 CRASH, OUTAGE = ({"kind": kind, "target": "all", "count": 2} for kind in ("crash", "outage"))
 SILENT = {"kind": "byzantine", "behaviour": "silent", "target": "all", "count": 2}

@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 
 ISS = (
     "1 25544U 98067A   08264.51782528 -.00002182  00000-0 -11606-4 0  2927",

@@ -11,11 +11,12 @@ from pathlib import Path
 import pytest
 
 from quorbit.cli import main
-from quorbit.scenario import ScenarioError, load_scenario, make_scenario
+from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.world import resource_estimate
 from quorbit.world.build import build_world
 from quorbit.world.resource_estimate import LIMITS_VARIABLE, check_needs, check_processes, exceeded_limits, needs_of
 from quorbit.world.route_memory import PAIR_IN_ORBIT_BYTES
+from tests.ideal import make_scenario
 
 LABORATORY = """\
 duration_s = 1

@@ -5,11 +5,12 @@ import json
 import pytest
 
 from quorbit.network.tables.table_files import TableError
-from quorbit.scenario import ScenarioError, load_scenario, make_scenario
+from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.files.bundle_files import Portable
 from quorbit.world.bookings import bookings_of
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.network.test_element_forms import ISS, JOINABLE
 
 STK_COLUMNS = "   Access        Start Time (UTCG)           Stop Time (UTCG)        Duration (sec)\n"

@@ -4,9 +4,10 @@ from collections import Counter
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.diagnosis.shared_endpoints import shared_endpoint_warnings
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 CITIES = ["London", "Paris", "Tokyo", "Sydney", "New York", "Frankfurt"]
 BASE = {"constellation": "iridium", "ground_stations": CITIES, "duration_s": 1, "network": {"terrestrial": "fibre"}}

@@ -2,8 +2,9 @@
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 
 LINE = "source,target,rtt_ms\na,b,600\nb,c,800\nc,d,900\nd,e,1000"
 MINERS = {

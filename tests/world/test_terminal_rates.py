@@ -7,9 +7,9 @@ import pytest
 
 from quorbit.network.routes.mesh import LinkClass
 from quorbit.network.routes.precomputed_delays import EVERYBODY, Timetable
-from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
+from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD
 
 LOW = {"name": "low", "planes": 8, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 70}

@@ -8,11 +8,12 @@ import json
 import random
 from typing import ClassVar
 
-from quorbit import make_scenario, simulate
+from quorbit import simulate
 from quorbit.consensus.protocols.gasper import Gasper
 from quorbit.consensus.protocols.gasper_fork_choice import ForkChoice
 from tests.consensus.gasper_oracle.histories import EPOCHS, SLOTS, History, stage_all
 from tests.consensus.gasper_oracle.replay import RULES, TRACES, answer_of, name_of, write_vote
+from tests.ideal import make_scenario
 
 RUN_SEEDS = (1, 2)
 HISTORY_SEEDS = (0, 2, 5, 10)
