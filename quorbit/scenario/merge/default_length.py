@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from math import isfinite
 from typing import Final
 
 from msgspec.structs import replace
 
-from quorbit.scenario.assumptions.network import duration_for_handovers_s
 from quorbit.scenario.checks.protocol import load_scenario_protocol, try_read_pace
 from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.merge.origin import BLOCKS, DURATION, Origin
@@ -16,6 +16,7 @@ from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.quantities import MAX_TIME_S
 from quorbit.scenario.shared_parameters import shared_parameters
+from quorbit.scenario.unused.used_parts import UsedParts
 
 ENOUGH_BLOCKS: Final = 20
 """This many blocks usually give a median within a few per cent."""
@@ -34,8 +35,14 @@ def with_default_length(scenario: Scenario) -> Scenario:
 
 def follows_time(scenario: Scenario) -> bool:
     """Return True if a run that counts blocks would be refused, or would end before events that repeat in time."""
-    has_events = duration_for_handovers_s(scenario) or any(each.recurs for each in scenario.active_faults)
-    return bool(has_events) or needs_timeline(scenario)
+    has_recurring_faults = any(each.recurs for each in scenario.active_faults)
+    return has_recurring_faults or _has_handover_gaps(scenario) or needs_timeline(scenario)
+
+
+def _has_handover_gaps(scenario: Scenario) -> bool:
+    network = scenario.network
+    takes_time = network.gsl_acquisition_s and isfinite(network.reconfiguration_interval_s)
+    return bool(takes_time and UsedParts(scenario).linked_stations)
 
 
 def _paced_length_s(scenario: Scenario) -> float:
