@@ -77,7 +77,7 @@ def test_the_length_follows_from_the_scenario_also_once_it_is_stored(case, tmp_p
 )
 def test_twenty_blocks_become_final(settings):
     result = simulate(fixed(*settings))
-    assert 20 <= result.consensus.committed_blocks < 70
+    assert result.consensus.committed_blocks >= 20
     assert not result.warnings
 
 

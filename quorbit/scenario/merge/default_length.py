@@ -21,6 +21,8 @@ from quorbit.scenario.unused.used_parts import UsedParts
 ENOUGH_BLOCKS: Final = 20
 """This many blocks usually give a median within a few per cent."""
 MINUTE_S: Final[float] = Scenario.model_fields["duration_s"].default
+_DELAYS_PER_VIEW: Final = 3
+"""A leader waits for this many message delays too, which may take far longer than its block interval."""
 
 
 def with_default_length(scenario: Scenario) -> Scenario:
@@ -51,8 +53,8 @@ def _paced_length_s(scenario: Scenario) -> float:
     pace = try_read_pace({"parameters": shared_parameters(scenario), "delta_ms": delta_ms}, protocol)
     if pace is None or not pace.interval_s:
         return 0.0
-    # A leader waits for the votes too, which may take far longer than the interval. Miners and slots do not wait.
-    block_s = pace.interval_s if protocol.facts.forks else pace.interval_s + delta_ms / 1e3
+    votes_s = 0.0 if protocol.facts.forks else _DELAYS_PER_VIEW * delta_ms / 1e3  # miners and slots wait for none
+    block_s = pace.interval_s + votes_s
     return float(rounded(min(MAX_TIME_S, (ENOUGH_BLOCKS + pace.finality_blocks) * block_s)))
 
 
