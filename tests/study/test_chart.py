@@ -242,7 +242,7 @@ def test_named_variants_typed_columns_and_a_key_without_effect(lab):
     assert study.runs["network.delay_ms"].to_pylist() == [None, 20, None, 20]
     assert study.table(THROUGHPUT)["Variant"].to_pylist() == ["<b>$near$"] * 2 + ["_far"] * 2
     assert "Block size limit had no effect: 1 and 10 MB gave identical runs." in study.warnings
-    assert "because the load did not fill them" in study.warnings[1]
+    assert "because the load did not fill them" in study.warnings[0]
     assert r"| Block size limit | \<b>\$near\$ | \_far |" in study.markdown()
 
 
