@@ -48,7 +48,7 @@ def ring(model, transport, cut=None, cut_s=0):
             "update_interval_s": float("inf"),
             "reconfiguration_interval_s": float("inf"),
             "isl_acquisition_s": ACQUISITION_S,
-            "transport": {"kind": transport, "warm": True},
+            "transport": {"kind": transport, "warm": True, "give_up_s": float("inf")},
         },
         "fault": [] if cut is None else [CUTS[cut] | {"window_s": [BEGIN_S, BEGIN_S + cut_s]}],
     }
@@ -100,7 +100,7 @@ def test_a_block_that_meets_a_cut_does_not_wait_for_the_next_one(transport):
         "duration_s": 130,
         "consensus": {"protocol": "raft", "delta_ms": 200_000, "parameters": {"block_interval_ms": 30_000}},
         "committee": [{"on": "laboratory", "count": 3}],
-        "network": {"model": "fixed", "delay_ms": 100, "transport": {"kind": transport}},
+        "network": {"model": "fixed", "delay_ms": 100, "transport": {"kind": transport, "give_up_s": float("inf")}},
         "workload": {"block_bytes": 1000},
         "fault": [{"kind": "partition", "target": "replica/1", "window_s": [90, 96]}],
     }

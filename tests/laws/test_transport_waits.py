@@ -123,7 +123,7 @@ def test_a_wait_is_compared_with_the_recovery_in_the_row_of_its_fault():
     tables = {
         "duration_s": 60,
         "consensus": {"protocol": "pbft", "parameters": {"block_interval_ms": 1000}},
-        "network": {"model": "full", "update_interval_s": 15},
+        "network": {"model": "full", "update_interval_s": 15, "transport": {"give_up_s": inf}},
         "workload": {"transactions_per_s": 2},
         "shell": [{"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 55}],
         "committee": [{"on": "orbit", "count": 5}],
