@@ -18,6 +18,7 @@ from quorbit.network.transport.connection import Connection, Path
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS
 from quorbit.scenario.merge.derived_delta import derives_delta, is_derived, with_derived_delta
 from quorbit.scenario.merge.origin import TIMEOUT
+from quorbit.scenario.quantities import MAX_TIME_S
 from quorbit.world.build import World, build_world, world_for
 from quorbit.world.host_rates import uplinks_gbps
 from quorbit.world.run_settings import committee_of, protocol_parameters, scenario_pace
@@ -40,6 +41,8 @@ ORPHAN_DELTAS: Final = 2
 """In slots of 3 Δ, a block must arrive within this many Δ. Later ones lose so many votes that some are orphaned."""
 LINKS_IN_USE: Final = 2
 """A satellite's copies of a block leave by about this many of its links, because routes use them unevenly."""
+MOST_SENT_BYTES: Final = 50_000_000
+"""The time of a larger block is extrapolated, because computing each of its windows would take long."""
 LOSS_MARGIN: Final = 2
 """Under random loss, the unluckiest connections take about this multiple of the mean time."""
 MATHIS_CONSTANT: Final = sqrt(1.5)
@@ -85,7 +88,7 @@ class _Views:
         while delta_ms < needed_ms:  # a longer view collects a larger block
             delta_ms = STEP_MS * ceil(needed_ms / STEP_MS)
             needed_ms = self._need_for_blocks_ms(delta_ms, slowest_ms, broadcast_ms)
-        return delta_ms
+        return min(delta_ms, MAX_TIME_S * 1e3)
 
     def _need_for_blocks_ms(self, delta_ms: float, slowest_ms: float, broadcast_ms: float) -> float:
         """Return the Δ that the blocks of a run with `delta_ms` need; 0 if Δ sets no deadline for them."""
@@ -156,7 +159,9 @@ class _Views:
         if (rules := network.transport.rules) is None:
             return 0.0
         one_way_ns = max(1.0, slowest_ms * 1e6)
-        window_ms = Connection(rules).send(0, ceil(size_bytes), Path(one_way_ns, 2 * one_way_ns)) / 1e6
+        sent_bytes = min(ceil(size_bytes), MOST_SENT_BYTES)
+        sent_ms = Connection(rules).send(0, sent_bytes, Path(one_way_ns, 2 * one_way_ns)) / 1e6
+        window_ms = sent_ms * ceil(size_bytes) / sent_bytes
         lossy_trips = size_bytes / rules.segment_bytes * sqrt(network.loss) / MATHIS_CONSTANT
         return max(window_ms, LOSS_MARGIN * 2 * slowest_ms * lossy_trips)
 

@@ -99,6 +99,12 @@ def test_lanes_get_the_time_for_the_batches_ahead_of_their_votes():
     assert 5 * delta_ms(scenario(LARGE, NARROW, "consensus.protocol=autobahn")) > 3 * upload_ms
 
 
+def test_the_delta_of_a_huge_block_is_one_that_could_be_written():
+    huge = ["workload={block_bytes=100_000_000_000,transaction_bytes=1_000_000_000}", "committee.0.uplink_mbps=0.001"]
+    derived = settled(scenario(*huge)).scenario
+    assert make_scenario(tomllib.loads(derived.toml())).consensus.delta_ms == derived.consensus.delta_ms > 1e9
+
+
 def test_only_a_written_delta_is_called_too_short():
     assert not build_world(scenario(SLOW)).warnings
     assert "too short" in build_world(scenario(SLOW, "consensus.delta_ms=500")).delta_warning

@@ -187,6 +187,7 @@ def test_the_search_is_skipped_if_a_rerun_would_have_to_send_huge_blocks(kind):
     """The run is cheap, since its uplinks let little through. Without them, one event would compute all windows."""
     tables = {
         "duration_s": 10,
+        "consensus": {"delta_ms": 500},
         "committee": [{"on": "laboratory", "count": 4, "uplink_mbps": 10}],
         "network": {"model": "fixed", "delay_ms": 40, "transport": {"kind": kind}},
         "workload": {"block_bytes": 10**11, "transaction_bytes": 10**9},
