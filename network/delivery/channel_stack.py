@@ -25,9 +25,11 @@ from quorbit.network.delivery.delay_models import Draws
 from quorbit.network.delivery.faults import FaultSpec, FaultyChannel, NetworkFault, RngFactory
 from quorbit.network.delivery.internet import Internet, InternetRules
 from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreAndForwardRules
+from quorbit.network.routes.precomputed_delays import RollingTimetable
 from quorbit.network.transport.channel import TransportChannel
 from quorbit.network.transport.connections import Connections, TransportConfig
 from quorbit.network.transport.paths import Paths
+from quorbit.network.transport.rolling_channel import RollingChannel
 from quorbit.network.transport.sender_links import SenderLinks
 from quorbit.network.transport.uplinks import HostLimits, HostRates, Rates, RegionRates, RouteRates, Uplinks
 
@@ -124,4 +126,5 @@ def _with_transport(
         rates = HostRates(rates, conditions.host_limits)
     latency = _build_delay_channel(replace(conditions, internet=internet, transmission=False), delays, make_rng)
     links = SenderLinks(delays, config.rules.segment_bytes) if conditions.transmission else None
-    return ChannelStack(TransportChannel(latency, rates, connections, rng, links), faults, connections)
+    make = RollingChannel if isinstance(delays, RollingTimetable) else TransportChannel
+    return ChannelStack(make(latency, rates, connections, rng, links), faults, connections)

@@ -120,11 +120,22 @@ class Timetable(DelayMap):
 
 
 class RollingTimetable(DelayMap):
-    """The delays of a run that is too long to precompute. Its timetable is replaced as the run goes on."""
+    """The delays of a run that is too long to precompute. Later timetables are added as the run goes on."""
 
-    def __init__(self, current: Timetable) -> None:
-        self.endpoints = current.endpoints
-        self.current = current
+    def __init__(self, first: Timetable, until_ns: int) -> None:
+        self.endpoints = first.endpoints
+        self.until_ns = until_ns
+        """The time up to which the delays are known. For later times, `at` gives the last known ones."""
+        self._timetables = [first]
+        self._begins_ns: list[int] = [first.times_ns.item(0)]
+
+    def extend(self, timetable: Timetable, until_ns: int, needed_from_ns: float) -> None:
+        """Add the delays up to `until_ns`, and forget the timetables that end before `needed_from_ns`."""
+        self.until_ns = until_ns
+        self._timetables.append(timetable)
+        self._begins_ns.append(timetable.times_ns.item(0))
+        outdated = self._index(needed_from_ns)
+        del self._timetables[:outdated], self._begins_ns[:outdated]
 
     @property
     def constant(self) -> bool:
@@ -132,12 +143,16 @@ class RollingTimetable(DelayMap):
         return False
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """Return the times up to `until_ns` at which the delays of the current timetable may change, ascending."""
-        return self.current.changes_ns(until_ns)
+        """Return the known times up to `until_ns` at which the delays may change, ascending."""
+        # A timetable's first time is no change, unless the one before it has that time too.
+        known_ns = {at_ns for timetable in self._timetables for at_ns in timetable.times_ns[1:].tolist()}
+        return sorted(at_ns for at_ns in known_ns | {self.until_ns} if at_ns <= until_ns)
 
     def at(self, now_ns: int) -> Snapshot:
-        """Return the delays between all endpoints at `now_ns`, according to the current timetable."""
-        return self.current.at(now_ns)
+        return self._timetables[self._index(now_ns)].at(now_ns)
+
+    def _index(self, at_ns: float) -> int:
+        return max(0, bisect_right(self._begins_ns, at_ns) - 1)
 
 
 def _stacked(jitters: Sequence[Jitter | None], source: int | slice) -> Jitter | None:

@@ -242,7 +242,7 @@ class TransportChannel(Channel):
             connection.clock_ns = max(connection.clock_ns, now_ns + wait_ns)
             path.ns_per_byte = max(path.ns_per_byte, shared_ns_per_byte)
             path.later = self._paths.later(source, target, path.ns_per_byte)
-        arrival_ns = connection.send(now_ns, size_bytes, path, lost=lost)
+        arrival_ns = self._transmit(source, target, connection, size_bytes, now_ns, path, lost)
         if row is not None:
             row.store(target, connection)
         if connection.retransmitted_bytes or connection.restarted_messages:
@@ -261,6 +261,12 @@ class TransportChannel(Channel):
             return int(Drop.RESET)
         held = connections.joins_backlog(source, target, ideal_ns, arrival_ns)
         return self._due_ns(large, now_ns, arrival_ns, idle_ns, held)
+
+    def _transmit(
+        self, source: int, target: int, connection: Connection, size_bytes: int, now_ns: int, path: Path, lost: bool
+    ) -> float:
+        """Give a message to its connection. A subclass may first check that its arrival can be computed."""
+        return connection.send(now_ns, size_bytes, path, lost=lost)
 
     def _due_ns(self, large: bool, now_ns: int, arrival_ns: float, idle_ns: float, held: bool) -> int:
         """Count a message that takes `idle_ns` on an idle route, unless a cut `held` it up, and round its arrival."""

@@ -53,15 +53,24 @@ class Paths:
         self.end_ns = end_ns
         self._faults = faults
         self._loss = loss
-        edges_ns = {*delays.link_changes_ns(end_ns), *(edge_ns for fault in faults for edge_ns in fault.edges_ns)}
+        self._snapshot: Snapshot | None = None
+        self._pairs_ns: dict[tuple[int, int], tuple[float, float]] = {}
+        """A cache of the delays in both directions between pairs of endpoints, according to `_snapshot`."""
+        self.find_phases()
+
+    def __deepcopy__(self, memo: object) -> Paths:
+        """A copy of a connection sees the same network."""
+        return self
+
+    def find_phases(self) -> None:
+        """List the times at which paths change. Call this again when `delays` have been extended."""
+        end_ns, faults = self.end_ns, self._faults
+        edges_ns = {*self.delays.link_changes_ns(end_ns), *(edge_ns for fault in faults for edge_ns in fault.edges_ns)}
         self._edges_ns = [0, *sorted(edge_ns for edge_ns in edges_ns if 0 < edge_ns <= end_ns), math.inf]
         self._phases: Cache[int, Phase] = Cache(limit=64)
         self._phase = Phase(0, 0, ())
         self._routed: Cache[float, Sequence[BoolArray]] = Cache(limit=64)
         """By the beginning of a phase, the pairs that have a route in it."""
-        self._snapshot: Snapshot | None = None
-        self._pairs_ns: dict[tuple[int, int], tuple[float, float]] = {}
-        """A cache of the delays in both directions between pairs of endpoints, according to `_snapshot`."""
 
     def phase(self, at_ns: float) -> Phase:
         """Return the phase that contains `at_ns`."""
@@ -194,11 +203,15 @@ class Paths:
     def _is_down(self, source: int, target: int, phase: Phase) -> bool:
         if self._loss >= 1 or phase.cuts(source, target):
             return True
-        routed = self._routed.get(phase.begin_ns)
+        return not self.has_route(source, target, phase.begin_ns)
+
+    def has_route(self, source: int, target: int, begin_ns: float) -> bool:
+        """Return True if there are routes in both directions in the phase that begins at `begin_ns`."""
+        routed = self._routed.get(begin_ns)
         if routed is None:
-            routed = self._routed.put(phase.begin_ns, rows_of(self.delays.at(int(phase.begin_ns)).routed))
+            routed = self._routed.put(begin_ns, rows_of(self.delays.at(int(begin_ns)).routed))
         there = routed[source]
-        return not there[target] or (source < len(there) and not routed[target][source])
+        return bool(there[target] and (source >= len(there) or routed[target][source]))
 
     def why_down(self, source: int, target: int, at_ns: int) -> Drop:
         """Return why a message sent at `at_ns` was not delivered: a partition, packet loss or a missing route."""

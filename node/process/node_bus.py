@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Actions
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.forwarding import Forwarding
+from quorbit.network.transport.rolling_channel import HELD, RollingChannel
 from quorbit.node.process.frame_types import ALL
 from quorbit.node.process.node_gossip import NamedRumour
 from quorbit.node.process.parcels import BatchParcel, GossipCopy, HandoverParcel, Parcel, encode_parcel
@@ -16,6 +18,14 @@ from quorbit.node.process.trace_log import CopiesRecord, TraceRecord
 from quorbit.node.transactions.client_intake import Batch, Request
 from quorbit.node.transactions.mempool_handover import Offer, PendingTransactions, Pull
 from quorbit.node.wire import Envelope, encode
+
+
+class _Encoded(NamedTuple):
+    """An encoded message to one node or to `ALL`, without its delivery times."""
+
+    to: int
+    message: bytes
+    is_parcel: bool
 
 
 class NodeBus(Forwarding):
@@ -109,19 +119,34 @@ class NodeBus(Forwarding):
             return
         # Receivers learn only that a message was dropped, and the sender's trace also why. It is sent all the same,
         # because its sequence number would be missed.
-        if len(targets) == 1:
-            to, stated_ns = targets[0], [max(due_ns[0], -1)]
+        to = targets[0] if len(targets) == 1 else ALL
+        if isinstance(parcel, Envelope):
+            frame = _Encoded(to, encode(parcel.message), False)
         else:
-            to, stated_ns = ALL, [-1] * (self._n - 1)
+            encoded = self._to_parcel(parcel, actions)
+            if isinstance(encoded, GossipCopy):
+                self._write(CopiesRecord(now_ns, tuple(targets), tuple(due_ns), size_bytes, encoded.is_full))
+            frame = _Encoded(to, encode_parcel(encoded), True)
+        self._queue_frame(source, targets, due_ns, frame)
+        if min(due_ns) <= HELD:
+            assert isinstance(self._channel, RollingChannel), "other channels know each arrival time"
+            for target, at_ns in zip(targets, due_ns, strict=True):
+                if at_ns <= HELD:
+                    self._channel.attach(target, frame)
+
+    def send_held(self, source: int, target: int, due_ns: int, frame: object) -> None:
+        """Queue a message again, for a `target` whose copy the channel has held until it knew the time `due_ns`."""
+        assert isinstance(frame, _Encoded), "nothing else is attached to a held copy"
+        self._queue_frame(source, (target,), (due_ns,), frame)
+
+    def _queue_frame(self, source: int, targets: Sequence[int], due_ns: Sequence[int], frame: _Encoded) -> None:
+        if frame.to == ALL:
+            stated_ns = [-1] * (self._n - 1)
             for target, at_ns in zip(targets, due_ns, strict=True):
                 stated_ns[target - (target > source)] = max(at_ns, -1)
-        if isinstance(parcel, Envelope):
-            self._queue(to, tuple(stated_ns), encode(parcel.message), False)
-            return
-        encoded = self._to_parcel(parcel, actions)
-        if isinstance(encoded, GossipCopy):
-            self._write(CopiesRecord(now_ns, tuple(targets), tuple(due_ns), size_bytes, encoded.is_full))
-        self._queue(to, tuple(stated_ns), encode_parcel(encoded), True)
+        else:
+            stated_ns = [max(due_ns[0], -1)]
+        self._queue(frame.to, tuple(stated_ns), frame.message, frame.is_parcel)
 
     def _to_parcel(self, parcel: object, actions: object) -> Parcel:
         """Convert a message about transactions, or a gossip message, into the struct that is sent to the broker."""

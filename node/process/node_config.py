@@ -69,7 +69,10 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     forecast: ForecastTable | None = None
     """None unless the protocol asks for a forecast."""
     rpc: RpcSettings | None = None
-    """None unless the chain is served. Then the delays cover a limited period, and later configurations renew them."""
+    """None unless the chain is served."""
+    delays_until_ns: int | None = None
+    """The end of the period that the delays cover, after which later configurations must have renewed them; None if
+    they cover the whole run."""
 
     def with_code_in(self, folder: Path | None) -> NodeConfig:
         """Return a copy that loads the user's protocol and application from `folder`, unless that is None."""

@@ -239,6 +239,13 @@ class SharedRecord(TraceRecord, frozen=True, array_like=True, tag=24):
     """For each batch, its mempool queue, its first index, and the index after its last."""
 
 
+class ReleasedRecord(TraceRecord, frozen=True, array_like=True, tag=26):
+    """The record of a served node learning the due time of a copy, for which an earlier record has only a `code`."""
+
+    code: int
+    due_ns: int
+
+
 def record_decoder(
     messages: Sequence[type[Message]], added: type[TraceRecord] | None = None
 ) -> Callable[[bytes], TraceRecord]:
@@ -257,6 +264,7 @@ def record_decoder(
         | proposed[some | UnsentProposal]
         | EnteredRecord
         | HeldRecord
+        | ReleasedRecord
         | AdoptedRecord
         | SpeculatedRecord
         | CommittedRecord

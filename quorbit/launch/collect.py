@@ -15,6 +15,8 @@ from quorbit.consensus.messages import Message, UnsentProposal
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_log import BlockLog
 from quorbit.network.bus import Directions
+from quorbit.network.delivery.channel import Drop
+from quorbit.network.transport.rolling_channel import HELD
 from quorbit.node.process.frame_types import UNDECODABLE, Piece, TraceCopy
 from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, decode_counters
@@ -26,6 +28,7 @@ from quorbit.node.process.trace_log import (
     HeldRecord,
     ProposedRecord,
     ReceivedRecord,
+    ReleasedRecord,
     RestartedRecord,
     SentRecord,
     SharedRecord,
@@ -89,7 +92,7 @@ class ReportAssembler:
             return []
         records: list[TraceRecord] = []
         latest_ns = 0
-        for record in map(decode, self.node_report.records):
+        for record in _with_released_copies(list(map(decode, self.node_report.records))):
             if isinstance(record, CarriedRecord | CopiesRecord | ReceivedRecord | SharedRecord | TransactionRecord):
                 # Gossip and mempools work outside the replica, so a late node may record them ahead of its events.
                 records.append(record)
@@ -104,6 +107,21 @@ class ReportAssembler:
                 latest_ns = max(latest_ns, record.now_ns)
             records.append(record if record.now_ns == latest_ns else replace(record, now_ns=latest_ns))
         return records
+
+
+def _with_released_copies(records: Sequence[TraceRecord]) -> list[TraceRecord]:
+    """Replace the codes of held copies by their due times. A copy that was never released has found no route."""
+    released_ns: dict[int, int] = {}
+    found: list[TraceRecord] = []
+    for record in reversed(records):  # a restarted node uses the same codes again
+        if isinstance(record, ReleasedRecord):
+            released_ns[record.code] = record.due_ns
+        elif isinstance(record, SentRecord | CarriedRecord | CopiesRecord) and min(record.due_ns, default=0) <= HELD:
+            due_ns = [released_ns.pop(each, int(Drop.NO_ROUTE)) if each <= HELD else each for each in record.due_ns]
+            found.append(replace(record, due_ns=tuple(due_ns)))
+        else:
+            found.append(record)
+    return found[::-1]
 
 
 def with_stops(records: Sequence[TraceRecord], stops_ns: Iterable[int]) -> list[TraceRecord]:

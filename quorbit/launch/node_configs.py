@@ -69,5 +69,6 @@ def node_configs(
             wall_clock=mqtt.clock == "wall",
             lateness_budget_ns=budget_ns,
             forecast=forecast,
+            delays_until_ns=None if period_ns is None else end_ns,
             external_broker=external_broker,
         )

@@ -30,7 +30,8 @@ RUN = "00112233445566778899aabb"
 class InstantNodes:
     """The node processes of one run, which also serves as their clock and their broker. Needs an event loop."""
 
-    def __init__(self, scenario, groups):
+    def __init__(self, scenario, groups, lookahead_ns=None):
+        """With `lookahead_ns`, the nodes know the delays only so far ahead, as those of a served chain do."""
         self.setup = setup = setup_of(build_world(scenario), load_protocol(scenario.consensus.protocol))
         self.now_ns = self.passed_ns = 0
         self.end_ns = setup.config.duration_ns
@@ -41,9 +42,21 @@ class InstantNodes:
         self._keys = [SigningKey(bytes([i]) * 32) for i in range(n)]
         self._members = tuple(key.public for key in self._keys)
         self._grouping = Grouping(tuple(groups), frozenset(i for i in range(n) if setup.down[i]))
-        self._configs = [unpack(pack(each)) for each in node_configs(setup, self._members, 1.0, range(n))]
+        self._configs = self._configs_for(lookahead_ns and (0, lookahead_ns))
         for group in groups:
             self.start(group)
+        if lookahead_ns:
+            self.at(lookahead_ns // 3, self._renew_delays, lookahead_ns)
+
+    def _configs_for(self, period_ns):
+        configs = node_configs(self.setup, self._members, 1.0, range(self.setup.hosts), period_ns=period_ns)
+        return [unpack(pack(each)) for each in configs]
+
+    def _renew_delays(self, lookahead_ns, now_ns):
+        self._configs = self._configs_for((now_ns - lookahead_ns // 10, min(now_ns + lookahead_ns, self.end_ns)))
+        for i, each in self.replicas.items():
+            each.runner.renew_delays(self._configs[i])
+        self.at(now_ns + lookahead_ns // 3, self._renew_delays, lookahead_ns)
 
     def start(self, group):
         """Start the process of the replicas in `group`, or replace it by a new one with the same stores."""
