@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorbit import make_scenario
 from quorbit.network.routes.precomputed_delays import RollingTimetable
+from tests.ideal import make_scenario
 from tests.launch.instant_nodes import InstantNodes
 
 pytestmark = pytest.mark.validate
