@@ -40,6 +40,9 @@ def test_a_chain_at_a_third_of_its_capacity_resumes_or_gets_advice_that_works(pr
     settings = {"consensus.protocol": protocol, "workload.transactions_per_s": load_per_s, **FAULTS[fault]}
     settings["duration_s"] = 25 if all_propose else 120  # Gasper's first block is final after 48 s
     result = simulate(make_scenario(BASE, set=settings))
+    if result.outcome.kind == "undecided":  # the chain has stopped too late to tell, and the advice is a longer run
+        settings["duration_s"] = result.outcome.needed_s
+        result = simulate(make_scenario(BASE, set=settings))
     for advice in advice_on_timeouts(result):
         result = simulate(make_scenario(BASE, set=settings | settings_in(advice)))
     assert result.outcome.kind == "healthy", result.warnings
