@@ -43,7 +43,7 @@ def silences_by_fault_end(setup: Setup, silences: Sequence[Silence]) -> dict[int
 def silence_caveats(setup: Setup, metrics: BlockMetrics, silences: Sequence[Silence]) -> Iterator[RunCaveat]:
     """Yield at most one caveat, and only for a wait that its advice would shorten."""
     give_up_s = setup.scenario.network.transport.give_up_s
-    if give_up_s is None:  # the default is what this would advise
+    if give_up_s is None:  # the default is already the best value
         return
     waits_ns: dict[tuple[int, int], list[int]] = {}
     for end_ns, some in silences_by_fault_end(setup, silences).items():

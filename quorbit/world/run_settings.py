@@ -26,6 +26,7 @@ from quorbit.node.cpu import Cpu
 from quorbit.node.external.command import command_of
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.run_config import RunConfig
+from quorbit.scenario.checks.protocol import fixed_give_up_s
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Features, features_of
 from quorbit.scenario.load import has_written_leader
@@ -392,8 +393,8 @@ def give_up_s_of(world: World) -> float:
     def default_s(slowest_ms: float) -> float:
         return max(ETCD_GIVE_UP_S, GIVE_UP_ROUND_TRIPS * 2 * slowest_ms / 1e3)
 
-    written_s, members = world.scenario.network.transport.give_up_s, len(world.all_delays.endpoints)
-    return written_s or scale_with_slowest_route(world, members, default_s, ETCD_GIVE_UP_S)
+    members = len(world.all_delays.endpoints)
+    return fixed_give_up_s(world.scenario) or scale_with_slowest_route(world, members, default_s, ETCD_GIVE_UP_S)
 
 
 def _downtimes(world: World) -> Iterator[tuple[tuple[int, int | None], ...]]:

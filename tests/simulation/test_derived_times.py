@@ -5,7 +5,7 @@ from math import inf
 
 import pytest
 
-from quorbit import load_scenario, simulate
+from quorbit import load_scenario, make_scenario, simulate
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.bounds.run_setup import setup_of
 from quorbit.report.answer.compose import answer
@@ -20,7 +20,6 @@ from quorbit.study.sensitivity.changes import _collect_alternatives
 from quorbit.study.verdict.deltas import note_deltas
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import give_up_s_of
-from tests.ideal import make_scenario
 
 TABLES = {
     "duration_blocks": 4,
@@ -179,7 +178,8 @@ def test_sensitivity_doubles_the_derived_delta():
 
 
 @pytest.mark.parametrize(
-    ("settings", "expected_s"), [([], 5), ([SLOW], 16), ([SLOW, "network.transport.give_up_s=3"], 3)]
+    ("settings", "expected_s"),
+    [([], 5), ([SLOW], 16), ([SLOW, "network.transport.give_up_s=3"], 3), (["consensus.protocol=longest_chain"], inf)],
 )
 def test_connections_give_up_after_five_seconds_or_four_round_trips(settings, expected_s):
     assert settled(scenario(*settings)).config.conditions.transport.rules.give_up_ns == expected_s * 1e9
