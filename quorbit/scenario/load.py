@@ -43,7 +43,12 @@ from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.conflicts import PROTOCOL, advise_on_relays, settle_conflicts
 from quorbit.scenario.merge.default_length import with_default_length
-from quorbit.scenario.merge.default_network import fill_in_network, imply_network, lost_transport_warnings
+from quorbit.scenario.merge.default_network import (
+    fill_in_network,
+    imply_network,
+    keys_choosing_tcp,
+    lost_transport_warnings,
+)
 from quorbit.scenario.merge.layers import Input, Layers, name_shells, tables_at, value_at
 from quorbit.scenario.merge.moved_hosts import keep_host_values
 from quorbit.scenario.merge.origin import (
@@ -265,7 +270,7 @@ def _build(given: Input) -> Scenario:
     mark_unwritten(draft, layers.stored_defaults)
     draft._input = given
     draft._duration_blocks = origin.duration_blocks
-    draft._excused = handed_over | copied | station_table.explained
+    draft._excused = handed_over | copied | station_table.explained | keys_choosing_tcp(tables, record)
     draft._origin = record if repeats_a_run else record.with_derived(_filled_in(draft, layers, origin) | unsigned)
     has_length = "duration_s" in tables or not given.to_run
     return draft if has_length else with_default_length(draft)

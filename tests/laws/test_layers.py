@@ -297,7 +297,7 @@ def edited(file, old, new):
 
 @pytest.mark.parametrize(("own", "expected"), [TRANSPORTS[0], *validated(TRANSPORTS[1:])], ids=str)
 def test_full_brings_its_transport_and_takes_it_away_again(own, expected, tmp_path):
-    plain, full = (load_scenario("smoke", set=own | model) for model in ({}, FULL))
+    plain, full = (load_scenario("smoke", set=own | model) for model in ({MODEL: "latency"}, FULL))
     assert transport_of(full) == expected
     assert any('"none" is not used' in each for each in load_warnings(full)) == (own.get(KIND) == "none")
     for before, after in ((plain, full), (full, plain)):
@@ -328,7 +328,7 @@ def test_a_stored_default_without_a_record_is_not_the_users(tmp_path):
 def test_edits_of_a_stored_full_scenario_act_or_are_named(tmp_path):
     file = store(load_scenario("smoke", set=FULL), tmp_path / "stored.toml")
     edited(file, "first_leader = 0", "first_leader = 1")
-    assert transport_of(load_scenario(file, set={MODEL: "links"})) == ("none", False)
+    assert transport_of(load_scenario(file, set={MODEL: "links"})) == ("none", True)
     assert transport_of(load_scenario(edited(file, "warm = true\nlanes", "warm = false\nlanes"))) == (
         "tcp",
         False,

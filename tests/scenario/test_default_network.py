@@ -44,6 +44,7 @@ CASES = {
     "textbook and a rate": (FIXED, [UPLINK], "fixed", TUNED),
     "textbook and the rate of all hosts": (FIXED, ["network.terrestrial_rate_of=host"], "fixed", TUNED),
     "textbook and a transport key": (FIXED, [UPLINK, "network.transport.control=reno"], "fixed", LINUX),
+    "textbook and a key of new connections": (FIXED, ["network.transport.handshake_trips=2"], "fixed", LINUX),
     "preset": (BITCOIN, [], "latency", TUNED),
     "preset in orbit": (
         BITCOIN,

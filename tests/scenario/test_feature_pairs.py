@@ -9,12 +9,13 @@ import pytest
 
 from quorbit.network.delivery.faults import NETWORK_FAULTS, Slow
 from quorbit.network.spreading import DISSEMINATIONS
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError
 from quorbit.scenario.checks.exclusions import causes_in
 from quorbit.scenario.features import EXCLUSIONS, SWITCHES, Feature, Trait
 from quorbit.scenario.name_lookup import Places
 from quorbit.virtual.simulation import simulate
 from tests.external.programs import SMALL
+from tests.ideal import make_scenario
 
 BASE = {
     "duration_s": 0.4,

@@ -10,11 +10,12 @@ import pytest
 from quorbit.emulate.keys_left_to_programs import unused_keys
 from quorbit.emulate.requirements import check_for_emulation
 from quorbit.launch.supported_on_nodes import check_for_nodes
-from quorbit.scenario import ScenarioError, features, load_scenario, make_scenario
+from quorbit.scenario import ScenarioError, features, load_scenario
 from quorbit.scenario.features import ALL_ENGINES, DETAILS, SWITCHES, Feature, Switch, features_of, scenario_keys
 from quorbit.scenario.reference import scenario_schema
 from quorbit.virtual import assemble
 from quorbit.virtual.simulation import simulate
+from tests.ideal import make_scenario
 
 LABORATORY = {
     "duration_s": 0.5,
@@ -124,7 +125,7 @@ def test_emulate_leaves_the_choice_of_leaders_to_the_programs(leaders):
 def test_emulate_reports_the_unused_keys_of_a_preset():
     of_replicas, of_transport = named_as_unused(load_scenario("cosmos_hub", set=PROGRAM))
     assert "network.gossip" in of_replicas
-    assert of_transport == "network.transport.warm and network.transport.give_up_s are"
+    assert of_transport == "network.transport.give_up_s is"
 
 
 def test_emulate_leaves_the_transport_to_the_kernel():

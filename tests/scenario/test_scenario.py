@@ -72,7 +72,7 @@ altitude_m = 450
 elevation_mask_deg = 25
 
 [network]
-model = "latency"
+model = "full"
 dissemination = "unicast"
 update_interval_s = 1
 reconfiguration_interval_s = 15
@@ -85,7 +85,6 @@ loss = 0.0
 terrestrial = "fibre"
 
 [workload]
-transactions_per_s = 1000
 transaction_bytes = 250
 block_max_bytes = 1_000_000
 
@@ -119,8 +118,10 @@ def write(folder: Path, name: str, text: str) -> Path:
 def test_a_tiny_scenario_is_complete():
     scenario = make_scenario(TINY)
     assert scenario.consensus == Consensus(protocol="hotstuff", delta_ms=500, parameters={})
-    assert scenario.network == Network.model_validate({"model": "fixed", "delay_ms": 100})
-    assert (scenario.seed, scenario.duration_s) == (1, 60)
+    assert scenario.network == Network.model_validate(
+        {"model": "fixed", "delay_ms": 100, "transport": {"kind": "none"}}
+    )
+    assert (scenario.seed, scenario.duration_blocks) == (1, 20)
     assert scenario.start == datetime(2026, 1, 1, tzinfo=UTC)
     assert scenario.network.laboratory
 

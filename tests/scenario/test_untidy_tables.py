@@ -247,6 +247,7 @@ def test_two_columns_of_cities_need_not_agree(load):
     assert load(with_columns("city,City", "Ulm,Neu-Ulm")).ground_station[0].city == "Ulm"
 
 
+IDEAL = {"network": {"transport": {"kind": "none"}}}
 STARLINK = {"constellation": "iridium"}
 
 
@@ -258,7 +259,7 @@ STARLINK = {"constellation": "iridium"}
         ("uplink_kbps", TCP, 64e-6, "also the rate of each host's own line"),
         ("uplink_kbps,stake", TCP | STARLINK, 64e-6, "also the rate of each host's own line"),
         ("uplink_kbps,stake", TCP, 64e-6, None),
-        ("uplink_kbps,downlink_mbps", {}, inf, None),
+        ("uplink_kbps,downlink_mbps", IDEAL, inf, None),
         ("up_kbps", TCP, inf, None),
     ],
 )
@@ -278,7 +279,7 @@ def test_a_radio_does_not_limit_its_stations_fibre(load):
     ("headings", "tables", "ending"),
     [
         ("uplink_mbps,downlink_mbps", TCP, 'on fibre; to limit each host\'s own line too, remove "downlink_mbps"'),
-        ("uplink_mbps,downlink_mbps", {}, "give the file a column uplink_mbps and no downlink"),
+        ("uplink_mbps,downlink_mbps", IDEAL, "give the file a column uplink_mbps and no downlink"),
         ("up_mbps,down_mbps", TCP, "give the file a column uplink_mbps and no downlink"),
         ("up_mbps", TCP, "The rate of a host's own line is uplink_mbps"),
     ],

@@ -32,7 +32,7 @@ def told(name, *settings):
         ("cardano", "network.isl_rate_gbps=1", "while no message crosses a link between satellites"),
         ("cosmos_hub", "consensus.timeout_ms=300", "consensus.parameters has timeout_propose_ms, timeout_prevote_ms"),
         ("cosmos_hub", "workload.block_max_bytes=5000", "while blocks are empty"),
-        ("smoke", "network.isl_buffer_mb=1", 'without network.model = "full" or "links"'),
+        ("smoke", "network.model=latency network.isl_buffer_mb=1", 'without network.model = "full" or "links"'),
         ("smoke", "consensus.protocol=gasper consensus.parameters.publish_spread_ms=9", "without publish_ms above 0"),
     ],
 )

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.dissemination import Dissemination, Unicast
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import Layers, find_preset, table_at, tables_at, value_at
 from quorbit.scenario.merge.origin import Origin
 from quorbit.scenario.merge.stored_defaults import StoredDefault, Tables, set_aside
@@ -107,6 +108,14 @@ def imply_network(layers: Layers, origin: Origin) -> Origin:
 
 def _default_of(key: str) -> object:
     return TransportTable.model_fields[key].default if key in TransportTable.model_fields else None
+
+
+def keys_choosing_tcp(tables: Tables, origin: Origin) -> set[KeyPath]:
+    """Return the transport's keys if they have turned Linux's TCP on. They then act, whatever their values."""
+    if origin.implied_transport.get("kind") != "tcp" or not origin.stated_transport:
+        return set()
+    without = _choose_transport(tables | {"network": tables["network"] | {"transport": {}}})
+    return set() if without == {"kind": "tcp"} else {(*_TRANSPORT, key) for key in origin.stated_transport}
 
 
 def restore_network(tables: Tables, origin: Origin) -> list[StoredDefault]:

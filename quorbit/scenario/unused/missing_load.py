@@ -8,6 +8,7 @@ from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.unused import needs
 from quorbit.scenario.unused.keys import keys_lacking
+from quorbit.scenario.unused.used_parts import UsedParts
 
 ADD_LOAD: Final = "add a load, such as workload.transactions_per_s = 1000"
 BLOCKS_WERE_EMPTY: Final = f"The blocks were empty; {ADD_LOAD}."
@@ -16,7 +17,7 @@ _PROPOSE_EMPTY: Final = ("consensus", "parameters", "propose_empty")
 
 def gives_no_load(scenario: Scenario) -> bool:
     """Return True if blocks are empty, and the user has not asked for that with a load of 0."""
-    return not scenario.has_load and scenario.workload.transactions_per_s is None
+    return scenario.workload.transactions_per_s is None and not UsedParts(scenario).load
 
 
 def refuse_missing_load(scenario: Scenario) -> None:

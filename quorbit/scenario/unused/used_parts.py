@@ -133,9 +133,15 @@ class UsedParts:
         return files is not None and not read_bookings(files).absolute
 
     @property
+    def load(self) -> bool:
+        """True if transactions are offered, or fill the blocks. Those of an application may come from a user."""
+        scenario, workload = self.scenario, self.scenario.workload
+        return bool(workload.transactions_per_s or workload.block_bytes or scenario.client or scenario.application)
+
+    @property
     def transactions(self) -> bool:
         """True if a block may have content. An attacker, or a user's protocol, can make up its own."""
-        return self.scenario.has_load or self._attacked or self.facts is None
+        return self.load or self._attacked or self.facts is None
 
     @cached_property
     def facts(self) -> ProtocolFacts | None:
