@@ -48,6 +48,7 @@ from quorbit.scenario.merge.default_network import (
     imply_network,
     keys_choosing_tcp,
     lost_transport_warnings,
+    with_model_of_preset,
 )
 from quorbit.scenario.merge.layers import Input, Layers, name_shells, tables_at, value_at
 from quorbit.scenario.merge.moved_hosts import keep_host_values
@@ -273,7 +274,7 @@ def _build(given: Input) -> Scenario:
     draft._excused = handed_over | copied | station_table.explained | keys_choosing_tcp(tables, record)
     draft._origin = record if repeats_a_run else record.with_derived(_filled_in(draft, layers, origin) | unsigned)
     has_length = "duration_s" in tables or not given.to_run
-    return draft if has_length else with_default_length(draft)
+    return with_model_of_preset(draft if has_length else with_default_length(draft))
 
 
 def _adapt(layers: Layers, protocol: type[Replica] | None, stored: Origin) -> Origin:

@@ -115,6 +115,7 @@ def test_the_shortcut_for_hosts_on_fibre(kind, monkeypatch):
     rng, tally = rng_for("shortcut", kind), Tally()
     for plain in under_faults(CITIES, kind, rng):
         case = plain.changed({"shell": [SHELL], "ground_station": [GATEWAY], "network.hybrid": True})
+        case = case.changed({"network.model": "latency"})
         with monkeypatch.context() as patch:
             patch.setattr(network_objects, "_use_fibre_alone", lambda *_: False)
             general = run(case)

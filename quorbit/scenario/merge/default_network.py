@@ -15,11 +15,12 @@ from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.dissemination import Dissemination, Unicast
 from quorbit.scenario.key_path import KeyPath
-from quorbit.scenario.merge.layers import Layers, find_preset, table_at, tables_at, value_at
+from quorbit.scenario.merge.layers import Layers, table_at, tables_at, value_at
 from quorbit.scenario.merge.origin import Origin
 from quorbit.scenario.merge.stored_defaults import StoredDefault, Tables, set_aside
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.transport_keys import TransportTable
+from quorbit.scenario.unused.used_parts import UsedParts
 
 _MODEL: Final = ("network", "model")
 _TRANSPORT: Final = ("network", "transport")
@@ -32,7 +33,7 @@ def fill_in_network(tables: Tables) -> dict[str, Any]:
     network = tables.setdefault("network", {})
     if not isinstance(network, dict) or not isinstance(network.setdefault("transport", {}), dict):
         return {}  # validation reports that
-    network.setdefault("model", _choose_model(tables))
+    network.setdefault("model", _choose_model(network))
     transport, model = network["transport"], MODELS.get(str(network["model"]))
     if model is not None and model.own_transport and transport.get("kind") == "none":
         del transport["kind"]
@@ -45,16 +46,13 @@ def _dissemination_of(network: Tables) -> type[Dissemination]:
     return DISSEMINATIONS.get(str(network.get("dissemination")), Unicast)
 
 
-def _choose_model(tables: Tables) -> str:
-    network = tables["network"]
+def _choose_model(network: Tables) -> str:
     method, kind = _dissemination_of(network), network["transport"].get("kind")
     if network.get("store_and_forward") is True:
         return _WITHOUT_QUEUES
     if method.over_links or (method.datagrams and kind is None) or kind == "udp":
         return "links"
-    # A preset was fitted without queues. On its fibre, the hosts' own rates are the limit, and no link fills.
-    is_preset_on_fibre = bool(find_preset(tables)) and not tables.get("shell")
-    return _WITHOUT_QUEUES if kind == "none" or is_preset_on_fibre else _WITH_QUEUES
+    return _WITHOUT_QUEUES if kind == "none" else _WITH_QUEUES
 
 
 def _choose_transport(tables: Tables) -> dict[str, Any]:
@@ -118,10 +116,11 @@ def keys_choosing_tcp(tables: Tables, origin: Origin) -> set[KeyPath]:
     return set() if without == {"kind": "tcp"} else {(*_TRANSPORT, key) for key in origin.stated_transport}
 
 
-def restore_network(tables: Tables, origin: Origin) -> list[StoredDefault]:
+def restore_network(tables: Tables, origin: Origin, *, is_changed: bool) -> list[StoredDefault]:
     """Give a stored scenario the model and the transport of its original file. Values that were edited since stay.
 
-    Return the values that were taken out; none if the model was edited, which then chooses them anew.
+    Return the values that were taken out; none if the model was edited, which then chooses them anew. A scenario that
+    `is_changed` by overrides chooses its model anew.
     """
     table, defaults = table_at(tables, *_TRANSPORT), []
     for key in list(table):
@@ -133,9 +132,10 @@ def restore_network(tables: Tables, origin: Origin) -> list[StoredDefault]:
             table[key] = "none"
     if origin != Origin() and value_at(tables, _MODEL) != origin.transport_model:
         return []
-    if origin.implied_model:
-        defaults.append(set_aside(tables["network"], "model"))
-    return defaults
+    if not origin.implied_model:
+        return defaults
+    model = set_aside(tables["network"], "model")
+    return defaults if is_changed else [*defaults, model]
 
 
 def lost_transport_warnings(tables: Tables, origin: Origin) -> list[str]:
@@ -152,6 +152,15 @@ def lost_transport_warnings(tables: Tables, origin: Origin) -> list[str]:
     ]
 
 
+def with_model_of_preset(scenario: Scenario) -> Scenario:
+    """Take the default queues away from a preset that stays on its fibre.
+
+    It was fitted without them. Its hosts' own rates are the limit, so that queues cost much and change little.
+    """
+    is_preset = scenario.real_chain is not None and scenario.real_chain.preset is not None
+    return without_queues(scenario) if is_preset and not UsedParts(scenario).satellites else scenario
+
+
 def without_queues(scenario: Scenario) -> Scenario:
     """Return a scenario as nodes in real time run it: they have a transport, but no queues. A written model stays."""
     return _with_model(scenario, _WITH_QUEUES, _WITHOUT_QUEUES)
@@ -161,7 +170,7 @@ def with_queues(scenario: Scenario) -> Scenario:
     """Undo `without_queues`."""
     if scenario.network.transport.rules is None:
         return scenario
-    return _with_model(scenario, _WITHOUT_QUEUES, _WITH_QUEUES)
+    return with_model_of_preset(_with_model(scenario, _WITHOUT_QUEUES, _WITH_QUEUES))
 
 
 def _with_model(scenario: Scenario, old: str, new: str) -> Scenario:

@@ -48,7 +48,7 @@ def reopen(tables: Tables, protocol: type[Replica] | None, fill_in: FillIn, sett
     keys = [each.key for each in settings]
     defaults = []
     if is_stored:
-        defaults += restore_network(tables, origin or Origin())
+        defaults += restore_network(tables, origin or Origin(), is_changed=bool(settings))
         defaults += _set_aside_filled_in(tables, protocol, fill_in)
         # An override of one stored station or endpoint needs them as they are.
         if not any(key.startswith(("ground_station.", "ground_station[")) or ".select." in key for key in keys):
