@@ -228,3 +228,10 @@ def test_the_verdict_then_gives_the_mean_also_of_a_stored_study():
     assert "In a row. Mean finality is 150 ms on Starlink as filed (+150 %) and 180 ms as flown" in found.verdict
     assert "In a row." not in found.remarks()
     assert reanalyse(found, rows).verdict == found.verdict
+
+
+@pytest.mark.parametrize("relay", [False, True])
+@pytest.mark.parametrize(("settings", "model"), [((), "latency"), (("network.model=full",), "full")])
+def test_all_worlds_have_the_network_model_of_the_ground(settings, model, relay):
+    plan = plan_study(Path("cosmos_hub"), {"worlds": True, "relay": relay, "settings": (*SMALL, *settings)})
+    assert {each.network.model for each in plan.sweep.variants.values()} == {model}

@@ -58,12 +58,16 @@ _MOTION: Final = ("update_interval_s", "reconfiguration_interval_s")
 
 
 def load_world(merged: MergedStudy, variant: Variant, world: StarlinkWorld) -> Scenario:
-    """Load a variant with the satellites of `world`. Its hosts are still on the fibre."""
+    """Load a variant with the satellites of `world`. Its hosts are still on the fibre.
+
+    It keeps the network model of the ground, since satellites alone would give a preset queues.
+    """
     ground = merged.scenario_of(variant)
     if not world.constellation:
         return ground
     links = _ground_links(ground, world) if merged.study.relay else ()
-    scenario = merged.scenario_of(variant, [f"constellation={world.constellation}", *links])
+    settings = [f"constellation={world.constellation}", f"network.model={ground.network.model}", *links]
+    scenario = merged.scenario_of(variant, settings)
     if stands_still(scenario):
         return scenario.model_copy(update={"network": scenario.network.model_copy(update=dict.fromkeys(_MOTION, inf))})
     return scenario
