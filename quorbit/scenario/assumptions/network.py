@@ -269,7 +269,14 @@ def _with_retransmission(scenario: Scenario, lossy: Alternative) -> Alternative:
     """Add TCP to an alternative that loses packets, if nothing else would send them again. Its name then says so."""
     if scenario.network.transport.rules is not None or not has_connections(scenario):
         return lossy
-    return lossy._replace(name=f"{lossy.name} over tuned TCP", settings=[*lossy.settings, NO_RESTART, *_TCP])
+    settings = [*lossy.settings, *TUNED_TCP.settings, *_keep_model(scenario)]
+    return lossy._replace(name=f"{lossy.name} over tuned TCP", settings=settings)
+
+
+def _keep_model(scenario: Scenario) -> list[str]:
+    """Return the setting that keeps the model of a scenario without a transport, to which TCP would add queues."""
+    is_implied = (scenario._origin or Origin()).implied_model
+    return [f"network.model={scenario.network.model}"] if is_implied else []
 
 
 def passes(scenario: Scenario) -> Assumption | None:
@@ -311,7 +318,8 @@ def connections(scenario: Scenario) -> Assumption:
     transport = scenario.network.transport
     others = []
     if transport.rules is None:
-        others = [DEFAULT_TCP, TUNED_TCP]
+        kept = _keep_model(scenario)
+        others = [each._replace(settings=[*each.settings, *kept]) for each in (DEFAULT_TCP, TUNED_TCP)]
     elif transport.kind == "tcp" and transport.control != "bbr":
         restart = DEFAULT_TCP._replace(settings=["network.transport.restart_after_idle=true"])
         others = [TUNED_TCP._replace(settings=[NO_RESTART]) if transport.restart_after_idle else restart]
