@@ -30,6 +30,7 @@ from quorbit.study.metrics.units import format_ratio
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.answer import ONE_REPETITION, compare_other_keys, describe_mining_interval, mention_programs
 from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.paces import EMPTY_BLOCKS
 from quorbit.study.verdict.pairs import Pair, holds, judge_pair
 from quorbit.study.verdict.templates import ENDLESS
 from quorbit.study.verdict.troubles import describe_outcomes
@@ -66,7 +67,8 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
     effects = described[0]
     if len(found) > 1:
         effects = [some[0] for some in described]
-    sentences = [*mention_programs(caveats), *troubles, *others.lines, *effects]
+    empty = [each.text for each in caveats if each.kind == EMPTY_BLOCKS]
+    sentences = [*mention_programs(caveats), *troubles, *others.lines, *effects, *empty]
     scope = findings.scope or ONE_REPETITION
     answer = {"scope": scope, "sentences": sentences, "verdict": " ".join(sentences), "caveats": caveats}
     answer["contrasts"] = others.contrasts

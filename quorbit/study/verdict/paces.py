@@ -94,9 +94,10 @@ def note_loads(scenarios: Mapping[str, Scenario], design: Design, rows: Sequence
     return [Caveat("loads", [*dict.fromkeys(name for _, name, _ in found)], "the loads differ", text, comparable=True)]
 
 
-def note_empty_blocks(scenarios: Collection[Scenario], rows: Sequence[Row]) -> list[Caveat]:
+def note_empty_blocks(variants: Mapping[str, Scenario], rows: Sequence[Row]) -> list[Caveat]:
     """Return a note if no variant gives a load. An attacker, or a user's protocol, can fill its blocks without one."""
-    if not all(map(gives_no_load, scenarios)) or any(row.numbers.get(_CARRIED) for row in rows):
+    has_carried = any(row.numbers.get(_CARRIED) for row in rows if row.variant in variants)
+    if has_carried or not all(map(gives_no_load, variants.values())):
         return []
     return [Caveat(EMPTY_BLOCKS, [], "the blocks were empty", BLOCKS_WERE_EMPTY, marked=False)]
 
