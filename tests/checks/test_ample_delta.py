@@ -21,7 +21,6 @@ NO_QUORUM = {"kind": "crash", "target": ["replica/1", "replica/2"], "window_s": 
         ({"consensus.protocol": "streamlet", "fault": [NO_QUORUM], "duration_s": 9}, []),
         ({"consensus.delta_ms": 500}, []),
         ({"consensus.timeout_ms": 900}, []),
-        ({"workload.block_bytes": 200_000}, []),  # a caveat advises a transport, which needs the time
     ],
 )
 def test_a_smaller_delta_is_advised_if_waiting_for_faulty_leaders_dominates(changes, advised):

@@ -22,7 +22,7 @@ duration_s = 0.3
 committee = [{ on = "laboratory", count = 4 }]
 network = { model = "fixed", delay_ms = 10 }
 compute = { signatures = "modelled" }
-workload = { block_max_bytes = 500 }
+workload = { transactions_per_s = 1000, block_max_bytes = 500 }
 """
 FILES = {
     "lab.toml": LAB,

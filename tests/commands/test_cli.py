@@ -409,8 +409,7 @@ def test_a_run_prints_a_table_and_leaves_its_artefacts(capsys, tiny, tmp_path, m
     out, err = capsys.readouterr()
     assert "hotstuff" in out
     (folder,) = (tmp_path / "runs").glob("tiny-seed5-*")
-    warning, stored, page, last = err.splitlines()
-    assert warning.startswith("warning: there is no transport")
+    stored, page, last = err.splitlines()
     assert stored == f"artefacts in runs/{folder.name}"
     assert page == f"as a page: quorbit report runs/{folder.name}"
     assert last == f"which assumptions decide it: quorbit sweep {tiny} --sensitivity --set seed=5"

@@ -139,13 +139,13 @@ def test_a_curve_ends_where_its_blocks_did_and_a_run_without_one_is_named(capsys
 
 
 def test_each_run_carries_its_caveats():
-    plain, large = lab(), simulate(load_scenario("smoke", ["duration_s=1", "workload.block_bytes=100000"]))
+    plain, short = lab(), lab("duration_blocks=100", "duration_s=0.3")
     partial = msgspec.structs.replace(plain, partial=True)
     invalid = msgspec.structs.replace(plain, engine=msgspec.structs.replace(plain.engine, invalid="late"))
-    runs = [LabelledRun.of(*each, "finality") for each in zip("abcd", (plain, partial, invalid, large), strict=True)]
+    runs = [LabelledRun.of(*each, "finality") for each in zip("abcd", (plain, partial, invalid, short), strict=True)]
     figure = several_runs(runs, "finality", 3.5)
     assert legend_of(figure)[:3] == ["a", "b †", "c ‡"]
-    for note in ("† Partial", "‡ Invalid", "TCP, which is left out, may change this"):
+    for note in ("† Partial", "‡ Invalid", "Too few blocks"):
         assert note in notes_of(figure)
 
 

@@ -40,7 +40,7 @@ def mine(kind: str, n: int, x: float, blocks: int, confirmations: int, seed: int
     delay_ns = constant(n, 1_000) if kind == "flat" else sphere(n)
     mean_s = 1.0 if kind == "flat" else float(delay_ns.mean()) / SECOND_NS
     interval_s = mean_s / x
-    consensus = {"parameters": {"block_interval_s": interval_s, "confirmations": confirmations}}
+    consensus = {"delta_ms": 500, "parameters": {"block_interval_s": interval_s, "confirmations": confirmations}}
     return run_matrix("longest_chain", delay_ns, blocks * interval_s, seed=seed, consensus=consensus)
 
 

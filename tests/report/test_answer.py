@@ -137,7 +137,7 @@ def test_what_broke_comes_first() -> None:
 
 
 def test_clients_ask_for_their_transactions() -> None:
-    result = simulate(load_scenario("clients_hotstuff", ["duration_s=2"]))
+    result = simulate(load_scenario("clients_hotstuff", ["duration_s=2", "network.model=latency"]))
     latency, finality = result.consensus.transaction_latency_ms, result.consensus.finality_ms
     assert latency is not None
     assert finality is not None

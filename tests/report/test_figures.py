@@ -272,7 +272,7 @@ def test_a_diagram_without_lines_shows_when_each_replica_received_the_block():
 
 
 def test_lost_messages_are_seen() -> None:
-    result = simulate(load_scenario("smoke", ["network.loss=0.2", "duration_s=3"]))
+    result = simulate(load_scenario("smoke", ["network.model=latency", "network.loss=0.2", "duration_s=3"]))
     log = message_log(result)
     assert np.isinf(log.travel_ms).sum() == pytest.approx(sum(result.network.drops.values()), abs=3)
     lost = [

@@ -94,7 +94,8 @@ def test_warnings_are_wrapped_only_on_a_terminal(capsys, monkeypatch):
 def test_the_assumptions_follow_the_scenario():
     assert assumptions("smoke")["Link rates"] == "Between satellites 100 Gbit/s."
     assert assumptions("smoke", "network.isl_rate_gbps=inf")["Link rates"] == "Between satellites unlimited."
-    assert "do not queue" in assumptions("smoke")["Queues"]
+    assert "queue at every link" in assumptions("smoke")["Queues"]
+    assert "do not queue" in assumptions("smoke", "network.model=latency")["Queues"]
     assert "queue at every link" in assumptions("smoke", "network.model=links")["Queues"]
     assert "Antennas" not in assumptions("smoke")
     assert "; uplinks 20 Mbit/s;" in assumptions("clients_hotstuff", "network.gsl_rate_mbps.up=20")["Link rates"]
@@ -124,12 +125,12 @@ def test_terms_are_linked_once_and_other_text_stays_text():
 
 
 def test_the_transport_is_named_and_its_cost_is_shown():
-    assert "ideal" in assumptions("smoke")["Transport"]
-    tcp = assumptions("smoke", "network.transport.kind=tcp")["Transport"]
+    assert "ideal" in assumptions("smoke", "network.transport.kind=none")["Transport"]
+    tcp = assumptions("smoke", "network.transport.warm=false")["Transport"]
     assert tcp == "TCP with CUBIC. Connections start cold, with a handshake. Idle connections return to slow start."
     assert "keep their windows" in assumptions("smoke", "network.transport.kind=quic")["Transport"]
-    assert "start warm" in assumptions("orbit_pbft", "network.model=full")["Transport"]
-    result = simulate(load_scenario("smoke", ["duration_s=1", "network.transport.kind=tcp"]))
+    assert "start warm" in assumptions("smoke")["Transport"]
+    result = simulate(load_scenario("smoke", ["duration_s=1", "network.transport.warm=false"]))
     assert dict(cells(summary_table(result)))["Transport"].endswith("of its delay), 0.0 MB retransmitted")
 
 

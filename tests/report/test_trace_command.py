@@ -50,6 +50,8 @@ delay_ms = 10
 signatures = "modelled"
 sign_us = 0
 verify_us = 0
+[workload]
+transactions_per_s = 1000
 [[fault]]
 kind = "crash"
 target = ["replica/1", "replica/2", "replica/3"]

@@ -230,6 +230,7 @@ def lab(tmp_path, monkeypatch):
         committee = [{ on = "laboratory", count = 4 }]
         network = { model = "fixed", delay_ms = 10 }
         consensus = { protocol = "tendermint" }
+        workload = { transactions_per_s = 1000 }
         compute = { signatures = "modelled" }
     """)
     return "lab.toml"
@@ -261,8 +262,8 @@ def test_an_overloaded_point_is_marked_in_every_output_of_the_stored_study(lab, 
     assert main(["report", "studies/lab"]) == 0
     page = Path("studies/lab/report.html").read_text()
     assert page.count("† Overloaded") == 1, "under the table, and not again in the figures"
-    assert page.count(">† ‡</text>") == 2, "at the point in both figures, with the mark for its large blocks"
-    assert "† ‡</small>" in page, "in the table's cell"
+    assert page.count(">†</text>") == 2, "at the point in both figures"
+    assert "†</small>" in page, "in the table's cell"
     assert main(["plot", "studies/lab", "--x", THROUGHPUT, "--y-scale", "log"]) == 0
     assert b"/MediaBox [ 0 0 252 " in Path("lab.pdf").read_bytes()  # 88.9 mm
     assert main(["plot", "studies/lab", "--x", "luck"]) == 2

@@ -244,7 +244,7 @@ def test_a_change_without_events_has_a_small_effect_only_if_the_chain_cannot_for
 
 
 def sensitivity_of(metric, counts_of):
-    plan = plan_study(Path("smoke"), {"sensitivity": True, "metric": metric})
+    plan = plan_study(Path("smoke"), {"sensitivity": True, "metric": metric, "settings": ["network.model=latency"]})
     counts = {name: counts_of(name) for name in plan.design.variants}
     return plan.analyse(rows_of(metric, counts, more={"engine.virtual_s": 5.0}))
 
@@ -268,6 +268,6 @@ def test_a_wide_margin_of_a_rate_is_a_factor():
 @pytest.mark.parametrize(("count", "outcome"), [(95, "small"), (250, "large")])
 def test_the_effect_on_a_negative_metric_is_large_only_beyond_a_tenth(count, outcome):
     plan = plan_study(Path("smoke"), {"sensitivity": True, "metric": f"{FINALITY} - 1000"})
-    counts = {name: [count * (name == "default TCP") + at for at in range(3)] for name in plan.design.variants}
+    counts = {name: [count * (name == "tuned TCP") + at for at in range(3)] for name in plan.design.variants}
     effects = plan.analyse(rows_of(FINALITY, counts, more={"engine.virtual_s": 5.0})).sensitivity[0].effects
-    assert [each.outcome for each in effects if each.change == "default TCP"] == [outcome]
+    assert [each.outcome for each in effects if each.change == "tuned TCP"] == [outcome]

@@ -13,6 +13,7 @@ from quorbit import load_scenario
 from quorbit.cli import main
 from quorbit.report.figures.canvas import FULL_IN
 from quorbit.scenario.assumptions import list_assumptions
+from quorbit.scenario.unused.missing_load import BLOCKS_WERE_EMPTY
 from quorbit.study.findings import Findings
 from quorbit.study.output.chart import PHONE_IN, chart
 from quorbit.study.output.tables import as_latex, as_markdown, make_tables
@@ -22,6 +23,7 @@ from quorbit.study.verdict.answer import MINING_INTERVAL
 
 FINALITY = "consensus.finality_ms.p50"
 BYZANTINE = ("fault.0.kind=byzantine", "fault.0.behaviour=silent", "fault.0.target=all", "fault.0.count=1")
+IDEAL = "network.model=latency"
 LARGE_BLOCKS = ("workload.block_bytes=20000", "duration_s=1", "committee.0.count=4", "compute.signatures=modelled")
 LAB = """
 duration_s = 60
@@ -83,10 +85,17 @@ def test_a_preset_replaces_the_scenarios_own_times():
     assert (changed.compute.sign_us, changed.compute.verify_us) == (24 * 180, 64 * 180)
 
 
-def test_an_ideal_network_gets_queues_alone_and_with_tcp():
-    variants = planned("smoke").sweep.variants
-    networks = (variants[name].network for name in ("queues at links", "Linux's TCP and queues"))
-    assert [(each.model, each.transport.kind) for each in networks] == [("links", "none"), ("full", "tcp")]
+@pytest.mark.parametrize("ideal", [IDEAL, "network.transport.kind=none"])
+def test_an_ideal_network_gets_queues_and_tcp_alone_and_together(ideal):
+    expected = {
+        "queues at links": ("links", "none"),
+        "default TCP": ("latency", "tcp"),
+        "tuned TCP": ("latency", "tcp"),
+        "0.1 % packet loss over tuned TCP": ("latency", "tcp"),
+        "Linux's TCP and queues": ("full", "tcp"),
+    }
+    networks = {name: planned("smoke", ideal).sweep.variants[name].network for name in expected}
+    assert {name: (each.model, each.transport.kind) for name, each in networks.items()} == expected
 
 
 def test_what_cannot_apply_is_left_out_and_what_cannot_run_has_its_reason():
@@ -95,6 +104,15 @@ def test_what_cannot_apply_is_left_out_and_what_cannot_run_has_its_reason():
     study = made_up(plan, lambda name, number: 100.0 + number)
     assert "It cannot run with default TCP, tuned TCP or 0.1 % packet loss over tuned TCP." in study.sentences
     assert re.search(r"Cannot run with default TCP: .*a connection joins two replicas", as_markdown(study))
+
+
+def test_the_answer_says_that_blocks_were_empty_as_written(tmp_path):
+    path = tmp_path / "cities.toml"
+    path.write_text('committee = [{ on = "terrestrial", cities = { Tokyo = 2, London = 2 } }]')
+    for settings, is_empty in (((), True), (("workload.transactions_per_s=100",), False)):
+        plan = planned(path, *settings)
+        assert plan.sweep.variants["full blocks"].has_load
+        assert (BLOCKS_WERE_EMPTY in made_up(plan, lambda name, number: 100.0 + number).sentences) == is_empty
 
 
 def single():
@@ -109,7 +127,7 @@ def single():
         factor = (0.6, 1.1, 1.9)[number] if name == "random placement" else factors.get(name, 1.0)
         return None if name == "another phasing" else factor * (99, 100, 101)[number]
 
-    return made_up(planned("smoke"), finality_ms)
+    return made_up(planned("smoke", IDEAL), finality_ms)
 
 
 def test_a_stop_comes_first_then_large_effects_and_the_rest_has_its_margin():
@@ -268,7 +286,7 @@ def test_runs_without_a_value_under_a_change_put_no_variant_ahead(under_tcp, sum
         numbers = {"engine.virtual_s": 5.0} | ({FINALITY: value} if value else {})
         return Row(key="", variant=name, repetition=at, ok=True, numbers=numbers)
 
-    plan = planned("smoke", vary=("consensus.protocol=pbft,raft,hotstuff",))
+    plan = planned("smoke", IDEAL, vary=("consensus.protocol=pbft,raft,hotstuff",))
     study = plan.analyse([row(name, at) for name in plan.design.variants for at in range(3)])
     (effect,) = (each for each in study.sensitivity[0].effects if each.change == "default TCP")
     assert effect.outcome == "unsure"
@@ -285,7 +303,7 @@ def test_a_run_that_was_too_short_to_commit_is_not_called_a_stop(outcome, words)
             return Row(key="", variant=name, repetition=at, ok=False, outcome=outcome, numbers=numbers)
         return Row(key="", variant=name, repetition=at, ok=True, numbers={"engine.virtual_s": 5.0, FINALITY: 100.0})
 
-    plan = planned("smoke")
+    plan = planned("smoke", IDEAL)
     study = plan.analyse([row(name, at) for name in plan.design.variants for at in range(3)])
     assert f"with default TCP, the chain {words}" in study.verdict
 
@@ -311,7 +329,7 @@ def test_a_verdict_gives_each_different_outcome_a_line():
     def finality_ms(name, number):
         return hotstuff_ms.get(name.removeprefix("hotstuff "), (200,) * 3)[number] if "hotstuff" in name else 100.0
 
-    lines = made_up(planned("smoke", vary=("consensus.protocol=pbft,hotstuff",)), finality_ms).sentences
+    lines = made_up(planned("smoke", IDEAL, vary=("consensus.protocol=pbft,hotstuff",)), finality_ms).sentences
     assert [each for each in lines if each.startswith("With ")] == [
         "With default TCP, HotStuff is ahead.",
         "With full blocks, PBFT and HotStuff tie.",
@@ -344,7 +362,7 @@ def test_the_texts_of_a_tornado_chart_fit_and_do_not_overlap(make, width_in):
     assert all(box.x0 >= 0 and box.x1 <= figure.bbox.x1 and box.count_overlaps(boxes) == 1 for box in boxes)
 
 
-@pytest.mark.parametrize("settings", [("duration_s=30",), BYZANTINE, ("network.transport.kind=tcp",)])
+@pytest.mark.parametrize("settings", [("duration_s=30",), BYZANTINE, ("network.transport.warm=false",)])
 def test_a_chosen_length_faults_and_cold_connections_are_not_shortened(settings):
     plan = planned("smoke", *settings)
     assert plan.with_trials(lambda jobs: pytest.fail("no trial is needed")).sweep == plan.sweep

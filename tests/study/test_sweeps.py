@@ -203,7 +203,7 @@ def test_a_run_with_one_block_has_no_time_between_blocks() -> None:
 
 def test_differences_of_scenarios_are_short() -> None:
     """Of tables that only one has, nobody wants to read every key."""
-    found = differences({name: load_scenario(name) for name in ("smoke", "fibre_pbft")})
+    found = differences({name: load_scenario(name, ["network.model=latency"]) for name in ("smoke", "fibre_pbft")})
     assert found["ground_station"] == ["–", "50 tables"]
     assert found["shell"] == ["1 table", "–"]
     assert found["committee[0].on"] == ["star", "terrestrial"]
