@@ -23,6 +23,7 @@ consensus = { protocol = "pbft", delta_ms = 100 }
 committee = [{ on = "laboratory", count = 4 }]
 network = { model = "fixed", delay_ms = 40 }
 compute = { signatures = "modelled" }
+workload = { transactions_per_s = 1000 }
 fault = [{ kind = "crash", target = "all", count = 1, window_s = [1, 3] }]
 """
 

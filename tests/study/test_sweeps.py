@@ -319,7 +319,7 @@ def test_runs_that_fail_can_be_repeated_and_warnings_are_said(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    short = ["--set", "duration_s=0.5", "--workers", "1"]
+    short = ["--set", "network.model=latency", "duration_s=0.5", "--workers", "1"]
     assert main(["sweep", "smoke", "--vary", "network.loss=0,1", *short, "--repeat", "4", "--until", "99%"]) == 0
     found = capsys.readouterr()
     text = " ".join(found.out.split())
@@ -343,7 +343,8 @@ def test_a_study_without_any_value_says_why(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    assert main(["sweep", "smoke", "--set", "network.loss=1", "duration_s=0.5", "--repeat", "2"]) == 1
+    settings = ["network.model=latency", "network.loss=1", "duration_s=0.5"]
+    assert main(["sweep", "smoke", "--set", *settings, "--repeat", "2"]) == 1
     text = " ".join(capsys.readouterr().out.split())
     assert f"- The chain never started in 2 of 2 runs: {ALL_LOST}. - No run has a value of median finality." in text
     assert main(["report", "studies/smoke"]) == 0

@@ -55,7 +55,7 @@ def test_a_protocol_that_an_outage_stops_is_not_ahead(
     monkeypatch.chdir(tmp_path)
     study = ["sweep", "smoke", "--vary", "consensus.protocol=minimmit,pbft", "--repeat", "2", "--workers", "1"]
     outage = ["fault.0.kind=outage", "fault.0.target=all", "fault.0.count=2", "fault.0.window_s=[0.5]"]
-    study += ["--set", "duration_s=2", "committee.0.count=10", *outage]
+    study += ["--set", "network.model=latency", "duration_s=2", "committee.0.count=10", *outage]
     assert main(study) == 0
     text = " ".join(capsys.readouterr().out.split())
     assert "- With Minimmit, the chain stopped after 0." in text

@@ -86,6 +86,7 @@ def test_a_replica_that_only_a_heavy_load_leaves_behind_is_overloaded_despite_a_
     """The narrow uplink sends a seventh of the transactions to six others, and so is full at 233 of 250 B a second."""
     narrow = {
         "duration_s": 10,
+        "consensus": DAG["consensus"] | {"delta_ms": 500},
         "committee": [{"on": "laboratory", "count": 6}, {"on": "laboratory", "count": 1, "uplink_mbps": 0.4}],
         "network": {"model": "fixed", "delay_ms": 100, "transport": {"kind": "tcp"}},
         "workload": {"block_max_bytes": 20_000},
