@@ -150,6 +150,13 @@ class Draws:
     model: str
     values_ms: tuple[float, ...]
 
+    @property
+    def longest_ms(self) -> float:
+        """A delay that hardly any message exceeds."""
+        longest_ms = MODELS[self.model].longest_ms
+        assert longest_ms is not None, f"messages of {self.model} draw no delays"
+        return longest_ms(*self.values_ms)
+
     def drawer(self, rng: np.random.Generator) -> Callable[[int], FloatArray]:
         """Return a function `draw(count)` that draws `count` random message delays in ms from `rng`."""
         draw = MODELS[self.model].draw

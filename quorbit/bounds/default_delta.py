@@ -11,7 +11,6 @@ import numpy as np
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.replica import Chained, Checkpoints, Dag, LaneCuts, Lockstep, Lottery, Replica
-from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.spreading.dissemination import Unicast
 from quorbit.network.spreading.gossip import Gossip
 from quorbit.network.transport.connection import Connection, Path
@@ -123,7 +122,7 @@ class _Views:
     @cached_property
     def _quorum_route_ms(self) -> float:
         """The longest route that some leader needs to reach a quorum; infinity if voters or delays vary."""
-        if self._voters > self._replicas or MODELS[self._scenario.network.model].draw is not None:
+        if self._voters > self._replicas or self._world.network.draws is not None:
             return inf
         committee = committee_of(self._world, self._protocol)
         stakes = np.array(committee.stakes or [1] * committee.n)

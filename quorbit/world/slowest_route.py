@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from quorbit.network.delay_map import Among
-from quorbit.network.delivery.delay_models import MODELS
 
 if TYPE_CHECKING:
     from quorbit.world.build import World
@@ -17,9 +16,8 @@ def scale_with_slowest_route(world: World, members: int, rule: Callable[[float],
 
     The rule must grow with the delay, from `least`. A quick bound on the delays then spares most searches for routes.
     """
-    network = world.scenario.network
-    if (longest_ms := MODELS[network.model].longest_ms) is not None:
-        return rule(longest_ms(*network.values_ms))
+    if (draws := world.network.draws) is not None:
+        return rule(draws.longest_ms)
     delays = intact(world).all_delays
     if (detour_ns := delays.detour_ns()) is not None and rule(detour_ns / 1e6) <= least:
         return least
