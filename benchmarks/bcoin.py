@@ -35,6 +35,7 @@ def tables(**more: Any) -> dict[str, Any]:
         "duration_s": FIRST_S + 2 * BLOCKS + 6,
         "committee": [{"on": "s1", "count": NODES}],
         "shell": [SHELL],
+        "network": {"model": "latency"},
         **more,
     }
 
@@ -65,7 +66,7 @@ def run_virtual() -> list[float]:
     """Simulate announce-and-request gossip, and return the median time in ms until each replica receives a block of
     replica 0."""
     gossip = {"peers": NODES - 1, "push": 0, "lazy": NODES - 1}
-    network = {"dissemination": "gossip", "gossip": gossip}
+    network = {"model": "latency", "dissemination": "gossip", "gossip": gossip}
     consensus = {"protocol": "longest_chain", "parameters": {"block_interval_s": 2}}
     more = {"network": network, "consensus": consensus, "workload": {"transactions_per_s": 0}}
     result = simulate(make_scenario(tables(**more) | {"duration_s": 600}))

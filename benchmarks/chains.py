@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from benchmarks.engine import run_command
+from benchmarks.engine import WITHOUT_QUEUES, run_command
 from benchmarks.realistic import STARLINK
 from benchmarks.trees import Tree
 
 _DISH = (
     "constellation=starlink",
+    WITHOUT_QUEUES,
     "ground_stations=['Sydney']",
     "ground_station=[{name='Perth',dish='starlink'}]",
     "committee.1={name='mine',on='ground',select=['gs/Perth']}",
@@ -26,7 +27,7 @@ for size in (30000, 60000):
 def _in_orbit(constellation: str, rate_gbps: float, tables: int = 1) -> list[str]:
     """Return the settings that move a preset. The lasers get the hosts' rate, for the same work in old releases."""
     moves = [f"committee.{table}.{key}" for table in range(tables) for key in ("on=orbit", "select=random")]
-    return [f"constellation={constellation}", f"network.isl_rate_gbps={rate_gbps}", *moves]
+    return [f"constellation={constellation}", WITHOUT_QUEUES, f"network.isl_rate_gbps={rate_gbps}", *moves]
 
 
 def chains_in_orbit(tree: Tree) -> dict[str, float]:

@@ -14,6 +14,8 @@ from typing import Any
 from benchmarks.trees import ROOT, WORKING, Tree
 
 DEMO = ROOT / "scenarios" / "starlink_shell1_hotstuff.toml"
+WITHOUT_QUEUES = "network.model=latency"
+"""The default up to 1.10.0. Jobs write their network and load, so that every baseline does the same work."""
 
 SHORT_RUNS = Path(__file__).with_name("short_runs.toml")
 _THOUSAND_BLOCKS_S = 600_000
@@ -31,6 +33,8 @@ on = "laboratory"
 count = {n}
 [network]
 {delays}
+[workload]
+transactions_per_s = 1000
 [compute]
 signatures = "modelled"
 sign_us = {sign_us}
@@ -38,7 +42,7 @@ verify_us = {verify_us}
 """
 _FIXED = 'model = "fixed"\ndelay_ms = 100'
 _DRAWN = 'model = "normal"\ndelay_mean_ms = 250\ndelay_std_ms = 50'
-_OVER_TCP = _FIXED + '\ntransport = { kind = "tcp", handshake_trips = 0 }'
+_OVER_TCP = _FIXED + '\ntransport = { kind = "tcp", warm = false, handshake_trips = 0 }'
 """Network settings for TCP without handshakes, so that the run sends the same messages as on the ideal network."""
 _VIEWS = 7
 _WITH_ORPHANS = """
@@ -74,7 +78,7 @@ def _with_outages(scenario: Path, count: int) -> str:
 
 
 def start_up(tree: Tree) -> dict[str, float]:
-    return {"smoke": run_command("smoke", tree=tree)[1], "first-line": _first_line_s(tree)}
+    return {"smoke": run_command("smoke", WITHOUT_QUEUES, tree=tree)[1], "first-line": _first_line_s(tree)}
 
 
 def fibre(tree: Tree) -> dict[str, float]:

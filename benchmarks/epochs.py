@@ -40,7 +40,14 @@ def tables(committee: str | int, consensus: dict[str, Any], **more: Any) -> dict
     """Build a scenario whose `committee` is "spread", "compact", or the epoch length of a compact one."""
     fixed = {"spread": SPREAD, "compact": {"on": "s1", **COMPACT}}.get(committee)
     epochs = {} if fixed else {"epochs": {"length_s": committee, **COMPACT}}
-    return {"shell": [SHELL], "committee": [fixed or {"on": "s1"}], "consensus": consensus | epochs, **more}
+    return {
+        "shell": [SHELL],
+        "committee": [fixed or {"on": "s1"}],
+        "consensus": consensus | epochs,
+        "network": {"model": "latency"},
+        "workload": {"transactions_per_s": 1000},
+        **more,
+    }
 
 
 def finality() -> Iterator[Figure]:

@@ -22,6 +22,7 @@ from typing import Final
 
 import numpy as np
 
+from benchmarks.engine import WITHOUT_QUEUES
 from benchmarks.narrow_uplinks import etcd_load
 from quorbit.emulate.emulation import Emulation
 from quorbit.scenario import load_scenario
@@ -40,7 +41,7 @@ MEMORY: Final = Path("/dev/shm")
 def raft_ms() -> list[float]:
     """Simulate Raft, and return each replica's median write latency in ms: the delay to the leader plus the time until
     the replica commits the block."""
-    scenario = load_scenario("raft_in_orbit", ("fault=[]", f"duration_s={WRITING_S}"))
+    scenario = load_scenario("raft_in_orbit", (WITHOUT_QUEUES, "fault=[]", f"duration_s={WRITING_S}"))
     result, world = simulate(scenario), build_world(scenario)
     proposed_ns = result.blocks["proposed_ns"].to_numpy()
     row, replica = (result.arrivals[name].to_numpy() for name in ("row", "replica"))
@@ -60,7 +61,7 @@ def etcd_ms(folder: Path) -> list[float]:
     etcd, _ = load_scenario("etcd_in_orbit").program
     command = [sys.executable, str(WRITER), "{number}", str(until_s)]
     writer = etcd.model_copy(update={"name": "writer", "command": command, "ready": None})
-    scenario = load_scenario("raft_in_orbit", ("fault=[]", f"duration_s={SETTLED_S + WRITING_S + 5}"))
+    scenario = load_scenario("raft_in_orbit", (WITHOUT_QUEUES, "fault=[]", f"duration_s={SETTLED_S + WRITING_S + 5}"))
     world = build_world(scenario.model_copy(update={"program": [etcd, writer]}))
     result = Emulation(world, folder).run()
     print(f"{result.lateness_ms.p99:.2f} ms late at p99, with files in {folder.parent}", file=sys.stderr)

@@ -26,7 +26,7 @@ from quorbit.emulate.event_times import rows_in
 from quorbit.measure.statistics import wilson
 
 NETWORKS: Final[Mapping[str, Mapping[str, Any]]] = {
-    "orbit": {},
+    "orbit": {"network.model": "latency"},
     "far": {
         "committee": [{"on": "laboratory", "count": 4}],
         "shell": [],

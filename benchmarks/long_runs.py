@@ -16,7 +16,7 @@ _MINERS: Final = {
     "duration_blocks": 500,
     "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 15}},
     "workload": {"block_bytes": 2_000_000},
-    "network": {"isl_rate_gbps": 0.2},
+    "network": {"model": "latency", "isl_rate_gbps": 0.2},
     "committee": [{"on": "orbit", "count": 60, "select": "random"}],
 }
 _SHELL: Final = {"planes": 3, "satellites_per_plane": 4, "phasing": 0, "altitude_km": 1000, "inclination_deg": 60}

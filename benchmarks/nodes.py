@@ -44,6 +44,8 @@ def _engine(broker: Broker, n: int) -> dict[str, Any]:
         "consensus": {"protocol": "hotstuff", "delta_ms": 250},
         "committee": [{"on": "s1", "count": n}],
         "shell": [SHELL],
+        "network": {"model": "latency"},
+        "workload": {"transactions_per_s": 1000},
         "mqtt": {"broker": broker.name},
     }
     scenario = make_scenario(tables)

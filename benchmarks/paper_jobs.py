@@ -21,7 +21,7 @@ from benchmarks.trees import ROOT, Tree
 _STARLINK: Final = {"constellation": "starlink_shell1", "network": {"model": "full"}}
 _AT_RANDOM: Final = {"on": "orbit", "select": "random"}
 _PBFT: Final = _STARLINK | {
-    "consensus": {"protocol": "pbft"},
+    "consensus": {"protocol": "pbft", "delta_ms": 500},
     "committee": [_AT_RANDOM | {"count": 100}],
     "workload": {"block_bytes": 500_000},
     "network": {"model": "full", "isl_rate_gbps": 1},

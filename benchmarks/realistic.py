@@ -18,7 +18,7 @@ duration_blocks = 60
 ground_stations = "cities"
 consensus = { protocol = "longest_chain", delta_ms = 5000, parameters.block_interval_s = 12 }
 compute = { signatures = "modelled", sign_us = 0, verify_us = 0 }
-network.dissemination = "gossip"
+network = { model = "latency", dissemination = "gossip" }
 """
     + '[[committee]]\non = "terrestrial"\n' * 6
 )
@@ -33,7 +33,7 @@ _PUSHED = (
     "workload.block_bytes=50000",
     "network.gossip={ peers = 8, push = 8, lazy = 0 }",
     "network.terrestrial_rate_gbps=0.05",
-    'network.transport={ kind = "tcp", handshake_trips = 0 }',
+    'network.transport={ kind = "tcp", warm = false, handshake_trips = 0 }',
 )
 """Gossip like Ethereum's: every block is sent in full to all peers, over TCP."""
 

@@ -23,6 +23,7 @@ from typing import NamedTuple
 
 import aiohttp
 
+from benchmarks.engine import WITHOUT_QUEUES
 from quorbit.application import account_key, address_of, sign_transfer
 from quorbit.consensus.messages import content_of
 from quorbit.node.trace_observers import Observer
@@ -93,7 +94,7 @@ def latencies_ms(rate_per_s: float, time_scale: float = 1) -> tuple[list[float],
                 tasks.append(asyncio.create_task(_transfer_ms(session, url, transfer)))
             return [taken_ms / time_scale for taken_ms in await asyncio.gather(*tasks)]
 
-    arguments = "ledger", "--from", "berlin", "--set", f"mqtt.time_scale={time_scale}"
+    arguments = "ledger", "--from", "berlin", "--set", WITHOUT_QUEUES, f"mqtt.time_scale={time_scale}"
     with tempfile.TemporaryDirectory() as folder, served(Path(folder), *arguments) as chain:
         real_ms, result = asyncio.run(submit_all(chain.urls[0])), chain.stop()
         return real_ms, _predict_ms(times_s, Path(folder)), result
@@ -116,7 +117,7 @@ def throughput() -> tuple[float, float]:
             await asyncio.gather(*(client(urls[number % len(urls)]) for number in range(CLIENTS)))
         return next(nonces), time.monotonic() - began_s
 
-    with tempfile.TemporaryDirectory() as folder, served(Path(folder), "ledger") as chain:
+    with tempfile.TemporaryDirectory() as folder, served(Path(folder), "ledger", "--set", WITHOUT_QUEUES) as chain:
         before_s = _cpu_s(chain)
         transfers, taken_s = asyncio.run(saturate(chain.urls))
         return transfers / taken_s, (_cpu_s(chain) - before_s) / transfers * 1e3
@@ -150,7 +151,7 @@ def _predict_ms(times_s: list[float], folder: Path) -> list[float]:
     trace = folder / "times.csv"
     trace.write_text("at_s,bytes\n" + "".join(f"{at_s},144\n" for at_s in times_s))
     client = {"at": "gs/berlin", "to": "replica/0", "trace": str(trace)}
-    scenario = load_scenario("ledger", set={"client": [client], "duration_s": SPAN_S + 2})
+    scenario = load_scenario("ledger", [WITHOUT_QUEUES], set={"client": [client], "duration_s": SPAN_S + 2})
     world = build_world(scenario)
     replies, predicted_ms = world.delays_between([world.delays.endpoints[0], "gs/berlin"]), []
 

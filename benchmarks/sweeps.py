@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from typing import Final
 
+from benchmarks.engine import WITHOUT_QUEUES
 from quorbit import load_scenario
 from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.sweep import Sweep
@@ -15,7 +16,8 @@ PROTOCOLS: Final = ("pbft", "hotstuff")
 
 def measure() -> dict[str, float]:
     """Measure a study's CPU overhead per run in ms, and return it by its key in `figures.FIGURES`."""
-    sweep = Sweep.of({protocol: load_scenario("smoke", (f"consensus.protocol={protocol}",)) for protocol in PROTOCOLS})
+    settings = {protocol: (f"consensus.protocol={protocol}", WITHOUT_QUEUES) for protocol in PROTOCOLS}
+    sweep = Sweep.of({protocol: load_scenario("smoke", own) for protocol, own in settings.items()})
     began_s = time.process_time()
     rows = [row for number in range(1, REPETITIONS + 1) for row in run_jobs(sweep.jobs(number))]
     beyond_s = time.process_time() - began_s - sum(row.cpu_s for row in rows)

@@ -40,7 +40,7 @@ def write_scenario(suite, folder):
     scenario = {
         "duration_s": suite.duration_s,
         "committee": [{"on": "laboratory", "count": len(members)}],
-        "network": {"model": "matrix", "file": "delays.csv", "loss": suite.loss},
+        "network": {"model": "matrix", "file": "delays.csv", "loss": suite.loss, "transport": {"kind": "none"}},
         "fault": [{"kind": "partition", "target": "replica/0", "window_s": window} for window in suite.outages_s],
         "program": [
             {"name": "probe", "command": [sys.executable, str(probe), "{number}", "{all}", "{scenario}/plan.json"]}

@@ -43,5 +43,5 @@ def measured(transport, times_ms):
 def modelled(transport):
     """Return the finality of each block of a run in virtual time."""
     keys = (f"network.transport.{key}={json.dumps(value)}" for key, value in TRANSPORTS[transport].items())
-    result = simulate(load_scenario(str(SCENARIO), tuple(keys)))
+    result = simulate(load_scenario(str(SCENARIO), ("network.transport.warm=false", *keys)))
     return by_turn(transport, [each_ns / 1e6 for each_ns in result.blocks["finality_ns"].drop_null().to_pylist()])
