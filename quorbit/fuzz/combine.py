@@ -54,6 +54,8 @@ NOT_FROM_SCHEMA = (
     *("chain", "real_chain"),
 )
 """Top-level scenario keys that are not filled from the schema: other code draws them, or they are left out."""
+LATER_CHOICES = ("udp",)
+"""Values that are not drawn from the schema, because one more choice would change what each seed draws for their key."""
 OPTIONAL_TABLES = ("batches", "compute")
 """Tables that turn a feature on by being present. They are drawn as rarely as any other key."""
 SHARES = (0.05, 0.2, 0.5)
@@ -341,7 +343,7 @@ def _fill_table(rng_for: RngFactory, share: float, table: Tables, schema: JsonSc
 def _draw_value(rng: random.Random, key: str, schema: JsonSchema) -> object:
     """Draw a value for `key` from its schema. Return None for strings, lists and files, which depend on other keys."""
     if "enum" in schema:
-        return rng.choice(schema["enum"])
+        return rng.choice([each for each in schema["enum"] if each not in LATER_CHOICES])
     for alternative in schema.get("anyOf", ()):
         if (value := _draw_value(rng, key, alternative)) is not None:
             return value
