@@ -17,6 +17,7 @@ from quorbit.launch.interruption import Interruption
 from quorbit.launch.launcher_channel import SERVED_RECORD_BYTES, SERVED_RECORDS, _latest_records
 from quorbit.launch.node_configs import node_configs
 from quorbit.launch.serving import ServedRun, Serving, claim_ports
+from quorbit.launch.supported_on_nodes import in_real_time
 from quorbit.node.applications.execution import ApplicationError
 from quorbit.node.process.frame_types import Heartbeat
 from quorbit.node.process.lifecycle import shorten_collection_pauses
@@ -35,7 +36,7 @@ KEYS = tuple(bytes([number]) * 32 for number in range(4))
 
 def served_run(cleanup=None, **keys):
     scenario = load_scenario("ledger", set={"client": [], "duration_s": 86_400} | keys)
-    setup = Setup(build_world(with_cities(scenario, ["berlin"]), warn=False), load_protocol("tendermint"))
+    setup = Setup(build_world(with_cities(in_real_time(scenario), ["berlin"]), warn=False), load_protocol("tendermint"))
     return ServedRun(
         setup, Serving((1, 2, 3, 4), "gs/berlin"), KEYS, cleanup, partial(node_configs, setup, KEYS, 1, ())
     )

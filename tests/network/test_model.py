@@ -64,7 +64,8 @@ LABORATORY = ["shell=[]", 'committee=[{on="laboratory", count=4}]']
 @pytest.mark.parametrize(
     ("example", "settings", "model"),
     [
-        ("smoke", [], DelaysOnly),
+        ("smoke", [], QueuedLinks),
+        ("smoke", ["network.model=latency"], DelaysOnly),
         ("smoke", [*LABORATORY, 'network={model="pairs", delay_low_ms=1, delay_high_ms=9}'], DelaysOnly),
         ("smoke", [*LABORATORY, 'network={model="uniform", delay_low_ms=1, delay_high_ms=9}'], DrawnDelays),
         ("internet_gossip", [], InternetRegions),

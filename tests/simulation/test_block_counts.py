@@ -122,7 +122,7 @@ def test_a_fault_of_a_relay_also_needs_whole_rotations():
     hole = [{"kind": "blackhole", "target": "sat/s1/04/09"}]
     keys = {"constellation": "starlink_shell1", "committee": [{"on": "orbit", "select": "random", "count": 40}]}
     with mock.patch("quorbit.network.model.count_crossings", wraps=count_crossings) as counted:
-        result = simulate(counting(5, consensus__protocol="jolteon", network={}, fault=hole, **keys))
+        result = simulate(counting(5, consensus__protocol="jolteon", network={"model": "latency"}, fault=hole, **keys))
     assert result.consensus.view_changes
     assert 0 < counted.call_count <= 2 + result.engine.virtual_s / 7, "only routes within the run are searched"
 

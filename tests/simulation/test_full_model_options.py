@@ -19,7 +19,7 @@ from quorbit.world.build import build_world
 from tests.ideal import make_scenario
 from tests.report.finality import gain_without
 
-FULL = "network.model=full"
+FULL, IDEAL = "network.model=full", "network.model=latency"
 BLOCKS = ("workload.block_bytes=100000", "network.isl_rate_gbps=0.05", "consensus.delta_ms=2000", "duration_s=1")
 SMALL_BUFFERS = "network.isl_buffer_mb=0.02"
 QUIC_IN_BURSTS = ("network.transport.kind=quic", "network.transport.initial_window=100")
@@ -119,7 +119,7 @@ def test_nodes_in_real_time_get_remedies_that_work_and_real_programs_need_none()
 
 
 def test_a_copy_that_lacks_the_transport_does_not_run_without_it():
-    plain = smoke()
+    plain = smoke(IDEAL)
     copy = plain.model_copy(update={"network": plain.network.model_copy(update={"model": "full"})})
     assert "load_scenario" in problems_of(build_world, copy)[0]
     assert changed_scenario(copy, ["seed=1"]) == smoke(FULL)
@@ -130,12 +130,13 @@ def test_a_copy_that_lacks_the_transport_does_not_run_without_it():
     [
         ("{}", 0, ("tcp", True)),
         ('{kind="none",warm=false}', 2, ("tcp", True)),
-        ('{kind="quic"}', 1, ("quic", False)),
+        ('{kind="quic"}', 0, ("quic", True)),
+        ('{kind="quic",warm=false}', 0, ("quic", False)),
         ('{kind="tcp",warm=true}', 0, ("tcp", True)),
     ],
 )
 def test_the_advised_settings_keep_a_transport_as_it_is_or_add_warm_tcp(own, added, expected):
-    scenario = smoke(f"network.transport={own}")
+    scenario = smoke(IDEAL, f"network.transport={own}")
     settings = full_model_settings(scenario)
     advised = changed_scenario(scenario, settings)
     assert (settings[0], len(settings) - 1, load_warnings(advised)) == (FULL, added, ())

@@ -12,12 +12,13 @@ from tests.ideal import make_scenario
 ORBIT = {"constellation": "iridium", "committee.0.on": "orbit", "committee.0.select": "random"}
 SMALL = {"committee.0.count": 8, "committee.0.weight": 1}
 WIDE_WINDOWS = {"network.transport.initial_window": 10**6, "network.transport.buffer_mb": float("inf")}
+NO_QUEUES = {"network.model": "latency"}
 SIZE_BYTES = 10**9
 
 
 def total_mbps(name, settings, source=0):
     """Return the rate at which a host sends a huge message to four others at once."""
-    world = build_world(load_scenario(name, set=SMALL | WIDE_WINDOWS | settings), warn=False)
+    world = build_world(load_scenario(name, set=SMALL | WIDE_WINDOWS | NO_QUEUES | settings), warn=False)
     config = run_config_of(world, load_protocol(world.scenario.consensus.protocol))
     channel = channels(config.conditions, world.all_delays, config.rng).channel
     return pytest.approx(4 * SIZE_BYTES * 8e3 / max(channel.carry_few(source, [2, 3, 4, 5], SIZE_BYTES, 0)), rel=0.02)

@@ -36,6 +36,7 @@ BASE = {
 TUNED = "network.transport.restart_after_idle=false"
 LARGE = "workload.block_bytes=200000"
 NARROW = "committee.0.uplink_mbps=4"
+SHORT_DELTA = "consensus.delta_ms=500"
 MINERS = ("consensus.protocol=longest_chain", "consensus.parameters.block_interval_s=30", "duration_blocks=20")
 OVERLOAD = (NARROW, "duration_s=30", "workload.transaction_bytes=1000")
 CASES = {
@@ -147,7 +148,7 @@ def test_what_a_fault_costs_is_not_put_down_to_a_limit(window_s):
 @slow
 @pytest.mark.cross_check
 def test_under_an_overload_the_limit_comes_before_the_advice_on_timeouts(tmp_path, capsys, monkeypatch):
-    (tmp_path / "a.toml").write_text(make_scenario(BASE, OVERLOAD).toml())
+    (tmp_path / "a.toml").write_text(make_scenario(BASE, [*OVERLOAD, SHORT_DELTA]).toml())
     monkeypatch.setattr("sys.stderr", sys.stdout)
     assert main(["run", str(tmp_path / "a.toml"), "--out", str(tmp_path / "run")]) == 0
     text = capsys.readouterr().out
@@ -156,7 +157,8 @@ def test_under_an_overload_the_limit_comes_before_the_advice_on_timeouts(tmp_pat
 
 @slow
 def test_a_chain_whose_blocks_outlast_all_timeouts_gets_its_limit():
-    result = checked("consensus.protocol=simplex", "duration_s=30", LARGE, "committee.0.uplink_mbps=1", TUNED)
+    settings = "consensus.protocol=simplex", "duration_s=30", "committee.0.uplink_mbps=1"
+    result = checked(*settings, LARGE, TUNED, SHORT_DELTA)
     assert result.running.finality_ms is None
     assert "The limit is the hosts' uplinks" in answer(result).text
     whole = simulate(changed_scenario(result.scenario, result.limit.settings))
@@ -314,7 +316,7 @@ def test_a_limit_is_not_blamed_for_a_stop_by_a_fault(begin_s):
 
 @slow
 def test_the_limit_follows_the_timeouts_that_it_explains():
-    found = answer(checked(*OVERLOAD, "consensus.protocol=hotstuff"))
+    found = answer(checked(*OVERLOAD, "consensus.protocol=hotstuff", SHORT_DELTA))
     assert "views timed out" in found.headline
     assert found.details[0].startswith("The limit is the hosts' uplinks")
 
@@ -328,7 +330,7 @@ def test_the_reruns_begin_with_the_leader_that_an_early_crash_brought():
 @slow
 def test_a_harmless_fault_does_not_hide_the_limit_of_an_undecided_run():
     fault = 'fault=[{kind="slow",target="replica/1",delay_ms=1}]'
-    settings = (*OVERLOAD, "consensus.protocol=simplex", "duration_s=8", fault)
+    settings = (*OVERLOAD, "consensus.protocol=simplex", "duration_s=8", SHORT_DELTA, fault)
     assert checked(*settings).outcome.kind == "undecided"
     assert_named("uplinks", *settings)
 

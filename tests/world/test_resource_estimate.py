@@ -67,7 +67,7 @@ def _little_memory(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     ("text", "sentence"),
     [
         # Too large for this machine.
-        (ORBIT.replace("planes = 6", "planes = 1000000000"), f"6: shell[0].planes = 1000000000: 8,000,000,000 satellites would need 11,200 GB {ROOM}"),
+        (ORBIT.replace("planes = 6", "planes = 1000000000"), f"6: shell[0].planes = 1000000000: 8,000,000,000 satellites would need 24,800 GB {ROOM}"),
         (LABORATORY.replace("count = 4", "count = 100000"), f"6: committee[0].count = 100000: the routes between 100,000 replicas would need 600 GB {ROOM}"),
         (SHREDS + "shreds = { data = 1000000000 }", f"11: network.shreds.data = 1000000000: 1,000,000,032 shreds of a message would need 112 GB {ROOM}"),
         (ORBIT + "[network]\nreconfiguration_interval_s = 1e-9", f"11: network.reconfiguration_interval_s = 1e-09: 60,000,000,000 link reconfigurations would need 6,000 GB {ROOM}"),
