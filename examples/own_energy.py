@@ -23,7 +23,7 @@ stations = [
     {"name": "svalbard", "latitude_deg": 78.2, "longitude_deg": 15.4, "elevation_mask_deg": 5},
     {"name": "troll", "latitude_deg": -72.0, "longitude_deg": 2.5, "elevation_mask_deg": 5},
 ]
-changes = {"duration_s": 4, "network.model": "full", "ground_station": stations, "committee": committee}
+changes = {"duration_s": 4, "ground_station": stations, "committee": committee}
 protocols = {"consensus.protocol": ["pbft", "hotstuff"]}
 study = run_study("smoke", set=changes, vary=protocols, metrics=[joules_per_block], repeat=3, out="studies/energy")
 for row in study.table().to_pylist():

@@ -16,7 +16,7 @@ class LongestPause(Observer):
 
 
 crash = {"kind": "crash", "target": "replica/0", "window_s": [2, 4]}
-changes = {"duration_s": 10, "network.model": "full", "committee.0.count": 7, "fault": [crash]}
+changes = {"duration_s": 10, "committee.0.count": 7, "fault": [crash]}
 for protocol in ("pbft", "simplex", "hotstuff"):
     pause = LongestPause()
     result = simulate(load_scenario("smoke", set=changes | {"consensus.protocol": protocol}), observers=[pause])

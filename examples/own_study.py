@@ -12,7 +12,6 @@ def finality_ms(altitude_km, repetition):
     changes = {
         "duration_s": 2,
         "start": start,
-        "network.model": "full",
         "committee.0.count": 9,
         "consensus.first_leader": repetition,
         "shell.star.altitude_km": altitude_km,
