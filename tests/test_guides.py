@@ -78,7 +78,7 @@ def test_the_smallest_scenario_runs(tmp_path: Path) -> None:
 
 def test_satellites_from_a_file_fly_as_shown(tmp_path: Path) -> None:
     page = (ROOT / "docs/reference/files.md").read_text("utf-8")
-    (shown,) = re.findall(r"^```toml\n(network.model.*?)^```$", page, re.DOTALL | re.MULTILINE)
+    (shown,) = re.findall(r"^```toml\n(\[\[committee.*?)^```$", page, re.DOTALL | re.MULTILINE)
     (tmp_path / "mine.toml").write_text(shown, encoding="utf-8")
     start = datetime(2026, 1, 1, tzinfo=UTC)
     records = json.loads(element_file(tmp_path, start, orbits(start, 1, 36)).read_text())

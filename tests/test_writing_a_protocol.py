@@ -140,13 +140,12 @@ def test_the_scenario_opens_with_its_question() -> None:
     assert second.startswith("expectation = ")
 
 
-def test_the_starters_have_the_full_network_model_except_the_one_that_is_served() -> None:
-    models = {
-        file.parent.name: tomllib.loads(file.read_text(encoding="utf-8"))["network"]["model"]
-        for file in STARTER.rglob("scenario.toml")
-    }
-    assert models.pop("application") == "latency"
-    assert set(models.values()) == {"full"}
+def test_the_starters_have_the_default_network() -> None:
+    files = list(STARTER.rglob("scenario.toml"))
+    assert files
+    for file in files:
+        network = tomllib.loads(file.read_text(encoding="utf-8")).get("network", {})
+        assert network.keys().isdisjoint({"model", "transport"}), file
 
 
 def test_init_copies_all_that_the_starter_has() -> None:
