@@ -80,9 +80,9 @@ class TransportTable(Table):
     give_up_s: Annotated[_Silence | None, Label("Redial timeout"), Varied("Transport"), _CONNECTIONS] = None
     """Time in seconds after the loss of a packet at which a program drops a connection that has not repaired it, with
     the messages in it, and dials again. The timer runs only after a loss, so without one even a value below the round
-    trip does nothing. When left out, it is 5 as in etcd, or four round trips of the slowest route if that is longer;
-    for miners it is inf. With inf, only the kernel gives up, after about 15 minutes, and a connection can stay silent
-    for up to 120 s after its path has returned."""
+    trip does nothing. When left out, it is 5 as in etcd, or four round trips of the slowest route if that is longer.
+    Among miners, it is at least the block interval. With inf, only the kernel gives up, after about 15 minutes, and a
+    connection can stay silent for up to 120 s after its path has returned."""
     lanes: Annotated[
         Literal["one", "by_type"],
         Choice(),

@@ -26,14 +26,14 @@ from quorbit.node.cpu import Cpu
 from quorbit.node.external.command import command_of
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.run_config import RunConfig
-from quorbit.scenario.checks.protocol import fixed_give_up_s
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Features, features_of
 from quorbit.scenario.load import has_written_leader
+from quorbit.scenario.merge.default_network import least_give_up_s
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.quantities import milliseconds, seconds
 from quorbit.scenario.shared_parameters import keys_of_parameter, shared_parameters
-from quorbit.scenario.transport_keys import ETCD_GIVE_UP_S, GIVE_UP_ROUND_TRIPS
+from quorbit.scenario.transport_keys import GIVE_UP_ROUND_TRIPS
 from quorbit.world.client_settings import SubmissionRules, application_config_of, submission_rules_of
 from quorbit.world.fault_effects import crashes_of, windows_down
 from quorbit.world.fault_targets import victims_of
@@ -389,12 +389,14 @@ def _transport_of(world: World) -> TransportConfig | None:
 
 def give_up_s_of(world: World) -> float:
     """Return `network.transport.give_up_s`, or its default for the world's routes."""
+    if written_s := world.scenario.network.transport.give_up_s:
+        return written_s
+    least_s = least_give_up_s(world.scenario)
 
     def default_s(slowest_ms: float) -> float:
-        return max(ETCD_GIVE_UP_S, GIVE_UP_ROUND_TRIPS * 2 * slowest_ms / 1e3)
+        return max(least_s, GIVE_UP_ROUND_TRIPS * 2 * slowest_ms / 1e3)
 
-    members = len(world.all_delays.endpoints)
-    return fixed_give_up_s(world.scenario) or scale_with_slowest_route(world, members, default_s, ETCD_GIVE_UP_S)
+    return scale_with_slowest_route(world, len(world.all_delays.endpoints), default_s, least_s)
 
 
 def _downtimes(world: World) -> Iterator[tuple[tuple[int, int | None], ...]]:

@@ -29,6 +29,7 @@ TABLES = {
     "committee": [{"on": "laboratory", "count": 4}],
 }
 LARGE = "workload={block_bytes=1000000}"
+MINERS = "consensus.protocol=longest_chain"
 SLOW = "network.delay_ms=2000"
 NARROW = "committee.0.uplink_mbps=5"
 IDEAL = "network.transport={kind='none'}"
@@ -179,7 +180,13 @@ def test_sensitivity_doubles_the_derived_delta():
 
 @pytest.mark.parametrize(
     ("settings", "expected_s"),
-    [([], 5), ([SLOW], 16), ([SLOW, "network.transport.give_up_s=3"], 3), (["consensus.protocol=longest_chain"], inf)],
+    [
+        ([], 5),
+        ([SLOW], 16),
+        ([SLOW, "network.transport.give_up_s=3"], 3),
+        ([MINERS], 5),
+        ([MINERS, "consensus.parameters.block_interval_s=120"], 120),
+    ],
 )
 def test_connections_give_up_after_five_seconds_or_four_round_trips(settings, expected_s):
     assert settled(scenario(*settings)).config.conditions.transport.rules.give_up_ns == expected_s * 1e9

@@ -21,7 +21,6 @@ from quorbit.scenario.assumptions.alternatives import (
     uses_ground_links,
     uses_satellites,
 )
-from quorbit.scenario.checks.protocol import fixed_give_up_s
 from quorbit.scenario.constellations import (
     CONSTELLATION_TITLES,
     CONSTELLATIONS,
@@ -30,6 +29,7 @@ from quorbit.scenario.constellations import (
     is_starlink,
 )
 from quorbit.scenario.dishes import GOOD, OTHER_LOSS, POOR, SLOT_S
+from quorbit.scenario.merge.default_network import least_give_up_s
 from quorbit.scenario.merge.origin import Origin
 from quorbit.scenario.models import Scenario, label_of
 from quorbit.scenario.name_lookup import TERRESTRIAL, committee_key
@@ -328,7 +328,7 @@ def connections(scenario: Scenario) -> Assumption:
     elif transport.rules is not None and scenario.real_chain is not None:
         others.append(Alternative("new connections", ["network.transport.warm=false"], "Real peers come and go."))
     if transport.rules is not None and cuts_links(scenario):
-        others += _other_redialling(fixed_give_up_s(scenario) or ETCD_GIVE_UP_S, _keep_tuning(scenario))
+        others += _other_redialling(transport.give_up_s or least_give_up_s(scenario), _keep_tuning(scenario))
     return Assumption(_describe_transport(scenario), "network.transport", others * has_connections(scenario))
 
 
@@ -525,9 +525,9 @@ def _describe_transport(scenario: Scenario) -> str:
     start = "warm, as after long use" if transport.warm else "cold, with a handshake"
     idle = "return to slow start" if restarts else "keep their windows"
     text = f"{kind} with {control}. Connections start {start}. Idle connections {idle}."
-    give_up_s = fixed_give_up_s(scenario)
+    give_up_s = transport.give_up_s
     if give_up_s is None:
-        default = f"{ETCD_GIVE_UP_S} s, or {GIVE_UP_ROUND_TRIPS} round trips if that is longer"
+        default = f"{least_give_up_s(scenario):g} s, or {GIVE_UP_ROUND_TRIPS} round trips if that is longer"
         return f"{text} Silent ones are replaced after {default}." if cuts_links(scenario) else text
     if give_up_s < math.inf:
         return f"{text} Silent ones are replaced after {give_up_s:g} s."

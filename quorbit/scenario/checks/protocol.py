@@ -10,7 +10,6 @@ import inspect
 import math
 import re
 from collections.abc import Iterator, Mapping
-from math import inf
 from pathlib import Path
 from typing import Final, Literal, get_args, get_origin
 
@@ -282,15 +281,6 @@ def reverts(name: str) -> bool:
     """Return True if the named protocol may reverse commits."""
     facts = facts_of(name)
     return facts is not None and facts.reverts
-
-
-def fixed_give_up_s(scenario: Scenario) -> float | None:
-    """Return `network.transport.give_up_s` as written or as the protocol decides; None if it follows from the routes.
-
-    Miners do not exchange their tips when they reconnect, so a dropped connection would cost them a fork.
-    """
-    written_s = scenario.network.transport.give_up_s
-    return inf if written_s is None and reverts(scenario.consensus.protocol) else written_s
 
 
 def clock_sets_finality(scenario: Scenario) -> bool:

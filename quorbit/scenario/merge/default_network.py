@@ -14,12 +14,14 @@ from msgspec.structs import replace
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.dissemination import Dissemination, Unicast
+from quorbit.scenario.checks.protocol import reverts
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import Layers, table_at, tables_at, value_at
 from quorbit.scenario.merge.origin import Origin
+from quorbit.scenario.merge.run_length import read_scenario_pace
 from quorbit.scenario.merge.stored_defaults import StoredDefault, Tables, set_aside
 from quorbit.scenario.models import Scenario
-from quorbit.scenario.transport_keys import TransportTable
+from quorbit.scenario.transport_keys import ETCD_GIVE_UP_S, TransportTable
 from quorbit.scenario.unused.used_parts import UsedParts
 
 _MODEL: Final = ("network", "model")
@@ -150,6 +152,15 @@ def lost_transport_warnings(tables: Tables, origin: Origin) -> list[str]:
         f'the stored network.transport.kind came with network.model = "{origin.transport_model}"; to keep it,'
         " delete [origin]"
     ]
+
+
+def least_give_up_s(scenario: Scenario) -> float:
+    """Return the default of `network.transport.give_up_s` on short routes.
+
+    A miner that drops a connection misses its block until the next one comes, so it first waits for as long.
+    """
+    pace = read_scenario_pace(scenario) if reverts(scenario.consensus.protocol) else None
+    return max(ETCD_GIVE_UP_S, 0 if pace is None else pace.interval_s)
 
 
 def with_model_of_preset(scenario: Scenario) -> Scenario:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Final, TypeGuard
 
+from quorbit.consensus.pace import Pace
 from quorbit.consensus.replica import Replica
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, load_scenario_protocol, try_read_pace
@@ -71,11 +72,16 @@ def find_longer_length(scenario: Scenario) -> str | None:
     blocks, limit_s = given_blocks(scenario), given_limit_s(scenario)
     if blocks is None or limit_s is None or scenario.duration_blocks is not None:
         return None
-    consensus = {"parameters": shared_parameters(scenario), "delta_ms": scenario.consensus.delta_ms}
-    pace = try_read_pace(consensus, load_scenario_protocol(scenario))
+    pace = read_scenario_pace(scenario)
     if pace is not None and _length_s(blocks, pace.interval_s) > limit_s:
         return _BLOCKS
     return "duration_s" if limit_s > scenario.duration_s else None
+
+
+def read_scenario_pace(scenario: Scenario) -> Pace | None:
+    """Return the pace that all replicas share; None if a parameter is invalid."""
+    consensus = {"parameters": shared_parameters(scenario), "delta_ms": scenario.consensus.delta_ms}
+    return try_read_pace(consensus, load_scenario_protocol(scenario))
 
 
 def _length_s(blocks: float, interval_s: float) -> float:
