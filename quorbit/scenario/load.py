@@ -25,6 +25,7 @@ from quorbit.network.tables.text_files import EncodingError, read_text
 from quorbit.node.protocol_registry import BUILT_IN, built_in_base
 from quorbit.scenario.access_presets import fill_in_access
 from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES, fill_in_abci_name
+from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.chains import advice_on_name, join_hosts_to_satellites
 from quorbit.scenario.checks.across_keys import check_across_keys
 from quorbit.scenario.checks.protocol import (
@@ -42,7 +43,7 @@ from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.conflicts import PROTOCOL, advise_on_relays, settle_conflicts
-from quorbit.scenario.merge.default_length import with_default_length
+from quorbit.scenario.merge.default_length import timed_length_s, with_default_length
 from quorbit.scenario.merge.default_network import (
     fill_in_network,
     imply_network,
@@ -258,6 +259,10 @@ def _build(given: Input) -> Scenario:
     draft = reader.scenario(tables)
     command.bind(draft)
     _hide_unexpanded(draft, tables)
+    has_length = not tables.keys().isdisjoint({"duration_s", "duration_blocks"}) or not given.to_run
+    if not has_length:
+        with suppress(UnreadableError, ScenarioError):  # the checks report these
+            draft.__dict__["duration_s"] = timed_length_s(draft)
     mistakes += station_table.mistakes
     # The tables that an unknown chain would have filled in are not reported as well.
     has_unknown_chain = any(each.path == ("chain",) for each in reader.mistakes)
@@ -273,7 +278,6 @@ def _build(given: Input) -> Scenario:
     draft._duration_blocks = origin.duration_blocks
     draft._excused = handed_over | copied | station_table.explained | keys_choosing_tcp(tables, record)
     draft._origin = record if repeats_a_run else record.with_derived(_filled_in(draft, layers, origin) | unsigned)
-    has_length = "duration_s" in tables or not given.to_run
     return with_model_of_preset(draft if has_length else with_default_length(draft))
 
 

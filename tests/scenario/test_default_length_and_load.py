@@ -47,6 +47,7 @@ LENGTHS = {
     "no progress expected": (FIXED, ["expect.progress=false"], "60 s"),
     "miners": (FIXED, MINERS, "15600 s"),
     "miners and a timed fault": (FIXED, [*MINERS, CRASH], "15600 s"),
+    "miners and a late fault": (FIXED, [*MINERS, CRASH, "fault.0.window_s=[100,200]"], "15600 s"),
     "a written time": (FIXED, ["duration_s=3"], "3 s"),
     "a written count": (FIXED, ["duration_blocks=7"], 7),
 }

@@ -7,15 +7,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorbit.scenario.checks.protocol import load_scenario_protocol, try_read_pace
+from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.merge.origin import BLOCKS, DURATION, Origin
 from quorbit.scenario.merge.paced_times import rounded
-from quorbit.scenario.merge.run_length import default_limit_s
+from quorbit.scenario.merge.run_length import default_limit_s, read_scenario_pace
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.quantities import MAX_TIME_S
-from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.scenario.unused.used_parts import UsedParts
 
 ENOUGH_BLOCKS: Final = 20
@@ -27,12 +26,16 @@ _DELAYS_PER_VIEW: Final = 3
 
 def with_default_length(scenario: Scenario) -> Scenario:
     """Return a copy that runs until `ENOUGH_BLOCKS` can be final."""
-    paced_s = _paced_length_s(scenario)
     if follows_time(scenario) or not scenario.expect.progress:
-        return _with_length(scenario, max(MINUTE_S, paced_s))
-    if paced_s:
+        return _with_length(scenario, timed_length_s(scenario))
+    if paced_s := _paced_length_s(scenario):
         return _with_length(scenario, paced_s)
     return _with_length(scenario, default_limit_s(ENOUGH_BLOCKS, dict(scenario.consensus)), ENOUGH_BLOCKS)
+
+
+def timed_length_s(scenario: Scenario) -> float:
+    """Return the default length of a scenario that follows the time, within which its faults must lie."""
+    return max(MINUTE_S, _paced_length_s(scenario))
 
 
 def follows_time(scenario: Scenario) -> bool:
@@ -50,7 +53,7 @@ def _has_handover_gaps(scenario: Scenario) -> bool:
 def _paced_length_s(scenario: Scenario) -> float:
     """Return the time that the blocks take if an interval paces them; else 0."""
     protocol, delta_ms = load_scenario_protocol(scenario), scenario.consensus.delta_ms
-    pace = try_read_pace({"parameters": shared_parameters(scenario), "delta_ms": delta_ms}, protocol)
+    pace = read_scenario_pace(scenario)
     if pace is None or not pace.interval_s:
         return 0.0
     votes_s = 0.0 if protocol.facts.forks else _DELAYS_PER_VIEW * delta_ms / 1e3  # miners and slots wait for none
