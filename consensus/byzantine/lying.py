@@ -31,6 +31,7 @@ class Equivocate(Byzantine):
         "replicas with the same fault get both"
     )
     takes = ("victims",)
+    needs_transactions = True
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
         block = proposed_block(outgoing.message)

@@ -47,6 +47,7 @@ class Twins(Byzantine):
     )
     takes = ("victims", "leaders", "partitions", "votes_reach")
     groups_apart = False
+    needs_transactions = True
 
     def __init__(self, part: Part) -> None:
         super().__init__(part)

@@ -107,6 +107,8 @@ class Byzantine:
     groups_apart: ClassVar[bool] = True
     """True if the behaviour wraps the replica separately in each group (`consensus/groups.py`); the outer wrapper then
     leaves group messages unchanged. False if it applies to the replica as a whole."""
+    needs_transactions: ClassVar[bool] = False
+    """True if the behaviour's conflicting blocks differ only in their transactions."""
     wraps_host: ClassVar[bool] = False
     """In a run with epochs or followers: True if the behaviour also applies to proofs of finality and to the handover.
     False if it applies only to the protocol's instance in each epoch."""

@@ -125,6 +125,8 @@ NEEDS_TRANSACTIONS = [
     "workload.batches={}",
     "workload.batches.max_bytes=1000",
     "consensus.parameters.propose_empty=false",
+    'fault=[{kind="byzantine",behaviour="equivocate",target="replica/1"}]',
+    'fault=[{kind="byzantine",behaviour="twins",target="replica/1"}]',
 ]
 
 

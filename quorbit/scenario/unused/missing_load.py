@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.migrations.scenarios import is_stored
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake
@@ -27,6 +28,10 @@ def refuse_missing_load(scenario: Scenario) -> None:
     paths = keys_lacking(scenario, needs.TRANSACTIONS)
     if scenario.consensus.parameters.get(_PROPOSE_EMPTY[-1]) is False and _PROPOSE_EMPTY in scenario._sources.written:
         paths.append(_PROPOSE_EMPTY)
+    for number, fault in enumerate(scenario.fault):
+        behaviour = BEHAVIOURS.get(fault.behaviour or "")
+        if behaviour is not None and behaviour.needs_transactions and not fault.idle:
+            paths.append(("fault", number, "behaviour"))
     for path in paths:
         if _is_new(scenario, path):  # one line mends them all
             raise scenario.error([Mistake(path, "needs transactions, and the scenario has none", ABSENT, ADD_LOAD)])
