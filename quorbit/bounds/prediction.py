@@ -217,7 +217,7 @@ def _add_fork_rates(found: ScenarioBound, setup: Setup, interval_s: float | None
     delayed = loaded or slow_cpus or relayed or scenario.network.transport.rules or scenario.network.loss
     if delayed or setup.config.faulty:
         text = (
-            "these rates follow from propagation delay only, and leave out gossip and attackers;"
+            "these rates follow from propagation delay only, and leave out sending times, TCP, gossip and attackers;"
             " a run measures the rates, and also predicts them from its blocks' own delay"
         )
         found = replace(found, warnings=(*found.warnings, text))

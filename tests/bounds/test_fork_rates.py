@@ -122,4 +122,4 @@ def test_commands_take_a_lottery_without_a_block_interval(tmp_path, monkeypatch,
 def test_a_prediction_says_that_it_leaves_out_gossip_and_attackers(tables, is_warned):
     found = scenario_bound(mining(**tables))
     assert found.stale_rate > 0
-    assert sum("leave out gossip and attackers" in warning for warning in found.warnings) == is_warned
+    assert sum("gossip and attackers" in warning for warning in found.warnings) == is_warned

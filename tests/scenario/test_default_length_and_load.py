@@ -170,3 +170,9 @@ def test_a_search_for_the_knee_brings_its_own_load(tmp_path):
 def test_a_study_says_once_that_its_blocks_were_empty(tmp_path):
     study = run_study(fixed(), vary={"consensus.protocol": ["pbft", "hotstuff"]}, repeat=2, workers=1, out=tmp_path)
     assert study.answer.count(BLOCKS_WERE_EMPTY) == 1
+
+
+def test_a_chain_without_its_quorum_and_its_leader_fails_only_for_that():
+    down = 'fault=[{kind="crash",target=["replica/0","replica/1"]}]'
+    result = simulate(fixed("consensus.protocol=tendermint", down))
+    assert [each.partition(":")[0] for each in result.safety.violations] == ["progress"]
