@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorbit import ScenarioError, load_scenario, make_scenario, simulate
+from quorbit import ScenarioError, load_scenario, make_scenario, run_study, simulate
 from quorbit.launch.supported_on_nodes import check_for_nodes, in_real_time, needs_stepping
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.load import changed_scenario, load_warnings
@@ -144,3 +144,13 @@ def test_no_default_counts_as_a_change_of_a_preset(load):
     assert moved.scenario.network.model == "full"
     assert not [each for each in moved.preset_changes if "network.model" in each or "transport" in each]
     assert "network.model = full" in simulate(load(BITCOIN, [*small, "network.model=full"])).preset_changes
+
+
+@pytest.mark.validate
+def test_a_study_says_if_only_some_of_its_variants_get_tcp(load, tmp_path):
+    def answer(*settings):
+        vary = {"network.dissemination": ["unicast", "multicast"]}
+        return run_study(load(ORBIT, ["duration_blocks=3", *settings]), vary=vary, repeat=1, out=tmp_path).answer
+
+    assert "there is no TCP with multicast" in answer()
+    assert "transports differ" not in answer(IDEAL)

@@ -133,11 +133,9 @@ def _label_key(key: str, own_label: str | None, scenarios: Collection[Scenario])
         drawn = {fault.among or "replicas" for scenario in scenarios for fault in scenario.fault[at : at + 1]}
         things = " or ".join(sorted(drawn)) or "replicas"
         label = Label(f"Faulty {things}", counts=f"faulty {things}")
-    if key == "network.loss" and (kinds := {scenario.network.transport.kind for scenario in scenarios}) - {
-        "none",
-        "udp",
-    }:
-        label = replace(label, text="Message or packet loss" if "none" in kinds else "Packet loss")
+    has_connections = [scenario.network.transport.rules is not None for scenario in scenarios]
+    if key == "network.loss" and any(has_connections):
+        label = replace(label, text="Packet loss" if all(has_connections) else "Message or packet loss")
     if scenarios and (found := re.fullmatch(r"committee(?:[.\[]([^.\]]+)]?)?\.on", key)):
         label = replace(label, values=_name_locations(found[1], scenarios))
     return replace(label, text=own_label) if own_label else label

@@ -18,6 +18,7 @@ from quorbit.study.verdict.orbit_verdict import describe_move, find_worlds
 from quorbit.study.verdict.paces import EMPTY_BLOCKS, PACES
 from quorbit.study.verdict.pairs import find_pairs, holds
 from quorbit.study.verdict.side_metrics import write_side_findings
+from quorbit.study.verdict.transports import TRANSPORTS
 from quorbit.study.verdict.troubles import describe_biases, describe_troubles
 from quorbit.study.verdict.wording import Writer
 from quorbit.study.worlds.traded_rates import RATES
@@ -47,7 +48,7 @@ def write_answer(comparison: Comparison, notes: Sequence[Caveat] = ()) -> tuple[
         lines.append(_describe_alone(writer))
     lines += [as_line(design, note.summary, note.variants) for note in notes if note.kind == RATES]
     lines += _mention_timers(comparison)
-    lines += [note.text for note in notes if note.kind in (PACES, DELTAS, EMPTY_BLOCKS)]
+    lines += [note.text for note in notes if note.kind in (PACES, TRANSPORTS, DELTAS, EMPTY_BLOCKS)]
     lines += [templates.NO_RARE_EVENTS for each in design.factors if each.key == FLIGHT]
     return Answer(lines, found.contrasts), [*writer.find_clusters(), *writer.find_wide_intervals()]
 
