@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 STEP_MS: Final = 100.0
 """Δ is a multiple of this, so that similar networks get the same one."""
+FITS: Final = 2
+"""A longer view collects a larger block, so Δ is fitted again. Near the network's capacity, that would never end."""
 ROUTE_MARGIN: Final = 1.25
 """Δ is at least this multiple of the slowest route at time 0, because routes change."""
 VIEW_MARGIN: Final = 1.5
@@ -40,10 +42,12 @@ ORPHAN_DELTAS: Final = 2
 """In slots of 3 Δ, a block must arrive within this many Δ. Later ones lose so many votes that some are orphaned."""
 LINKS_IN_USE: Final = 2
 """A satellite's copies of a block leave by about this many of its links, because routes use them unevenly."""
+RARE_STAKE: Final = 0.05
+"""The slowest uplinks are ignored up to this share of the stake. Their hosts seldom lead, but all would wait longer."""
 MOST_SENT_BYTES: Final = 50_000_000
 """The time of a larger block is extrapolated, because computing each of its windows would take long."""
 LOSS_MARGIN: Final = 2
-"""Under random loss, the unluckiest connections take about this multiple of the mean time."""
+"""Under random loss, the unluckiest connections take about this multiple of the mean time. A quorum does not."""
 MATHIS_CONSTANT: Final = sqrt(1.5)
 """Under a loss p, TCP sends this many segments per round trip, divided by √p (Mathis et al., 1997)."""
 
@@ -75,6 +79,7 @@ class _Views:
         self._protocol = protocol
         self._facts = protocol.facts_with(protocol_parameters(world.scenario, protocol))
         self._interval_ms = 1e3 * max(scenario_pace(world.scenario, protocol).waits_s.values(), default=0)
+        self._is_paced = self._facts.paced_by_delta or isinstance(self._facts.shape, Checkpoints)
         self._replicas = len(world.delays.endpoints)
 
     def fit_delta_ms(self, slowest_ms: float) -> float:
@@ -83,10 +88,9 @@ class _Views:
         broadcast_ms = network.delays_per_broadcast * slowest_ms + network.broadcast_wait_ms
         # Miners use Δ only to fetch a block, which they ask one peer for.
         message_ms = slowest_ms if isinstance(self._facts.shape, Lottery) else broadcast_ms
-        delta_ms, needed_ms = 0.0, max(DEFAULT_DELTA_MS, ROUTE_MARGIN * slowest_ms, message_ms)
-        while delta_ms < needed_ms:  # a longer view collects a larger block
-            delta_ms = STEP_MS * ceil(needed_ms / STEP_MS)
-            needed_ms = self._need_for_blocks_ms(delta_ms, slowest_ms, broadcast_ms)
+        delta_ms = _in_steps(max(DEFAULT_DELTA_MS, ROUTE_MARGIN * slowest_ms, message_ms))
+        for _ in range(FITS):
+            delta_ms = max(delta_ms, _in_steps(self._need_for_blocks_ms(delta_ms, slowest_ms, broadcast_ms)))
         return min(delta_ms, MAX_TIME_S * 1e3)
 
     def _need_for_blocks_ms(self, delta_ms: float, slowest_ms: float, broadcast_ms: float) -> float:
@@ -162,7 +166,8 @@ class _Views:
         sent_ms = Connection(rules).send(0, sent_bytes, Path(one_way_ns, 2 * one_way_ns)) / 1e6
         window_ms = sent_ms * ceil(size_bytes) / sent_bytes
         lossy_trips = size_bytes / rules.segment_bytes * sqrt(network.loss) / MATHIS_CONSTANT
-        return max(window_ms, LOSS_MARGIN * 2 * slowest_ms * lossy_trips)
+        margin = 1 if self._is_paced else LOSS_MARGIN
+        return max(window_ms, margin * 2 * slowest_ms * lossy_trips)
 
     def _upload_ms(self, size_bytes: float) -> float:
         """Return the time in which the slowest uplink or link carries its copies of a block."""
@@ -172,8 +177,17 @@ class _Views:
         copies = self._copies() if has_queues or self._scenario.network.transport.rules is not None else 1
         is_in_orbit = all(host.startswith("sat/") for host in world.hosts[: self._voters])
         on_one_link = ceil(copies / LINKS_IN_USE) if has_queues and is_in_orbit else 1
-        uplink_ns_per_byte = copies * 8 / min(uplinks_gbps(world)[: self._voters], default=inf)
+        uplink_ns_per_byte = copies * 8 / self._slowest_uplink_gbps
         return size_bytes * max(uplink_ns_per_byte, on_one_link * route_ns_per_byte(world, self._voters)) / 1e6
+
+    @cached_property
+    def _slowest_uplink_gbps(self) -> float:
+        """The uplink that Δ must suit. If Δ paces the blocks, it is a quorum's, and slower leaders miss their turns."""
+        rates_gbps = np.array(uplinks_gbps(self._world)[: self._voters])
+        weights = np.array(self._world.weights if len(self._world.weights) == self._voters else [1] * self._voters)
+        slowest_first = np.argsort(rates_gbps, kind="stable")
+        ignored = (1 / 3 if self._is_paced else RARE_STAKE) * weights.sum()
+        return float(rates_gbps[slowest_first[np.searchsorted(np.cumsum(weights[slowest_first]), ignored)]])
 
     def _copies(self) -> int:
         """Return the number of copies of a block that one replica sends."""
@@ -181,6 +195,10 @@ class _Views:
         if network.dissemination == Gossip.name:
             return min(peers, network.gossip.push or network.gossip.peers)
         return peers if network.dissemination == Unicast.name else 1
+
+
+def _in_steps(time_ms: float) -> float:
+    return STEP_MS * ceil(time_ms / STEP_MS)
 
 
 def _sent_share(scenario: Scenario) -> float:

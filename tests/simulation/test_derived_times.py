@@ -95,6 +95,20 @@ def test_a_chain_that_times_out_with_the_usual_delta_runs_with_the_derived_one(s
     assert not is_healthy(simulate(scenario(*settings, "consensus.delta_ms=500", limit)))
 
 
+def test_one_slow_host_lengthens_delta_only_if_its_turns_matter():
+    def with_slow_host(protocol, weight):
+        fast = "{on='laboratory',count=9,weight=100,uplink_mbps=1000}"
+        hosts = f"committee=[{fast},{{on='laboratory',count=1,weight={weight},uplink_mbps=5}}]"
+        return delta_ms(scenario(hosts, "workload.transactions_per_s=1000", f"consensus.protocol={protocol}"))
+
+    assert with_slow_host("streamlet", 100) == with_slow_host("simplex", 1) == 500 < with_slow_host("simplex", 100)
+
+
+def test_loss_does_not_pace_a_chain_so_slowly_that_it_is_overloaded():
+    result = simulate(scenario("workload.transactions_per_s=150", "network.loss=0.01", "duration_blocks=20"))
+    assert result.running.transactions_per_s == pytest.approx(150, rel=0.1)
+
+
 def test_lanes_get_the_time_for_the_batches_ahead_of_their_votes():
     upload_ms = 3 * 8 * 1e6 / 5e3
     assert 5 * delta_ms(scenario(LARGE, NARROW, "consensus.protocol=autobahn")) > 3 * upload_ms
