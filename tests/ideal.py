@@ -27,8 +27,10 @@ def ideal_keys(tables):
     has_connections = transport.get("kind") in ("tcp", "quic")
     if has_connections and network.get("model") != "full" and "warm" not in transport:
         keys["network.transport.warm"] = False
-    if (has_connections or network.get("model") == "full") and "give_up_s" not in transport:
+    if has_connections or network.get("model") == "full":
         keys["network.transport.give_up_s"] = inf
+        if table_at(tables, "consensus").get("protocol") == "autobahn":
+            keys["network.transport.lanes"] = "one"
     has_load = tables.get("client") or "application" in tables
     if not has_load and table_at(tables, "workload").keys().isdisjoint({"transactions_per_s", "block_bytes"}):
         keys["workload.transactions_per_s"] = 1000.0

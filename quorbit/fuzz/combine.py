@@ -130,7 +130,7 @@ def _with_plain_choices(tables: Tables) -> Tables:
     """
     network = {"model": "latency", **tables["network"]}
     plain = {} if MODELS[network["model"]].own_transport else {"kind": "none", "warm": False}
-    network["transport"] = {**plain, "give_up_s": math.inf, **network.get("transport", {})}
+    network["transport"] = {**plain, "give_up_s": math.inf, "lanes": "one", **network.get("transport", {})}
     workload = tables.get("workload", {})
     if not (tables.get("client") or "application" in tables or "block_bytes" in workload):
         workload = {"transactions_per_s": USUAL_LOAD, **workload}

@@ -295,7 +295,7 @@ def _draw_handover_load(rng: random.Random, tables: Tables, candidates: int) -> 
         changed["workload"] = tables["workload"] | {"transaction_bytes": 2_000}
     if rng.random() < 0.15:
         # A handshake and a small block over a new connection must fit into Δ.
-        transport = {"kind": rng.choice(("tcp", "quic")), "warm": False, "give_up_s": math.inf}
+        transport = {"kind": rng.choice(("tcp", "quic")), "warm": False, "give_up_s": math.inf, "lanes": "one"}
         changed["network"] = {"model": "uniform", "delay_low_ms": 4, "delay_high_ms": 10, "transport": transport}
         changed["workload"] = (tables | changed)["workload"] | {"block_max_bytes": 10_000}
     return changed

@@ -92,7 +92,7 @@ class TransportTable(Table):
     ] = "one"
     """Connections per pair of replicas. one: all messages from one replica to another share a connection. by_type:
     messages with blocks, messages with transactions, and all others (such as votes) each have their own. So do the
-    acknowledgements, requests and fetched copies of batches."""
+    acknowledgements, requests and fetched copies of batches. When left out, it is by_type for Autobahn."""
 
     @property
     def rules(self) -> TransportRules | None:

@@ -94,6 +94,14 @@ def test_a_stored_scenario_repeats_and_takes_a_change_as_its_file_does(case, loa
     assert load_scenario(stored(changed, tmp_path), seed=5).network == changed.network
 
 
+def test_autobahn_has_connections_by_type_also_after_a_swap(load, tmp_path):
+    swap = ["consensus.protocol=autobahn"]
+    assert load_scenario(stored(load(CITIES), tmp_path), swap).network.transport.lanes == "by_type"
+    assert load_scenario(stored(load(CITIES, swap), tmp_path), ["consensus.protocol=pbft"]) == load(
+        CITIES, ["consensus.protocol=pbft"]
+    )
+
+
 def test_the_uplink_of_a_station_file_acts_on_ideal_routes(tmp_path):
     (tmp_path / "hosts.csv").write_text("name,lat,lon,stake,uplink_mbps\na,50,0,1,10\nb,40,10,1,10\n")
     tables = {"ground_stations": "hosts.csv", "committee": [{"on": "terrestrial", "select": "all"}]}

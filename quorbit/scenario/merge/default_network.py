@@ -11,11 +11,14 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from quorbit.consensus.replica import LaneCuts
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.dissemination import Dissemination, Unicast
-from quorbit.scenario.checks.protocol import reverts
+from quorbit.node.protocol_registry import needs_import
+from quorbit.scenario.checks.protocol import facts_of, reverts
 from quorbit.scenario.key_path import KeyPath
+from quorbit.scenario.merge.conflicts import PROTOCOL
 from quorbit.scenario.merge.layers import Layers, table_at, tables_at, value_at
 from quorbit.scenario.merge.origin import Origin
 from quorbit.scenario.merge.run_length import read_scenario_pace
@@ -40,8 +43,20 @@ def fill_in_network(tables: Tables) -> dict[str, Any]:
     if model is not None and model.own_transport and transport.get("kind") == "none":
         del transport["kind"]
     chosen = {} if "kind" in transport else _choose_transport(tables)
+    if "lanes" not in transport and (transport | chosen)["kind"] in ("tcp", "quic") and _streams_batches(tables):
+        chosen["lanes"] = "by_type"
     transport |= chosen
     return chosen
+
+
+def _streams_batches(tables: Tables) -> bool:
+    """Return True if all replicas send batches without a pause. On one connection, their votes would never get through.
+
+    No user's code is imported to find out.
+    """
+    name = value_at(tables, PROTOCOL)
+    facts = facts_of(name) if isinstance(name, str) and not needs_import(name, None) else None
+    return facts is not None and isinstance(facts.shape, LaneCuts)
 
 
 def _dissemination_of(network: Tables) -> type[Dissemination]:
