@@ -252,17 +252,14 @@ def _build(given: Input) -> Scenario:
     mistakes += expand_sites(tables)
     unsigned = zero_signature_times(tables, None if protocol is None else protocol.facts)
     _fill_in_defaults(tables, protocol)
-    _add_named_cities(tables)
-    _normalise_station_names(tables)
-    _complete_targets(tables)
+    _resolve_names(tables)
     reader = Reader(folder, given.to_run, overridden=placed)
     draft = reader.scenario(tables)
     command.bind(draft)
     _hide_unexpanded(draft, tables)
     has_length = not tables.keys().isdisjoint({"duration_s", "duration_blocks"}) or not given.to_run
     if not has_length:
-        with suppress(UnreadableError, ScenarioError):  # the checks report these
-            draft.__dict__["duration_s"] = timed_length_s(draft)
+        _assume_timed_length(draft)
     mistakes += station_table.mistakes
     # The tables that an unknown chain would have filled in are not reported as well.
     has_unknown_chain = any(each.path == ("chain",) for each in reader.mistakes)
@@ -279,6 +276,12 @@ def _build(given: Input) -> Scenario:
     draft._excused = handed_over | copied | station_table.explained | keys_choosing_tcp(tables, record)
     draft._origin = record if repeats_a_run else record.with_derived(_filled_in(draft, layers, origin) | unsigned)
     return with_model_of_preset(draft if has_length else with_default_length(draft))
+
+
+def _resolve_names(tables: dict[str, object]) -> None:
+    _add_named_cities(tables)
+    _normalise_station_names(tables)
+    _complete_targets(tables)
 
 
 def _adapt(layers: Layers, protocol: type[Replica] | None, stored: Origin) -> Origin:
@@ -310,6 +313,12 @@ def _locate_code(tables: dict[str, object], folder: Path) -> None:
     if isinstance(application := tables.get("application"), dict):
         expand_scenario_folder(application, folder)
         fill_in_abci_name(application)
+
+
+def _assume_timed_length(draft: Scenario) -> None:
+    """Give a draft without a length the one against which the times of its faults are checked."""
+    with suppress(UnreadableError, ScenarioError):  # the checks report these
+        draft.__dict__["duration_s"] = timed_length_s(draft)
 
 
 def _hide_unexpanded(draft: Scenario, tables: dict[str, object]) -> None:

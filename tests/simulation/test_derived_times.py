@@ -96,12 +96,13 @@ def test_a_chain_that_times_out_with_the_usual_delta_runs_with_the_derived_one(s
 
 
 def test_one_slow_host_lengthens_delta_only_if_its_turns_matter():
-    def with_slow_host(protocol, weight):
+    def with_host(protocol, weight, mbps):
         fast = "{on='laboratory',count=9,weight=100,uplink_mbps=1000}"
-        hosts = f"committee=[{fast},{{on='laboratory',count=1,weight={weight},uplink_mbps=5}}]"
+        hosts = f"committee=[{fast},{{on='laboratory',count=1,weight={weight},uplink_mbps={mbps}}}]"
         return delta_ms(scenario(hosts, "workload.transactions_per_s=1000", f"consensus.protocol={protocol}"))
 
-    assert with_slow_host("streamlet", 100) == with_slow_host("simplex", 1) == 500 < with_slow_host("simplex", 100)
+    assert with_host("streamlet", 100, 5) == with_host("streamlet", 100, 1000)
+    assert with_host("simplex", 1, 5) == with_host("simplex", 1, 1000) < with_host("simplex", 100, 5)
 
 
 def test_loss_does_not_pace_a_chain_so_slowly_that_it_is_overloaded():
