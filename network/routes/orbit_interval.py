@@ -153,7 +153,9 @@ class OrbitInterval:
         return {NOWHERE: NO_LINK}
 
     def _note_first_link(self, edge: int) -> FirstLink:
-        return self._first_links.setdefault(edge, FirstLink(self.graph.head.item(edge), self.ns_per_byte.item(edge)))
+        is_shared = self.direct is None or not self.direct[edge]  # a direct fibre carries one connection
+        link = FirstLink(self.graph.head.item(edge), self.ns_per_byte.item(edge)) if is_shared else NO_LINK
+        return self._first_links.setdefault(edge, link)
 
     @cached_property
     def jitter(self) -> Jitter | None:
