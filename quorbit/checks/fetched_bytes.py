@@ -57,6 +57,8 @@ class FetchedBytes(Check):
         self._all = _Counters()
         self._blocks = 0
         self._blamed: set[ReplicaId] = set()
+        self._under_way: dict[Envelope, int] = {}
+        """When each answer was sent whose arrival time queues or a transport have yet to decide."""
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         if self._one_chain:
@@ -76,8 +78,10 @@ class FetchedBytes(Check):
         blocks = blocks_in(message)
         if not blocks or to in self._down or (due_ns[0] < 0 and due_ns[0] != UNDER_WAY):
             return
-        if due_ns[0] - now_ns > self._delta_ns:
-            self._inapplicable_reason = "answers take longer than Δ"
+        if due_ns[0] == UNDER_WAY:
+            self._under_way[envelope] = now_ns
+        else:
+            self._note_delay(due_ns[0] - now_ns)
         self.seen += 1
         counters = self._counters[to]
         new = [each for each in blocks if each.id not in counters.blocks and each.height > self._heights.get(to, 0)]
@@ -89,6 +93,14 @@ class FetchedBytes(Check):
         if counters.fetched > FACTOR * counters.missed + ALLOWANCE_BYTES and to not in self._blamed:
             self._blamed.add(to)
             self.violate(f"replica {to} has {_describe_counters(counters)}", now_ns, [to], ())
+
+    def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
+        if envelope in self._under_way:
+            self._note_delay(now_ns - self._under_way.pop(envelope))
+
+    def _note_delay(self, delay_ns: int) -> None:
+        if delay_ns > self._delta_ns:
+            self._inapplicable_reason = "answers take longer than Δ"
 
     def verdict(self) -> Verdict:
         reason = self._inapplicable_reason
