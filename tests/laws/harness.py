@@ -53,10 +53,10 @@ SMALL_PRESETS = (
     Case("ethereum", {"committee.0.count": 8, "consensus.parameters.slots_per_epoch": 4, "duration_s": 250}),
 )
 SMALL_EXAMPLES = (
-    Case("smoke", {"duration_s": 1}),
+    Case("smoke", {"duration_s": 1, "network.model": "latency"}),
     Case("fibre_pbft", {"duration_s": 1}),
-    Case("clients_hotstuff", {"duration_s": 1}),
-    Case("orbit_forks", {"committee.0.count": 8, "duration_s": 10}),
+    Case("clients_hotstuff", {"duration_s": 1, "network.model": "latency"}),
+    Case("orbit_forks", {"committee.0.count": 8, "duration_s": 10, "network.model": "latency"}),
 )
 BASES = (*SMALL_PRESETS, *SMALL_EXAMPLES)
 

@@ -40,6 +40,7 @@ def draw_slow_blocks(rng, cause):
     settings = {
         "seed": rng.randrange(1000),
         "duration_s": 30,
+        "consensus.delta_ms": 500,
         "consensus.protocol": rng.choice(WITH_VIEWS),
         "committee.0.count": rng.randint(6, 10),
         "network.transport.kind": rng.choice(["tcp", "quic"]),

@@ -16,6 +16,7 @@ from tests.result.test_outcome import printed
 pytestmark = pytest.mark.validate
 
 BITCOIN, CARDANO, HUB, ETHEREUM = SMALL_PRESETS
+SMOKE = Case("smoke", {"network.model": "latency"})
 PACED = [
     (BITCOIN, 600),
     (CARDANO, 20),
@@ -23,7 +24,7 @@ PACED = [
     (HUB, 6),
     (HUB.changed({"consensus.protocol": "jolteon"}), 6),
     *(
-        (Case("smoke", {"consensus.protocol": name, "committee.0.count": 7, "consensus.delta_ms": 100}), 0.3)
+        (SMOKE.changed({"consensus.protocol": name, "committee.0.count": 7, "consensus.delta_ms": 100}), 0.3)
         for name in BUILT_IN
         if not (load_protocol(name).facts.forks or load_protocol(name).facts.by_plane)
     ),

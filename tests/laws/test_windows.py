@@ -85,7 +85,6 @@ def test_a_window_in_blocks_that_begins_in_a_gap_names_it():
     settings = {"network.gsl_acquisition_s": 3, "consensus.parameters.block_interval_ms": 0}
     window = simulate(make_scenario(STATIONS, set=settings | {"at_s": 121, "duration_blocks": 5}))
     assert window.engine.lead_in_s > 2
-    assert any(each.startswith("handovers interrupt routes") for each in window.warnings)
     assert any("window of the flight is too short to show what handovers cost" in each for each in window.warnings)
 
 

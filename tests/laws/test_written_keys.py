@@ -10,6 +10,7 @@ import pytest
 
 from quorbit import ScenarioError, simulate
 from quorbit.scenario.unused.keys import unused_keys
+from quorbit.scenario.unused.missing_load import gives_no_load
 from tests.cases import quickly, sample, sized
 from tests.laws.harness import (
     BASES,
@@ -105,7 +106,8 @@ def extremes(case, base, key, factors):
     if key == "at_s":  # the lead-in of an earlier window contains no block of a slow chain
         values.append(40)
     for value in dict.fromkeys(values):
-        if (scenario := case.changed({key: value}).try_load()) is not None:
+        scenario = case.changed({key: value}).try_load()
+        if scenario is not None and gives_no_load(scenario) == gives_no_load(base):  # a limit may replace `block_bytes`
             yield value, scenario
 
 

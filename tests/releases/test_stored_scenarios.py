@@ -217,8 +217,9 @@ def test_a_stored_scenario_repeats_after_a_default_has_changed(change, version, 
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("change", [each for each in CHANGES if each != "parameter"])
+@pytest.mark.parametrize("change", [each for each in CHANGES if each not in ("parameter", "derived load")])
 def test_loading_takes_no_value_out_of_a_scenario_that_is_stored_today(change, folder, monkeypatch):
+    """Default parameters and a missing load are not stored, so a change of these needs a migration."""
     before = load_scenario(folder / "written.toml")
     CHANGES[change](monkeypatch)
     assert load_scenario(folder / "today.toml") == before

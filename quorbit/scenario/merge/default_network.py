@@ -183,8 +183,10 @@ def with_model_of_preset(scenario: Scenario) -> Scenario:
 
     It was fitted without them. Its hosts' own rates are the limit, so that queues cost much and change little.
     """
-    is_preset = scenario.real_chain is not None and scenario.real_chain.preset is not None
-    return without_queues(scenario) if is_preset and not UsedParts(scenario).satellites else scenario
+    if scenario.real_chain is None or scenario.real_chain.preset is None:
+        return scenario
+    healthy = scenario.model_copy(update={"fault": ()})  # an outage may force a detour, but must not change the model
+    return scenario if UsedParts(healthy).satellites else without_queues(scenario)
 
 
 def without_queues(scenario: Scenario) -> Scenario:

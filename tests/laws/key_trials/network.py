@@ -96,7 +96,7 @@ LINKS = [
     *trials(FIBRE, {"network.terrestrial": "round_trips.csv", "network.terrestrial_rate_gbps": 0.001}),
     *trials(
         FIBRE | BIG_BLOCKS,
-        {"network.terrestrial_rate_of": "connection"},
+        {"network.terrestrial_rate_of": "host"},
         given=TCP | {"duration_s": 1, "network.terrestrial_rate_gbps": 0.001},
     ),
 ]
