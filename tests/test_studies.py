@@ -128,7 +128,8 @@ def test_the_table_of_chains_keeps_each_world_in_its_column(tmp_path, monkeypatc
         duration_s = 9
         consensus = { protocol = "pbft", delta_ms = 5000, parameters = { block_interval_ms = 5000 } }
         committee = [{ on = "terrestrial", count = 4, cities = { Lima = 1, Perth = 1 } }]
-        network = { terrestrial = "rtt.csv", update_interval_s = inf }
+        network = { model = "latency", terrestrial = "rtt.csv", update_interval_s = inf }
+        workload.transactions_per_s = 1000
         """
     )
     monkeypatch.setattr(findings, "FIGURES", {"far": {"consensus.finality_ms.p50": "Finality"}})
