@@ -732,7 +732,7 @@ REASONS: dict[str, tuple[Callable[[], str], str]] = {
         "the protocol, with these parameters, has no known bound",
     ),
     "nothing final": (
-        lambda: reason("pbft", constant(4, 2_000), expect={"progress": False}),
+        lambda: reason("pbft", constant(4, 2_000), consensus={"delta_ms": 500}, expect={"progress": False}),
         "no block became final",
     ),
     "longest chain": (

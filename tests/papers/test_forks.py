@@ -262,7 +262,8 @@ def test_both_rates_are_reported_with_counts_intervals_and_predictions() -> None
 def test_ties_by_coin_fork_no_less() -> None:
     """Which of two tips of one height is kept changes who wins, not how many conflict."""
     x, blocks = 1.0, 3_000
-    consensus = {"parameters": {"block_interval_s": 1 / x, "confirmations": 60, "tie_break": "uniform"}}
+    parameters = {"block_interval_s": 1 / x, "confirmations": 60, "tie_break": "uniform"}
+    consensus = {"delta_ms": 500, "parameters": parameters}
     result = run_matrix("longest_chain", constant(2, 1_000), blocks / x, consensus=consensus)
     assert result.ok
     assert within(rate("stale_rate", result), x / (2 + 2 * x))
@@ -302,7 +303,7 @@ def test_forks_outlive_the_next_block_as_often_as_delays_say(
 @pytest.mark.validate
 def test_too_few_confirmations_are_seen() -> None:
     """Forks deeper than the confirmations reverse what was committed, which is a failure if the scenario says so."""
-    consensus = {"parameters": {"block_interval_s": 0.25, "confirmations": 2}}
+    consensus = {"delta_ms": 500, "parameters": {"block_interval_s": 0.25, "confirmations": 2}}
     expectations: list[dict[str, int]] = [{}, {"reversals_at_most": 1000}, {"reversals_at_most": 5}]
     found = [
         run_matrix("longest_chain", constant(2, 1_000), 125.0, consensus=consensus, expect=expect)

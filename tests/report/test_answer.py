@@ -104,7 +104,7 @@ def test_the_page_has_the_lines_of_the_terminal() -> None:
 @pytest.mark.validate
 def test_the_page_blames_lost_messages_and_not_timeouts_that_never_fired() -> None:
     settings = {"consensus.protocol": "jolteon", "network.loss": 0.05, "committee.0.count": 7, "duration_s": 8}
-    result = simulate(load_scenario("smoke", set=settings))
+    result = simulate(load_scenario("smoke", ["network.model=latency"], set=settings))
     page = report_page(result, Path("runs/one"))
     assert result.consensus.view_changes == 0
     assert "lost messages</dt>" in page

@@ -133,6 +133,7 @@ def test_a_list_of_contacts_that_ends_with_the_run_is_no_lost_quorum(tmp_path):
 @pytest.mark.validate
 def test_miners_in_orbit_without_links_split_in_both_engines():
     settings = {"shell.0.isl": "none", "consensus.protocol": "longest_chain", "duration_s": 20}
+    settings["network.model"] = "latency"
     fast, general = (simulate(load_scenario("smoke", set=settings), enough=each) for each in (None, lambda: False))
     assert (fast.engine.name, general.engine.name) == ("batched_mining", "events")
     assert fast.outcome == general.outcome
