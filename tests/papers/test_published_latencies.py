@@ -56,7 +56,7 @@ def run(
     each_s = PBFT_DECISION_S if protocol == "pbft" else HOTSTUFF_PERIOD_S
     blocks = blocks or (DECISIONS if protocol == "pbft" else BLOCKS)[n]
     network = {"model": "normal", "delay_mean_ms": MEAN_MS, "delay_std_ms": STD_MS}
-    consensus = {} if quorum is None else {"quorum": quorum}
+    consensus = {"delta_ms": 500} | ({} if quorum is None else {"quorum": quorum})
     return run_matrix(
         protocol, constant(n, 0), blocks * each_s, network=network, consensus=consensus, protocol_class=protocol_class
     )
@@ -152,7 +152,8 @@ def test_pbft_with_its_safe_quorum_equals_the_oracle_with_that_quorum(n: int) ->
 def test_minimmit_equals_the_published_table(n: int, blocks: int) -> None:
     """Two rounds with n-f votes, f = ⌊(n-1)/5⌋: commit at the mean and at the last replica."""
     network = {"model": "normal", "delay_mean_ms": MEAN_MS, "delay_std_ms": STD_MS}
-    result = run_matrix("minimmit", constant(n, 0), blocks * MINIMMIT_PERIOD_S, network=network)
+    tables = {"network": network, "consensus": {"delta_ms": 500}}
+    result = run_matrix("minimmit", constant(n, 0), blocks * MINIMMIT_PERIOD_S, **tables)
     finality_ms = measured(result).finality_ns / 1e6
     seen = [Estimate.of(finality_ms.mean(axis=1)), Estimate.of(finality_ms.max(axis=1))]
     assert away(seen, published(*TWO_ROUNDS[n])) <= 3

@@ -81,7 +81,9 @@ def test_sensitivity_and_worlds_judge_the_latency(tmp_path):
     assert tables[1].header == ["Change", "PBFT", "Jolteon"]
     assert [cell.text for cell in tables[1].rows[0]] == ["As written", "200", "2,000"]
     file = tmp_path / "ground.toml"
-    file.write_text('committee = [{ on = "terrestrial", cities = { Tokyo = 2, London = 2 } }]\nworkload.transactions_per_s = 1')
+    file.write_text(
+        'committee = [{ on = "terrestrial", cities = { Tokyo = 2, London = 2 } }]\nworkload.transactions_per_s = 1'
+    )
     seen = Invented(file=file, vary=(), worlds=True).findings
     assert seen.metric == next(iter(seen.shown.values())).metric == LATENCY
 
