@@ -57,6 +57,8 @@ _FAULT_BYTES = 2
 """Memory per network fault for each replica or client."""
 _CONNECTION_BYTES, _SPARSE_CONNECTION_BYTES, _CONNECTION_OVER_LINKS_BYTES = 570, 32, 1_500
 """Memory for one connection of a transport: in general, if it carries only broadcast votes, and under `links`."""
+_CONNECTION_OVER_FIBRE_BYTES = 1_100
+"""The same for broadcast votes on fibre with queues, where each pair of replicas has a link of its own."""
 _NODE_BYTES = 40_000_000
 """Private memory of one node process."""
 _TIME_BYTES = 100
@@ -420,14 +422,14 @@ def _connection_needs(scenario: Scenario, facts: ProtocolFacts, replicas: int) -
     network = scenario.network
     if network.transport.rules is None:
         return
-    count, each_bytes = replicas, _CONNECTION_BYTES
+    count, each_bytes, model = replicas, _CONNECTION_BYTES, MODELS[network.model]
     if network.dissemination == Gossip.name:
         gossip = network.rules(GossipRules)
         if gossip.peers_file is None:
             count *= min(gossip.peers, gossip.push + gossip.lazy, replicas - 1)
     elif isinstance(facts.shape, AllToAll | TwoPaths | Lockstep):
-        count, each_bytes = replicas * (replicas - 1), _SPARSE_CONNECTION_BYTES
-    model = MODELS[network.model]
+        count = replicas * (replicas - 1)
+        each_bytes = _CONNECTION_OVER_FIBRE_BYTES if model.queues and not scenario.shell else _SPARSE_CONNECTION_BYTES
     if model.queues and not model.shortcuts:
         each_bytes = _CONNECTION_OVER_LINKS_BYTES
     what = f"{count:,} connections between {replicas:,} replicas"

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from quorbit import scenario as scenario_module
 from quorbit.cli import main
 from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.world import resource_estimate
@@ -321,6 +322,23 @@ def test_the_connections_of_a_transport_need_memory(text, setting, connections, 
     scenario = make_scenario(tables, [setting, "network.transport.kind=tcp"])
     (need,) = (need for need in needs_of(scenario) if "connections" in need.what)
     assert (need.what, need.memory_bytes) == (f"{connections} connections between 20 replicas", memory_bytes)
+
+
+def pbft_on_fibre(count, *settings):
+    committee = {"on": "terrestrial", "count": count, "cities": {"Paris": 1, "Tokyo": 1, "Lima": 1}}
+    return scenario_module.make_scenario({"consensus": {"protocol": "pbft"}, "committee": [committee]}, settings)
+
+
+@pytest.mark.parametrize(("count", "measured_gb"), [(600, 0.65), (1500, 3.8)])
+def test_the_memory_of_votes_on_fibre_is_estimated_within_a_factor_of_two(count, measured_gb):
+    estimated_gb = sum(need.memory_bytes for need in needs_of(pbft_on_fibre(count))) / 1e9
+    assert measured_gb / 2 < estimated_gb < measured_gb
+
+
+def test_a_default_network_that_has_no_room_is_named_and_the_ideal_one_fits():
+    with pytest.raises(ScenarioError, match=r'network.model = "full": 8,997,000 connections between 3,000 replicas'):
+        check_needs(pbft_on_fibre(3000))
+    check_needs(pbft_on_fibre(3000, "network.model=latency"))
 
 
 EVERY_SATELLITE = Path(__file__).parents[2] / "examples/every_satellite/scenario.toml"
