@@ -46,10 +46,8 @@ LEFT_OUT: Final = re.compile(
     re.MULTILINE,
 )
 """Notes on a table's ranking, single replicas, block interval and worlds. The pages have their own words."""
-ADVICE: Final = re.compile(r"(; try --set|; for whole runs, add --set|, so set network\.model).*(?=\.$)", re.MULTILINE)
-"""The end of a footnote that advises another network model or duration. A published study should follow that advice."""
-TOO_COSTLY: Final = ("orbit_miner",)
-"""The tables whose advice takes too long to follow. Their footnotes lose it, and their pages state the limit."""
+ADVICE: Final = re.compile(r"; try --set.*(?=\.$)", re.MULTILINE)
+"""The end of a footnote that advises another duration. A published study should follow that advice."""
 COUNTED_STALE: Final = re.compile(r"^Stale rate \(%\), by .*\n\n(\|.*\n)+\n", re.MULTILINE)
 """The table of counted stale rates that a study of miners prints below its times."""
 TOO_FEW_BLOCKS: Final = ("peers",)
@@ -138,8 +136,6 @@ def stamps_of(command: str) -> dict[str, str]:
 
 def write_table(name: str, table: str) -> None:
     """Put a table between its markers, on each page that has them."""
-    if name in TOO_COSTLY:
-        table = ADVICE.sub("", table)
     if name in TOO_FEW_BLOCKS:
         table = COUNTED_STALE.sub("", table)
     for file in PAGES:
