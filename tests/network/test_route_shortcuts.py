@@ -73,7 +73,7 @@ def test_the_cache_returns_the_same_routes_and_keeps_its_limit(monkeypatch):
 @pytest.mark.validate
 def test_estimated_handovers_are_marked_and_near_the_count(monkeypatch):
     moved = ["constellation=starlink_shell1", "ground_stations=['London','Sydney','Tokyo']", "committee.0.on=orbit"]
-    scenario = load_scenario("bitcoin", [*moved, "committee.1.count=2", "duration_blocks=8"])
+    scenario = load_scenario("bitcoin", [*moved, "committee.1.count=2", "duration_blocks=8", "network.model=latency"])
     counted = simulate(scenario).network
     monkeypatch.setattr("quorbit.analysis.handover_counts.MOST_UNSEEN_POSITIONS", 0)
     estimated = simulate(scenario).network

@@ -152,7 +152,8 @@ def take_starts(capsys):
 @pytest.mark.cross_check
 def test_the_reruns_of_the_command_share_nothing_and_those_of_simulate_do(write, capsys):
     write({"counting.py": COUNTING})
-    settings = [*SETTINGS]
+    faults = 'fault=[{kind="slow",target="replica/1",delay_ms=20}, {kind="slow",target="replica/2",delay_ms=40}]'
+    settings = [*SETTINGS, "duration_s=2", faults]
     assert main(["run", "smoke", "--set", *settings, "--cross-check"]) == 0
     starts = take_starts(capsys)
     assert len(starts) >= 12

@@ -330,7 +330,7 @@ def test_the_reruns_begin_with_the_leader_that_an_early_crash_brought():
 @slow
 def test_a_harmless_fault_does_not_hide_the_limit_of_an_undecided_run():
     fault = 'fault=[{kind="slow",target="replica/1",delay_ms=1}]'
-    settings = (*OVERLOAD, "consensus.protocol=simplex", "duration_s=8", SHORT_DELTA, fault)
+    settings = (*OVERLOAD, "consensus.protocol=simplex", "duration_s=8", SHORT_DELTA, TUNED, fault)
     assert checked(*settings).outcome.kind == "undecided"
     assert_named("uplinks", *settings)
 
