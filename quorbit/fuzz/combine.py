@@ -55,7 +55,7 @@ NOT_FROM_SCHEMA = (
 )
 """Top-level scenario keys that are not filled from the schema: other code draws them, or they are left out."""
 LATER_CHOICES = ("udp",)
-"""Values that are not drawn from the schema, because one more choice would change what each seed draws for their key."""
+"""Values that are not drawn, because one more choice would change what each seed draws for their key."""
 OPTIONAL_TABLES = ("batches", "compute")
 """Tables that turn a feature on by being present. They are drawn as rarely as any other key."""
 SHARES = (0.05, 0.2, 0.5)
