@@ -38,7 +38,7 @@ LARGE = "workload.block_bytes=200000"
 NARROW = "committee.0.uplink_mbps=4"
 SHORT_DELTA = "consensus.delta_ms=500"
 MINERS = ("consensus.protocol=longest_chain", "consensus.parameters.block_interval_s=30", "duration_blocks=20")
-OVERLOAD = (NARROW, "duration_s=30", "workload.transaction_bytes=1000")
+OVERLOAD = (NARROW, "duration_s=30", "workload.transaction_bytes=1000", SHORT_DELTA)
 CASES = {
     "uplinks": (LARGE, NARROW, TUNED),
     "link_rates": (LARGE, "network.terrestrial_rate_gbps=0.001", TUNED),
@@ -148,7 +148,7 @@ def test_what_a_fault_costs_is_not_put_down_to_a_limit(window_s):
 @slow
 @pytest.mark.cross_check
 def test_under_an_overload_the_limit_comes_before_the_advice_on_timeouts(tmp_path, capsys, monkeypatch):
-    (tmp_path / "a.toml").write_text(make_scenario(BASE, [*OVERLOAD, SHORT_DELTA]).toml())
+    (tmp_path / "a.toml").write_text(make_scenario(BASE, OVERLOAD).toml())
     monkeypatch.setattr("sys.stderr", sys.stdout)
     assert main(["run", str(tmp_path / "a.toml"), "--out", str(tmp_path / "run")]) == 0
     text = capsys.readouterr().out
@@ -296,7 +296,7 @@ def test_a_repeating_fault_that_most_blocks_meet_is_the_limit():
     ],
 )
 def test_a_harmless_fault_is_not_blamed_for_an_overload(protocol, fault):
-    settings = (*OVERLOAD, f"consensus.protocol={protocol}", f'fault=[{{target="replica/1",{fault}}}]')
+    settings = (*OVERLOAD, TUNED, f"consensus.protocol={protocol}", f'fault=[{{target="replica/1",{fault}}}]')
     assert_named("uplinks", *settings)
     found = answer(checked(*settings))
     claims = [each.claim for each in (found.first, *found.others) if 0 in each.claim.subjects]
@@ -316,7 +316,7 @@ def test_a_limit_is_not_blamed_for_a_stop_by_a_fault(begin_s):
 
 @slow
 def test_the_limit_follows_the_timeouts_that_it_explains():
-    found = answer(checked(*OVERLOAD, "consensus.protocol=hotstuff", SHORT_DELTA))
+    found = answer(checked(*OVERLOAD, "consensus.protocol=hotstuff"))
     assert "views timed out" in found.headline
     assert found.details[0].startswith("The limit is the hosts' uplinks")
 
@@ -330,7 +330,7 @@ def test_the_reruns_begin_with_the_leader_that_an_early_crash_brought():
 @slow
 def test_a_harmless_fault_does_not_hide_the_limit_of_an_undecided_run():
     fault = 'fault=[{kind="slow",target="replica/1",delay_ms=1}]'
-    settings = (*OVERLOAD, "consensus.protocol=simplex", "duration_s=8", SHORT_DELTA, TUNED, fault)
+    settings = (*OVERLOAD, "consensus.protocol=simplex", "duration_s=8", TUNED, fault)
     assert checked(*settings).outcome.kind == "undecided"
     assert_named("uplinks", *settings)
 
