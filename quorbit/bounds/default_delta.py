@@ -12,7 +12,7 @@ import numpy as np
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.replica import Chained, Checkpoints, Dag, LaneCuts, Lockstep, Lottery, Replica
 from quorbit.network.spreading.dissemination import Unicast
-from quorbit.network.spreading.gossip import Gossip
+from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS
 from quorbit.scenario.merge.derived_delta import derives_delta, is_derived, with_derived_delta
@@ -193,7 +193,8 @@ class _Views:
         """Return the number of copies of a block that one replica sends."""
         network, peers = self._scenario.network, self._replicas - 1
         if network.dissemination == Gossip.name:
-            return min(peers, network.gossip.push or network.gossip.peers)
+            gossip = network.rules(GossipRules)
+            return min(peers, gossip.push or gossip.peers)
         return peers if network.dissemination == Unicast.name else 1
 
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.checks.timeline import needs_timeline
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.origin import BLOCKS, DURATION, Origin
 from quorbit.scenario.merge.paced_times import rounded
 from quorbit.scenario.merge.run_length import default_limit_s, read_scenario_pace
@@ -78,7 +79,7 @@ def with_default_seconds(scenario: Scenario, duration_s: float = MINUTE_S) -> Sc
 
 def _with_length(scenario: Scenario, duration_s: float, blocks: int | None = None) -> Scenario:
     copy = scenario.model_copy(update={"duration_s": duration_s, "duration_blocks": blocks})
-    lengths = {DURATION: duration_s} if blocks is None else {DURATION: duration_s, BLOCKS: blocks}
+    lengths: dict[KeyPath, float] = {DURATION: duration_s} if blocks is None else {DURATION: duration_s, BLOCKS: blocks}
     copy._origin = _without_length(scenario).with_derived(lengths)
     return copy
 

@@ -29,7 +29,7 @@ def with_derived_delta(scenario: Scenario, protocol: type[Replica], delta_ms: fl
     if pace is not None and is_derived(scenario, TIMEOUT, timeout_ms):
         timeout_ms = times[TIMEOUT] = paced_timeout_ms(keys, protocol, pace) or timeout_ms
     changes: dict[str, object] = {
-        "consensus": scenario.consensus.model_copy(update={path[-1]: value for path, value in times.items()})
+        "consensus": scenario.consensus.model_copy(update={str(path[-1]): value for path, value in times.items()})
     }
     is_default = has_default_length(scenario)
     if not is_default and is_derived(scenario, DURATION, scenario.duration_s):
