@@ -71,7 +71,7 @@ def test_a_light_load_keeps_its_three_blocks(protocol):
 @pytest.mark.validate
 def test_the_count_leaves_out_a_backlog_from_cold_connections():
     """Default TCP starts slowly, and blocks stay full until that is made up for."""
-    keys = {"network__transport": {"kind": "tcp", "restart_after_idle": False}, "workload__block_max_bytes": 200_000}
+    keys = {"network__transport": WARM_TCP | {"warm": False}, "workload__block_max_bytes": 200_000}
     scenario = counting(20, workload__transactions_per_s=4800, **keys)
     result, long = simulate(scenario), simulate(with_duration_s(scenario, 40))
     assert lead_in_blocks(result) > 20
@@ -180,7 +180,7 @@ def test_a_view_that_times_out_without_a_fault_needs_whole_rotations(tmp_path):
 def test_one_very_slow_uplink_does_not_cut_the_rotation_short():
     committee = [{"on": "laboratory", "count": 10, "uplink_mbps": [100] * 5 + [0.1] + [100] * 4}]
     keys = {"consensus__protocol": "simplex", "network__transport": WARM_TCP, "workload": {"block_bytes": 25_000}}
-    result = simulate(counting(3, committee=committee, **keys))
+    result = simulate(counting(3, committee=committee, consensus__delta_ms=500, **keys))
     assert (result.engine.counted_blocks, result.consensus.view_changes) == (9, 1)
 
 
@@ -188,7 +188,8 @@ def test_one_very_slow_uplink_does_not_cut_the_rotation_short():
 @pytest.mark.parametrize(("protocol", "count", "mbps"), [("tendermint", 10, 3), ("hotstuff", 30, 12)])
 def test_a_chain_whose_timeout_is_too_short_ends_within_its_rotation_and_gets_advice(protocol, count, mbps):
     keys = {"consensus__protocol": protocol, "committee__count": count, "committee__uplink_mbps": mbps}
-    keys |= {"network__transport": {"kind": "tcp"}, "workload": {"block_bytes": 200_000}}
+    keys |= {"network__transport": {"kind": "tcp", "warm": False}, "workload": {"block_bytes": 200_000}}
+    keys |= {"consensus__delta_ms": 500}
     result = simulate(counting(5, **keys))
     assert result.engine.counted_blocks == 5
     assert not notes(result, "missed_events")
