@@ -333,5 +333,6 @@ def test_edits_of_a_stored_full_scenario_act_or_are_named(tmp_path):
         "tcp",
         False,
     )
+    edited(file, "warm = false\nlanes", "warm = true\nlanes")  # a key of the user's would keep the transport
     (warning,) = load_warnings(load_scenario(edited(file, '\nmodel = "full"', '\nmodel = "links"')))
     assert warning.startswith("the stored network.transport.kind came with")

@@ -25,6 +25,7 @@ MAY_TEST = {
     "quorbit/study/sensitivity/changes.py": "plans a study from scenarios, before anything is built",
     "quorbit/study/metrics/defaults.py": "likewise",
     "quorbit/study/verdict/paces.py": "likewise",
+    "quorbit/study/worlds/orbit_study.py": "likewise",
 }
 
 

@@ -10,12 +10,11 @@ import pytest
 from quorbit.emulate.keys_left_to_programs import unused_keys
 from quorbit.emulate.requirements import check_for_emulation
 from quorbit.launch.supported_on_nodes import check_for_nodes
-from quorbit.scenario import ScenarioError, features, load_scenario
+from quorbit.scenario import ScenarioError, features, load_scenario, make_scenario
 from quorbit.scenario.features import ALL_ENGINES, DETAILS, SWITCHES, Feature, Switch, features_of, scenario_keys
 from quorbit.scenario.reference import scenario_schema
 from quorbit.virtual import assemble
 from quorbit.virtual.simulation import simulate
-from tests.ideal import make_scenario
 
 LABORATORY = {
     "duration_s": 0.5,
@@ -70,7 +69,7 @@ def unclassified_key(monkeypatch):
     """A key that was added to the scenario and not classified."""
     monkeypatch.setattr(features, "ALL_ENGINES", ALL_ENGINES - {"workload.transaction_bytes"})
     features._unclassified.cache_clear()
-    yield {"workload.transaction_bytes": 100}
+    yield {"workload.transaction_bytes": 100, "workload.transactions_per_s": 1000}
     features._unclassified.cache_clear()
 
 

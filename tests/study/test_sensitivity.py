@@ -111,7 +111,7 @@ def test_the_answer_says_that_blocks_were_empty_as_written(tmp_path):
     path.write_text('committee = [{ on = "terrestrial", cities = { Tokyo = 2, London = 2 } }]')
     for settings, is_empty in (((), True), (("workload.transactions_per_s=100",), False)):
         plan = planned(path, *settings)
-        assert plan.sweep.variants["full blocks"].has_load
+        assert plan.sweep.variants["full blocks"].workload.block_bytes
         assert (BLOCKS_WERE_EMPTY in made_up(plan, lambda name, number: 100.0 + number).sentences) == is_empty
 
 
