@@ -57,8 +57,9 @@ class FetchedBytes(Check):
         self._all = _Counters()
         self._blocks = 0
         self._blamed: set[ReplicaId] = set()
+        self._has_transport = setup.scenario.network.transport.rules is not None
         self._under_way: dict[Envelope, int] = {}
-        """When each answer was sent whose arrival time queues or a transport have yet to decide."""
+        """When each answer was sent whose arrival time the transport has yet to decide."""
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         if self._one_chain:
@@ -78,10 +79,10 @@ class FetchedBytes(Check):
         blocks = blocks_in(message)
         if not blocks or to in self._down or (due_ns[0] < 0 and due_ns[0] != UNDER_WAY):
             return
-        if due_ns[0] == UNDER_WAY:
-            self._under_way[envelope] = now_ns
-        else:
+        if due_ns[0] != UNDER_WAY:
             self._note_delay(due_ns[0] - now_ns)
+        elif self._has_transport:  # a wait in a queue alone is no excuse: the needless copies may have caused it
+            self._under_way[envelope] = now_ns
         self.seen += 1
         counters = self._counters[to]
         new = [each for each in blocks if each.id not in counters.blocks and each.height > self._heights.get(to, 0)]
