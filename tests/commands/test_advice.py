@@ -57,6 +57,7 @@ ELSEWHERE = {
     *("study/worlds/orbit_study.py", "study/worlds/notes.py"),  # test_orbit_study.py follows their advice
     "scenario/checks/committee.py",  # test_merge.py follows its advice
     "diagnosis/stop_causes.py",  # the tests of outcomes run for the advised `needed_s`
+    "study/verdict/transports.py",  # test_default_network.py follows its advice
     "study/verdict/caveats.py",  # it repeats that advice
     "diagnosis/run_length.py",  # test_block_counts.py follows its advice
     "scenario/load.py",  # test_layers.py follows its advice

@@ -28,7 +28,8 @@ WAYS = {
     "tcp": {"transport": TUNED},
     "quic": {"transport": {"kind": "quic"}},
     "lanes": {"transport": TUNED | {"lanes": "by_type"}},
-    "announced": {"transport": TUNED, "dissemination": "gossip", "gossip": {"push": 0, "lazy": 8}},
+    # On connections of their own, Autobahn's proposals overtake announced batches, of which 5 % are then fetched too.
+    "announced": {"transport": TUNED | {"lanes": "one"}, "dissemination": "gossip", "gossip": {"push": 0, "lazy": 8}},
 }
 PARAMETERS = {"longest_chain": {"block_interval_s": 10}, "gasper": {"slots_per_epoch": 4}}
 

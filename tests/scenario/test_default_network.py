@@ -160,5 +160,7 @@ def test_a_study_says_if_only_some_of_its_variants_get_tcp(load, tmp_path):
         vary = {"network.dissemination": ["unicast", "multicast"]}
         return run_study(load(ORBIT, ["duration_blocks=3", *settings]), vary=vary, repeat=1, out=tmp_path).answer
 
-    assert 'there is no TCP with dissemination "multicast"' in answer()
+    advice = "network.transport.kind=none"
+    assert f'there is no TCP with dissemination "multicast"; to compare without it, add --set {advice}' in answer()
+    assert "transports differ" not in answer(advice)
     assert "transports differ" not in answer(IDEAL)
