@@ -233,5 +233,6 @@ def test_the_verdict_then_gives_the_mean_also_of_a_stored_study():
 @pytest.mark.parametrize("relay", [False, True])
 @pytest.mark.parametrize(("settings", "model"), [((), "latency"), (("network.model=full",), "full")])
 def test_all_worlds_have_the_network_model_of_the_ground(settings, model, relay):
-    plan = plan_study(Path("cosmos_hub"), {"worlds": True, "relay": relay, "settings": (*SMALL, *settings)})
+    own_cities = ("ground_stations=['London', 'Tokyo']", "committee=[{on='terrestrial'}]")  # these reach satellites
+    plan = plan_study(Path("cosmos_hub"), {"worlds": True, "relay": relay, "settings": (*own_cities, *settings)})
     assert {each.network.model for each in plan.sweep.variants.values()} == {model}
