@@ -222,8 +222,8 @@ def _hiding_placeholders(
         due_ns = None if UNDER_WAY in details[due_at] else details[due_at]
         observe(*details[:due_at], due_ns, *details[due_at + 1 :])
 
-    return tuple(
-        observe if observer._reads_placeholders else partial(hide, observe)
-        for observer in observers
-        for observe in _overriding(event, [observer])
-    )
+    methods = []
+    for observer in observers:
+        for observe in _overriding(event, [observer]):
+            methods.append(observe if observer._reads_placeholders else partial(hide, observe))
+    return tuple(methods)
