@@ -29,7 +29,7 @@ class DatagramUplinks:
     def __init__(
         self, clock: Clock, queues: Uplinks, ns_per_byte: Sequence[float], is_up: Callable[[int], bool]
     ) -> None:
-        """`ns_per_byte` has the time per byte of each sender's uplink, where 0 is no limit."""
+        """`ns_per_byte` has the time per byte of each sender's uplink; 0 means unlimited."""
         self.queues = queues
         self.held_copies = 0
         self.drops = Counter[str]()
