@@ -1,11 +1,12 @@
-"""What follows from the times at which hosts are down: which hosts are up, and which connections are lost."""
+"""What follows from hosts' downtimes: which are up, which take a load, and which connections are lost."""
 
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from operator import itemgetter
+from operator import attrgetter, itemgetter
+from typing import NamedTuple
 
 from quorbit.network.arrays import NEVER_NS
 from quorbit.network.clock import Clock
@@ -26,6 +27,22 @@ def hosts_up(downtimes: Downtimes, now_ns: int) -> tuple[list[int], int]:
         elif restart_ns is not None:
             until_ns = min(until_ns, restart_ns)
     return up, until_ns
+
+
+class Takers(NamedTuple):
+    """The replicas among which a load without clients is divided, until the time `until_ns`. There is at least one."""
+
+    replicas: tuple[int, ...]
+    until_ns: int
+
+
+TakersAt = Callable[[int], Takers]
+"""Returns the takers at a time in ns before `NEVER_NS`."""
+
+
+def takers_in(periods: Sequence[Takers], now_ns: int) -> Takers:
+    """Return the one of successive `periods` that contains `now_ns`."""
+    return periods[bisect_right(periods, now_ns, key=attrgetter("until_ns"))]
 
 
 @dataclass(frozen=True, slots=True)

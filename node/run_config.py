@@ -61,7 +61,7 @@ from quorbit.node.attack_registry import is_attack, load_attack
 from quorbit.node.checked_attack import checked
 from quorbit.node.contract import Contract
 from quorbit.node.cpu import BlockCost, Cpu
-from quorbit.node.downtimes import PeerConnections
+from quorbit.node.downtimes import PeerConnections, Takers, TakersAt, takers_in
 from quorbit.node.external.command import Command, CommandName
 from quorbit.node.keys import Ed25519, Modelled, Notary
 from quorbit.node.protocol_registry import protocol_of
@@ -123,6 +123,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     """How hosts follow the chain and take over from the previous committee; None if all hosts always vote."""
     downtimes: tuple[tuple[tuple[int, int | None], ...], ...] = ()
     """Each host's (crash, restart) times; empty if none crashes. No replica is given them."""
+    takers: tuple[Takers, ...] = ()
+    """For nodes, the replicas that take a DAG's load in each period of the run."""
 
     @property
     def hosts(self) -> int:
@@ -193,15 +195,17 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         make_scheme = Ed25519.derived if self.signatures == "ed25519" else Modelled
         return Notary(make_scheme(self.hosts, seed_bytes(self.seed, "keys")), DOMAIN)
 
-    def mempool(self, facts: ProtocolFacts) -> Mempool:
+    def mempool(self, facts: ProtocolFacts, takers: TakersAt | None = None) -> Mempool:
         """Create the kind of mempool that suits the workload and the protocol's properties, `facts`.
 
-        Transaction arrival times derive from the seed, so all nodes agree on them without communicating.
+        Transaction arrival times derive from the seed, so all nodes agree on them without communicating. `takers`
+        replaces the list in this configuration.
         """
         if self.full_blocks:
             return FullBlocks(self.transaction_bytes, self.block_max_bytes, per_replica=isinstance(facts.shape, Dag))
         if isinstance(facts.shape, Dag):
-            return PartitionedMempool(self._gaps(), self.transaction_bytes, self.committee.n, self.downtimes)
+            takers = takers or partial(takers_in, self.takers)
+            return PartitionedMempool(self._gaps(), self.transaction_bytes, self.committee.n, takers)
         return Mempool(self._gaps(), self.transaction_bytes)
 
     def _gaps(self) -> Gaps | None:

@@ -45,6 +45,7 @@ class Twins(Byzantine):
         "is two correct copies with one key: one talks with the victims (every second other replica, counted by each "
         "target for itself) and proposes smaller blocks, one talks with the rest"
     )
+    suits = "leaders"
     takes = ("victims", "leaders", "partitions", "votes_reach")
     groups_apart = False
     needs_transactions = True

@@ -15,9 +15,8 @@ from quorbit.network.model import DAY_NS
 from quorbit.network.routes.contacts import links_in_contact
 from quorbit.network.routes.crossings import count_crossings
 from quorbit.network.spreading.peer_mesh import adjacency, components, reached_from
-from quorbit.scenario.fault_kinds import FAULTS
-from quorbit.scenario.features import Feature
-from quorbit.world.fault_windows import outages_of
+from quorbit.scenario.fault_kinds import FAULTS, harm_of, is_loss_on_lasers
+from quorbit.world.fault_windows import outages_of, total_blackholes
 from quorbit.world.network_objects import build_delay_map, network_model_of
 
 if TYPE_CHECKING:
@@ -25,7 +24,7 @@ if TYPE_CHECKING:
     from quorbit.network.delay_map import DelayMap
     from quorbit.network.delivery.faults import Window
     from quorbit.network.model import ContactSource
-    from quorbit.world.fault_targets import Target
+    from quorbit.scenario import Fault
     from quorbit.world.fault_windows import Episodes
     from quorbit.world.run_settings import Setup
 
@@ -157,8 +156,8 @@ def find_lasting_cut(
     cuts = list(_fault_cuts(setup, episodes, since_ns))
     if not only_faults and has_fixed_peers(setup):
         cuts.append((Cut("a lack of gossip peers", peers_remedy(setup)), adjacency(setup.messaging.peers())))
-    harmed = {FAULTS[fault.kind].harms for fault, some in zip(setup.scenario.fault, episodes, strict=True) if some}
-    has_lost_routes = not harmed.isdisjoint(("places", "relays"))
+    lasting = [fault for fault, some in zip(setup.scenario.fault, episodes, strict=True) if some]
+    has_lost_routes = any(harm_of(fault.kind, fault.targets) in ("places", "relays") for fault in lasting)
     counts_routes = has_lost_routes or not only_faults
     if not cuts and not counts_routes:
         return None
@@ -177,8 +176,14 @@ def find_lasting_cut(
     if (unrouted := sides_despite(episodes)) is None:
         return None
     if has_lost_routes and sides_despite([() for _ in episodes]) is None:
-        return Cut("a blackhole" if "relays" in harmed else "an outage"), unrouted
+        return Cut(_name_loss_of_routes(lasting)), unrouted
     return None if only_faults else (Cut("a lack of routes", "quorbit sky shows the links"), unrouted)
+
+
+def _name_loss_of_routes(faults: Sequence[Fault]) -> str:
+    if any(FAULTS[fault.kind].harms == "relays" for fault in faults):
+        return "a blackhole"
+    return "loss on a laser" if any(is_loss_on_lasers(fault.kind, fault.targets) for fault in faults) else "an outage"
 
 
 def _first_that_matters(
@@ -243,7 +248,7 @@ def _routes_ahead(setup: Setup, episodes: Sequence[Episodes], since_ns: int, end
     delays = world.all_delays
     if outages != outages_of(setup.scenario, world.episodes):
         delays = build_delay_map(setup.scenario, world.hosts, world.topology, outages)
-    holes = _blackholes(setup, episodes)
+    holes = [each.target for fault, each in total_blackholes(setup.scenario, episodes) if fault.avoid_after_s is None]
     relays = {relay for hole in holes for relay in hole.endpoints}
     links = {link for hole in holes for link in hole.links}
     satellites = 0 if world.constellation is None else len(world.constellation)
@@ -256,18 +261,6 @@ def _routes_ahead(setup: Setup, episodes: Sequence[Episodes], since_ns: int, end
             mesh = network_model_of(setup.scenario, delays).mesh()
             routes = routes & (count_crossings(mesh, at_ns, hosts, relays, links)[:hosts, :hosts] == 0)
         yield routes
-
-
-def _blackholes(setup: Setup, episodes: Sequence[Episodes]) -> list[Target]:
-    """Return the targets of the blackholes that drop everything, and that neither routing nor a flood avoids."""
-    if Feature.FLOODING in setup.features:
-        return []
-    return [
-        each.target
-        for fault, some in zip(setup.scenario.fault, episodes, strict=True)
-        if FAULTS[fault.kind].harms == "relays" and fault.avoid_after_s is None and fault.values.get("rate", 1) >= 1
-        for each in some
-    ]
 
 
 def _samples_ns(delays: DelayMap, since_ns: int, until_ns: int, samples: int) -> Iterator[int]:

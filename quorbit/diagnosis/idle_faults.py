@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from quorbit.measure.block_log import BlockLog
-from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS, harm_of
 from quorbit.scenario.quantities import seconds
 from quorbit.world.fault_effects import FaultEffect
 from quorbit.world.first_leader import takes_down_only
@@ -35,7 +35,7 @@ def idle_fault_warnings(setup: Setup, begun: Sequence[FaultEffect], *, too_short
             continue
         if fault.struck_ns == ():
             yield f"fault {fault.name} changed nothing: it affected no target"
-        elif not fault.count and FAULTS[fault.kind].harms == "relays":
+        elif not fault.count and harm_of(fault.kind, fault.target) == "relays":
             # The outage that follows `avoid_after_s` may have changed the run.
             what = "dropped no message" if fault.target in rerouted else "changed nothing"
             which = "messages" if fault.rate in (None, 1) else f"a share of {fault.rate:g} of the messages"

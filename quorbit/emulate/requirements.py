@@ -38,6 +38,7 @@ UP_TO_PROGRAMS: Final = frozenset(
 _REFUSALS: Final = {
     Feature.BLOCK_COUNT: f"Quorbit cannot count the blocks of real programs: {IN_SECONDS}",
     Feature.BYZANTINE: "real programs cannot be made to misbehave: use another kind",
+    Feature.BLACKHOLES: "quorbit emulate does not support traffic dropped in transit: use an outage, or loss at hosts",
     Feature.STORE_AND_FORWARD: (
         "real programs give up long before a contact comes: leave it out, or run a protocol with --bus mqtt"
     ),

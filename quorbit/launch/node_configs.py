@@ -7,13 +7,16 @@ from dataclasses import replace
 
 import msgspec
 
+from quorbit.consensus.replica import Dag
 from quorbit.consensus.types import ReplicaId
 from quorbit.launch.client_traffic import client_configs
 from quorbit.network.arrays import AFTER_ANY_RUN_NS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.node.process.node_config import NodeConfig, node_config_for
 from quorbit.node.process.node_gossip import GossipConfig
+from quorbit.node.run_config import RunConfig
 from quorbit.world.changing_peers import peer_mesh_of
+from quorbit.world.load_takers import LoadTakers
 from quorbit.world.run_settings import Setup
 
 
@@ -45,6 +48,7 @@ def node_configs(
     begin_ns, end_ns = period_ns or (0, setup.config.duration_ns)
     mesh = peer_mesh_of(setup, end_ns)
     changes = [] if mesh is None else list(mesh.changes(begin_ns, end_ns))
+    run_config = _with_takers(setup)
     for i, clients in enumerate(client_configs(setup)):
         if gossip is not None:
             own = tuple(change for change in changes if change.host == i or change is changes[0])
@@ -54,7 +58,7 @@ def node_configs(
             timetable = timetable.for_connections(network.delays, i)
         config = node_config_for(
             ReplicaId(i),
-            setup.config,
+            run_config,
             timetable,
             members,
             setup.down[i],
@@ -72,3 +76,10 @@ def node_configs(
             delays_until_ns=None if period_ns is None else end_ns,
             external_broker=external_broker,
         )
+
+
+def _with_takers(setup: Setup) -> RunConfig:
+    config = setup.config
+    if setup.submissions is None and config.transactions_per_s and isinstance(setup.facts.shape, Dag):
+        return msgspec.structs.replace(config, takers=LoadTakers(setup).list_all())
+    return config

@@ -57,6 +57,7 @@ from quorbit.virtual.reruns.sample_monitor import UNMONITORED, SampleMonitor
 from quorbit.virtual.reruns.stale_estimates import with_predicted_losses
 from quorbit.world.fault_effects import fault_effects
 from quorbit.world.fault_windows import merge_intervals
+from quorbit.world.load_takers import LoadTakers
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
@@ -159,7 +160,7 @@ def fold_nodes(setup: Setup, gathered: Gathered, sample_monitor: SampleMonitor =
     if gathered.partial:
         reached_ns = min(reached_ns, max((records[-1].now_ns for records in traces.values() if records), default=0))
     clients = client_traffic(setup, traces, reached_ns)
-    mempool: Pool = config.mempool(setup.facts) if clients is None else clients.lanes
+    mempool: Pool = config.mempool(setup.facts, LoadTakers(planned).at) if clients is None else clients.lanes
     watch, usage = _observe(setup, gathered, mempool, traces if clients is None else traces | clients.traces)
     accounts = [total(collection.accounts()) for collection in gathered.collections]
     counters = total(accounts if clients is None else [*accounts, clients.counters])

@@ -39,6 +39,7 @@ _REMEDIES: Final = {
     "network.dissemination": 'use "unicast" or "gossip"',
     "network.compact.enabled": "set it to false, so that blocks travel whole",
     "fault.kind": "remove this fault",
+    "fault.target": 'put "replicas/" before both ends, to lose only the messages between the hosts there',
 }
 
 

@@ -43,14 +43,13 @@ class _Arrivals(Protocol):
 
 @dataclass(frozen=True)
 class _WithoutStranded:
-    """A pool in which the transactions that were sent at `stranded_ns` arrive only at `final_ns`. Both ascend."""
+    """A pool in which the transactions that were sent at `stranded_ns`, which ascend, never arrive."""
 
     pool: Pool
     stranded_ns: list[int]
-    final_ns: list[int]
 
     def arrived(self, now_ns: int) -> int:
-        return self.pool.arrived(now_ns) - bisect_right(self.stranded_ns, now_ns) + bisect_right(self.final_ns, now_ns)
+        return self.pool.arrived(now_ns) - bisect_right(self.stranded_ns, now_ns)
 
     def lost(self, now_ns: int) -> int:
         return self.pool.lost(now_ns)
@@ -118,18 +117,8 @@ def grows_only_at_cut_off_clients(metrics: BlockMetrics, pool: Pool, reached_ns:
         waiting_ns = record.submitted_ns[record.arrived + record.lost.total() :]
         if client not in heard and waiting_ns and waiting_ns[0] < silent_from_ns:
             stranded_ns += waiting_ns
-    return not grows_without(stranded_ns, [], metrics, pool, reached_ns)
-
-
-def grows_without(
-    stranded_ns: list[int], final_ns: list[int], metrics: BlockMetrics, pool: Pool, reached_ns: int
-) -> bool:
-    """Return True if the backlog grows even without the transactions that were sent at `stranded_ns`.
-
-    `final_ns` has the times at which some of them became final.
-    """
-    growth = estimate_backlog_growth(metrics, _WithoutStranded(pool, sorted(stranded_ns), sorted(final_ns)), reached_ns)
-    return growth is not None and growth.stable is False
+    growth = estimate_backlog_growth(metrics, _WithoutStranded(pool, sorted(stranded_ns)), reached_ns)
+    return growth is None or growth.stable is not False
 
 
 def _growth_with_full_blocks(metrics: BlockMetrics, pool: _Arrivals) -> Growth | None:

@@ -230,6 +230,14 @@ def _with_estimates(found: dict[str, Any]) -> dict[str, Any]:
     return {**found, "consensus": consensus}
 
 
+def _without_stranded_overload(found: dict[str, Any]) -> dict[str, Any]:
+    """Leave open whether the load of a result in format 15 was stable, if it grew only at cut-off replicas."""
+    is_stranded = any(each["kind"] == "stranded_load" for each in found.get("caveats") or ())
+    if not is_stranded or found["workload"].get("stable") is not False:
+        return found
+    return {**found, "workload": found["workload"] | {"stable": None}}
+
+
 _MIGRATIONS: Final[Mapping[int, Migration]] = {
     1: _from_first_format,
     2: _with_protocol,
@@ -245,7 +253,7 @@ _MIGRATIONS: Final[Mapping[int, Migration]] = {
     12: unchanged,
     13: unchanged,
     14: unchanged,
-    15: unchanged,
+    15: _without_stranded_overload,
 }
 RESULT: Final = StoredFormat("result", 16, _MIGRATIONS)
 """The format of a run's folder."""

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from quorbit.consensus.key_roles import list_parameters
 from quorbit.migrations.data_files import convert_data_files
+from quorbit.migrations.faults import keep_victims
 from quorbit.migrations.scenario_defaults import ADDED_KEYS, PARAMETERS
 from quorbit.migrations.scenario_origins import guess_origin
 from quorbit.node.protocol_registry import load_protocol
@@ -55,6 +56,7 @@ def _from_first_format(tables: dict[str, Any]) -> dict[str, Any]:
     _add_parameters(tables)
     _record_network(tables)
     _fix_default_times(tables)
+    keep_victims(tables)
     if is_unedited:
         origin["consensus_hash"] = hash_consensus(tables)
     return tables

@@ -11,7 +11,6 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from quorbit.diagnosis.caveats import STRANDED_LOAD
 from quorbit.measure.network_load import uplink_if_busiest
 from quorbit.measure.statistics import NORMAL_95, Summary, median_width
 from quorbit.measure.throughput import format_growth
@@ -172,8 +171,6 @@ def times_table(result: Result) -> Table:
 def is_overloaded(result: Result) -> bool:
     """Return True if the backlog of transactions grew although the chain went on, and the load could reach it."""
     workload = result.workload
-    if any(each.kind == STRANDED_LOAD for each in result.caveats or ()):
-        return False
     if workload.stable is not False or workload.backlog_at_clients or result.outcome.ends_in_pause:
         return False
     return not kept_up_until_last_stall(result)

@@ -1,7 +1,10 @@
 """Registry of the values of `fault.kind`: crash, outage, byzantine, and the faults that the network package defines."""
 
-from quorbit.network.delivery.faults import NETWORK_FAULTS, FaultKind
+from collections.abc import Iterable
+
+from quorbit.network.delivery.faults import NETWORK_FAULTS, FaultKind, Harms, Losing
 from quorbit.network.key_declarations import Key
+from quorbit.network.space.link_names import joins_satellites
 
 
 class Crash(FaultKind):
@@ -57,3 +60,13 @@ FAULTS: dict[str, type[FaultKind]] = {
     **NETWORK_FAULTS,
     Misbehaviour.name: Misbehaviour,
 }
+
+
+def is_loss_on_lasers(kind: str, targets: Iterable[str]) -> bool:
+    """Return True if a fault is a loss that acts as a blackhole. In a built world, it then has no other targets."""
+    return kind == Losing.name and any(map(joins_satellites, targets))
+
+
+def harm_of(kind: str, targets: Iterable[str]) -> Harms:
+    """Return the part of a run that a fault affects."""
+    return "relays" if is_loss_on_lasers(kind, targets) else FAULTS[kind].harms

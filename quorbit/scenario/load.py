@@ -291,6 +291,7 @@ def _adapt(layers: Layers, protocol: type[Replica] | None, stored: Origin) -> Or
         convert_integer_parameters(table, protocol)
     name, base = str(layers.get(PROTOCOL)), None if protocol is None else built_in_base(protocol)
     origin = record_origin(layers, swapped=swapped, extends={name: base} if base and base != name else {})
+    origin = msgspec.structs.replace(origin, independent_draws=stored.independent_draws)
     is_drawn = FIRST_LEADER not in layers.overrides and layers.get(FIRST_LEADER) == stored.drawn_leader
     return msgspec.structs.replace(origin, drawn_leader=stored.drawn_leader) if is_drawn else origin
 

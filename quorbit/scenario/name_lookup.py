@@ -10,6 +10,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import NO_PLANE
+from quorbit.network.space.link_names import IN_ORBIT, REPLICAS_AT
 from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.cities import find_city, suggest_city
@@ -350,8 +351,11 @@ class Places:
         return self._end_mistake(one) or self._end_mistake(other)
 
     def _end_mistake(self, end: str) -> str | None:
-        kind, _, rest = end.partition("/")
-        return self._plane_mistake(*_split_at_slash(rest)) if kind == "plane" else self.endpoint_mistake(end)
+        place = end.removeprefix(REPLICAS_AT)
+        if place != end and not place.startswith(IN_ORBIT):
+            return f'"{end}" must name a satellite or a plane, as in {REPLICAS_AT}plane/SHELL/4'
+        kind, _, rest = place.partition("/")
+        return self._plane_mistake(*_split_at_slash(rest)) if kind == "plane" else self.endpoint_mistake(place)
 
     def _satellite_mistake(self, name: str, rest: str) -> str | None:
         shell = self.shell(name)

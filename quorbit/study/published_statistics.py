@@ -15,6 +15,7 @@ from quorbit.node.downtimes import hosts_up
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.trace_observers import Observer
 from quorbit.virtual.simulation import simulate
+from quorbit.world.load_takers import LoadTakers
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
@@ -121,7 +122,7 @@ class Probe(msgspec.Struct, frozen=True):
         if self.statistic == "first_commit":
             times_ns = [min(commits_ns) - at_ns for _, at_ns, commits_ns in blocks]
             return float(np.average(times_ns, weights=[block.payload.count for block, _, _ in blocks])) / 1e6
-        pool = setup.config.mempool(setup.facts)
+        pool = setup.config.mempool(setup.facts, LoadTakers(setup).at)
         pool.arrived(setup.config.duration_ns)
         pairs_ns = [np.subtract.outer(each, pool.arrivals_ns(block.payload)).ravel() for block, _, each in blocks]
         pairs_ms = np.concatenate(pairs_ns) / 1e6

@@ -22,6 +22,7 @@ from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool_handover import CommitteeIntake
 from quorbit.scenario.files.data_files import Transactions
 from quorbit.world.client_settings import Submission, SubmissionRules
+from quorbit.world.load_takers import LoadTakers
 from quorbit.world.run_settings import Setup
 
 _CHUNK = 1024
@@ -60,7 +61,9 @@ def build_intake(
         )
         if rate := config.transactions_per_s:
             source = config.mempool(setup.facts)
-            dealer = Dealer(exchange, clock, source, rate, config.transaction_bytes, setup.down, config.duration_ns)
+            dealer = Dealer(
+                exchange, clock, source, rate, config.transaction_bytes, LoadTakers(setup).at, config.duration_ns
+            )
             clock.at(0, dealer.deal, 0)
         return exchange
     make = Intake if config.membership is None else partial(CommitteeIntake, membership=config.membership)

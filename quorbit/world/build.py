@@ -29,7 +29,7 @@ from quorbit.node.protocol_registry import needs_import
 from quorbit.scenario import CommitteeTable, Fault, Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import is_lottery, load_scenario_attacks, load_scenario_protocol
 from quorbit.scenario.cities import cities, suggest_city
-from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS, is_loss_on_lasers
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.load import load_warnings
 from quorbit.scenario.merge.derived_delta import derives_delta
@@ -55,6 +55,7 @@ from quorbit.world.fault_windows import (
 )
 from quorbit.world.file_warnings import file_warnings, trace_warnings
 from quorbit.world.gossip_peers import peer_mistakes
+from quorbit.world.laser_faults import Lasers, laser_mistakes, with_lossy_lasers
 from quorbit.world.link_limits import default_range_warning, detour_warning, isl_limit_warning
 from quorbit.world.missing_routes import missing_routes
 from quorbit.world.network_objects import (
@@ -65,7 +66,6 @@ from quorbit.world.network_objects import (
     shell_of,
     stations_of,
 )
-from quorbit.world.overlapping_draws import overlap_warnings
 from quorbit.world.replica_placement import plane_warnings, weights_of
 from quorbit.world.resource_estimate import check_needs, check_run_needs
 
@@ -376,9 +376,9 @@ def build_world(
     directory = _build_directory(scenario, placement, constellation)
     if constellation is not None and topology is None and not mistakes:
         topology = Topology(constellation, stations_of(scenario), rules_of(scenario))
-    isls = partial(_isls_at_start, topology)
-    mistakes += () if mistakes else draw_mistakes(scenario, directory, isls)
-    written, scenario = scenario, with_drawn_targets(scenario, directory, isls)
+    isls, lasers = partial(_isls_at_start, topology), Lasers(directory, topology)
+    mistakes += () if mistakes else (*draw_mistakes(scenario, directory, isls), *laser_mistakes(scenario, lasers))
+    written, scenario = scenario, with_lossy_lasers(with_drawn_targets(scenario, directory, isls), lasers)
     mistakes += [*wrong, *_dropped_satellite_mistakes(scenario, constellation)]
     mistakes += [*_drawn_fault_mistakes(written, scenario, directory), *peer_mistakes(scenario, len(members))]
     if mistakes:
@@ -387,7 +387,6 @@ def build_world(
     warnings += leader_warnings(scenario, {})
     named = with_named_leaders(scenario, {})
     episodes = episodes_of(named, directory, constellation, to_run=to_run)
-    warnings += overlap_warnings(written, scenario, directory, episodes)
     outages = outages_of(scenario, episodes_for_routes(named, directory, topology, episodes))
     begin("linking satellites" if has_satellites else "linking hosts")
     delays, all_delays = _delay_maps(scenario, members, len(tables), topology, outages)
@@ -499,7 +498,8 @@ def world_for(scenario: Scenario, world: World) -> World:
     built = world.scenario
     start = built.start if scenario.start is None else scenario.start
     dated = scenario.model_copy(update={"start": start})
-    wanted = with_drawn_targets(dated, world.directory, lambda: _isls_at_start(world.topology))
+    drawn = with_drawn_targets(dated, world.directory, lambda: _isls_at_start(world.topology))
+    wanted = with_lossy_lasers(drawn, Lasers(world.directory, world.topology))
     told, to_tell = _run_warnings(built), _run_warnings(wanted)
     if wanted == built and wanted._origin == built._origin and told == to_tell:
         return world
@@ -661,7 +661,7 @@ def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistak
                 yield Mistake(("fault", number, "victims"), text, victim)
         for target in (name for name in fault.targets if name != LEADER):
             there, kind = directory.resolve([target]), FAULTS[fault.kind]
-            of_places = kind.harms in ("places", "relays")
+            of_places = kind.harms in ("places", "relays") or is_loss_on_lasers(fault.kind, [target])
             if of_places and not (there.endpoints or there.links):
                 text = "affects nothing: it has no replica and relays no traffic"
             elif not of_places and not (there.replicas or there.pairs or (kind.on_clients and there.clients)):

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from math import inf
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.faults import Blackhole
-from quorbit.node.random_streams import sample_indices
+from quorbit.node.random_streams import numpy_random
 from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.mistakes import Mistake
@@ -24,8 +25,8 @@ def with_drawn_targets(scenario: Scenario, directory: Directory, isls: Callable[
     if all(each.count is each.share is each.relay_loss is None for each in scenario.fault):
         return scenario
     faults, blackholes = [], []
-    for number, written in enumerate(scenario.fault):
-        fault = _drawn(scenario, number, directory, isls)
+    for written, drawn in zip(scenario.fault, _draw_all(scenario, directory, isls), strict=True):
+        fault = drawn
         if fault.relay_loss is not None:
             blackholes.append(_blackhole_of(fault))
             fault = fault.model_copy(update={"relay_loss": None, "avoid_after_s": None})
@@ -37,19 +38,65 @@ def with_drawn_targets(scenario: Scenario, directory: Directory, isls: Callable[
     return scenario.model_copy(update={"fault": (*faults, *blackholes)})
 
 
-def _drawn(scenario: Scenario, number: int, directory: Directory, isls: Callable[[], IntArray]) -> Fault:
-    fault = scenario.fault[number]
-    if fault.count is fault.share is None:
-        return fault
-    names = _candidates(fault, directory, isls)
-    count = _count(fault, len(names))
-    if count > len(names) or not names:
-        return fault
-    if not count:
-        return fault.model_copy(update={"count": 0, "share": None})
-    target = tuple(names[i] for i in sample_indices(scenario.seed, f"fault/{number}", count, len(names)))
-    drawn = {"count": None, "share": None, "among": None} if fault.among or fault.share is not None else {}
-    return fault.model_copy(update={"target": target, **drawn})
+def _draw_all(scenario: Scenario, directory: Directory, isls: Callable[[], IntArray]) -> list[Fault]:
+    """Draw the victims of all faults, so that simultaneous ones have different victims where their targets allow it."""
+    faults, origin = list(scenario.fault), scenario._origin
+    candidates = {number: _candidates(each, directory, isls) for number, each in enumerate(faults) if _draws(each)}
+    written = [each for each in scenario.active_faults if not _draws(each) and _takes_out(each)]
+    drawn: list[Fault] = []
+    # In this order, a fault that has a choice does not take the victims that a later one needs.
+    for number in sorted(candidates, key=lambda each: (len(candidates[each]), faults[each].begin_s)):
+        fault, names = faults[number], candidates[number]
+        count = _count(fault, len(names))
+        if count > len(names) or not names:
+            continue
+        if not count:
+            faults[number] = fault.model_copy(update={"count": 0, "share": None})
+            continue
+        order: list[int] = numpy_random(scenario.seed, f"fault/{number}").permutation(len(names)).tolist()
+        if not (origin and origin.independent_draws):
+            others = [each for each in (*written, *drawn) if _are_simultaneous(fault, each)]
+            order = _put_victims_last(order, names, others, directory)
+        keys = {"count": None, "share": None, "among": None} if fault.among or fault.share is not None else {}
+        faults[number] = fault.model_copy(update={"target": tuple(names[i] for i in sorted(order[:count])), **keys})
+        drawn.append(faults[number])
+    return faults
+
+
+def _draws(fault: Fault) -> bool:
+    return fault.count is not None or fault.share is not None
+
+
+def _takes_out(fault: Fault) -> bool:
+    """Return True if a fault's targets are certain to be faulty or gone, so that a further fault would add little."""
+    has_written_times = fault.during is None and fault.crashes_per_day is None
+    return has_written_times and FAULTS[fault.kind].harms in ("replicas", "places")
+
+
+def _are_simultaneous(*faults: Fault) -> bool:
+    """Return True if the faults' windows overlap. One that repeats counts as lasting, whatever the run's length."""
+    ends_s = (inf if each.end_s is None or each.every_s else each.end_s for each in faults)
+    return max(each.begin_s for each in faults) < min(ends_s)
+
+
+def _put_victims_last(
+    order: list[int], names: Sequence[str], faults: Sequence[Fault], directory: Directory
+) -> list[int]:
+    """Move the victims of `faults` to the end of an `order` of `names`. Those that are taken out come last of all."""
+    if not faults:
+        return order
+    hit, out = _victims(faults, directory), _victims(filter(_takes_out, faults), directory)
+    return sorted(order, key=lambda index: (names[index] in out, names[index] in hit))
+
+
+def _victims(faults: Iterable[Fault], directory: Directory) -> set[str]:
+    """Return all that `faults` hit, by the names that `_candidates` uses."""
+    victims = set[str]()
+    for name in (name for fault in faults for name in fault.targets if name != LEADER):
+        target = directory.resolve([name])
+        victims.update(target.endpoints, (f"replica/{replica}" for replica in target.replicas))
+        victims.update(f"link/{one}~{other}" for link in target.links for one, other in (link, link[::-1]))
+    return victims
 
 
 def _count(fault: Fault, candidates: int) -> int:
@@ -86,15 +133,17 @@ def _candidates(fault: Fault, directory: Directory, isls: Callable[[], IntArray]
 
 
 def draw_mistakes(scenario: Scenario, directory: Directory, isls: Callable[[], IntArray]) -> Iterator[Mistake]:
-    """Yield a mistake for each fault whose target has too little to draw from."""
+    """Yield a mistake for each fault whose target has too little to draw from, or that does not say what to draw."""
     for number, fault in enumerate(scenario.fault):
-        if not fault.idle and (fault.count is not None or fault.share is not None):
+        if not fault.idle and _draws(fault):
             there, what = len(_candidates(fault, directory, isls)), fault.among or "replicas"
             if fault.count is not None and fault.count > there:
                 text = f"must be at most {there}, the {what} of its target"
                 yield Mistake(("fault", number, "count"), text, fault.count)
             elif not there:
                 yield Mistake(("fault", number, "target"), f"has no {what} to draw from", fault.target)
+            if fault.share is not None and _hits_places(fault) and (doubt := _doubt_on_draw(fault, directory)):
+                yield Mistake(("fault", number, "share"), f"would draw {doubt}", fault.share)
 
 
 def draw_warnings(
@@ -115,13 +164,23 @@ def draw_warnings(
 
 def _grouping_warnings(scenario: Scenario, directory: Directory) -> Iterator[str]:
     for number, fault in enumerate(scenario.fault):
-        drawn = fault.among is None and not (fault.count is fault.share is None)
-        grouped = any(name.startswith(("shell/", "plane/", "operator/")) for name in fault.targets)
-        if drawn and grouped and (FAULTS[fault.kind].harms in ("places", "relays") or fault.relay_loss):
-            target = directory.resolve(fault.targets)
-            satellites = sum(name.startswith("sat/") for name in target.endpoints)
-            if satellites > len(target.replicas):
-                yield (
-                    f"fault[{number}] draws from the {len(target.replicas):,} replicas of its target, not from its"
-                    f' {satellites:,} satellites: add among = "satellites", or among = "replicas" if that is meant'
-                )
+        if _draws(fault) and (_hits_places(fault) or fault.relay_loss) and (doubt := _doubt_on_draw(fault, directory)):
+            yield f"fault[{number}] draws {doubt}"
+
+
+def _hits_places(fault: Fault) -> bool:
+    return FAULTS[fault.kind].harms in ("places", "relays")
+
+
+def _doubt_on_draw(fault: Fault, directory: Directory) -> str | None:
+    """Return the end of a sentence if a fault draws replicas from a group of satellites without saying so."""
+    if fault.among is not None or not any(name.startswith(("shell/", "plane/", "operator/")) for name in fault.targets):
+        return None
+    target = directory.resolve(fault.targets)
+    satellites = sum(name.startswith("sat/") for name in target.endpoints)
+    if satellites <= len(target.replicas):
+        return None
+    return (
+        f"from the {len(target.replicas):,} replicas of its target, not from its {satellites:,} satellites:"
+        ' add among = "satellites", or among = "replicas" if that is meant'
+    )

@@ -10,6 +10,7 @@ import numpy as np
 
 from quorbit.consensus.byzantine import declaration_of
 from quorbit.network.space.constellation import Constellation
+from quorbit.network.space.link_names import REPLICAS_AT, ends_of
 from quorbit.scenario.place_names import city_key
 
 
@@ -126,7 +127,8 @@ class Directory:
                 clients=frozenset(self._clients.get(place, ())),
             )
         if kind == "link":
-            one, other = (self._named(*_parts(end), end) for end in rest.split("~", 1))
+            ends = (end.removeprefix(REPLICAS_AT) for end in ends_of(target))
+            one, other = (self._named(*_parts(end), end) for end in ends)
             first, second = (
                 self._located_at(self._replicas, end) | self._located_at(self._clients, end) for end in (one, other)
             )

@@ -19,8 +19,9 @@ from quorbit.network.delivery.faults import Window
 from quorbit.network.space.conditions import LOOKED_BACK_S, SAMPLE_S, windows
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.random_crashes import Hazard, constant_hazard, radiation_hazards
+from quorbit.network.spreading.dissemination import Flood
 from quorbit.node.random_streams import python_random
-from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS, harm_of
 from quorbit.scenario.merge.run_length import joins_flight
 from quorbit.scenario.quantities import seconds
 from quorbit.world.fault_targets import Directory, Target
@@ -234,6 +235,14 @@ def outages_of(scenario: Scenario, episodes: Sequence[Episodes], without: int | 
 def _outage_after_s(fault: Fault) -> float | None:
     """Return how long after its begin routes avoid the target of `fault`; None if they never do."""
     return 0.0 if FAULTS[fault.kind].harms == "places" else fault.avoid_after_s
+
+
+def total_blackholes(scenario: Scenario, episodes: Sequence[Episodes]) -> Iterator[tuple[Fault, Episode]]:
+    """Yield the episodes in which relays or links drop all that is routed through them. A flood goes round them."""
+    for fault, some in zip(scenario.fault, episodes, strict=True):
+        drops_all = harm_of(fault.kind, fault.targets) == "relays" and fault.values.get("rate", 1) >= 1
+        if drops_all and scenario.network.dissemination != Flood.name:
+            yield from ((fault, each) for each in some)
 
 
 def unnoticed_warnings(scenario: Scenario, episodes: Sequence[Episodes]) -> Iterator[str]:

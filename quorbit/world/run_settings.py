@@ -26,7 +26,7 @@ from quorbit.node.cpu import Cpu
 from quorbit.node.external.command import command_of
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.run_config import RunConfig
-from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS, harm_of
 from quorbit.scenario.features import Features, features_of
 from quorbit.scenario.load import has_written_leader
 from quorbit.scenario.merge.default_network import least_give_up_s
@@ -476,7 +476,7 @@ def _adversaries(world: World, number: int, fault: Fault, round_ns: int) -> Iter
 
 
 def _fault_spec(world: World, number: int, fault: Fault) -> FaultSpec:
-    if fault.kind == Blackhole.name:
+    if harm_of(fault.kind, fault.targets) == "relays":
         places = [
             Strike(window.begin_ns, window.end_ns, (), (), tuple(sorted(at.endpoints)), tuple(sorted(at.links)))
             for window, at in ((each.window, each.target) for each in world.episodes[number])
@@ -484,8 +484,8 @@ def _fault_spec(world: World, number: int, fault: Fault) -> FaultSpec:
         # Links drop a transport's data in whole bursts, so a share of its packets is left to the connections.
         drops_some_packets = world.scenario.network.transport.rules is not None and fault.values.get("rate", 1) < 1
         if world.network.hop_by_hop and not drops_some_packets:
-            return FaultSpec(number, fault.kind, tuple(places), fault.values)
-        return FaultSpec(number, fault.kind, world.network.by_routes(places, len(world.hosts)), fault.values)
+            return FaultSpec(number, Blackhole.name, tuple(places), fault.values)
+        return FaultSpec(number, Blackhole.name, world.network.by_routes(places, len(world.hosts)), fault.values)
     return FaultSpec(
         number=number,
         kind=fault.kind,

@@ -1,11 +1,12 @@
 """Which hosts are up, when their peers notice, and who gets the transactions meanwhile."""
 
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
 from quorbit.network.arrays import NEVER_NS
-from quorbit.node.downtimes import PeerConnections, hosts_up
+from quorbit.node.downtimes import PeerConnections, Takers, hosts_up, takers_in
 from quorbit.node.transactions.mempool import PartitionedMempool
 from quorbit.protocol import GENESIS
 
@@ -38,9 +39,10 @@ def test_a_peer_that_has_not_started_was_never_connected(lost_after_ns, start_ns
     assert [now_ns for now_ns in range(500) if not connected(now_ns)] == [*lost]
 
 
-@pytest.mark.parametrize("downtimes", [(), DOWNTIMES, (((100, 200),),) * 3], ids=["none", "one", "all"])
-def test_each_transaction_goes_to_one_replica_that_is_up_if_any_is(downtimes):
-    pool, end_ns = PartitionedMempool(lambda count: [10] * count, 1, 3, downtimes), 100_000
+def test_each_transaction_goes_to_one_of_the_replicas_that_take_the_load():
+    everybody, others = (0, 1, 2), (0, 2)
+    periods = [Takers(everybody, 100), Takers(others, 200), Takers(everybody, 300), Takers(others, NEVER_NS)]
+    pool, end_ns = PartitionedMempool(lambda count: [10] * count, 1, 3, partial(takers_in, periods)), 100_000
     lanes = [list(pool.arrivals_ns(pool.payloads(me)(end_ns, 10**6, GENESIS))) for me in range(3)]
     assert sorted(at_ns for lane in lanes for at_ns in lane) == [*range(10, end_ns + 1, 10)]
-    assert lanes[1] == ([20, 50, 80, 200, 230, 260, 290] if downtimes is DOWNTIMES else [*range(20, end_ns, 30)])
+    assert lanes[1] == [20, 50, 80, 200, 230, 260, 290]

@@ -3,6 +3,8 @@
 Stored data takes none of them: `quorbit/migrations/` must do that.
 """
 
+import re
+
 from tests.ideal import ideal_keys, with_keys
 
 
@@ -13,4 +15,19 @@ def upgraded(tables):
     keys, network = ideal_keys(tables), tables.get("network", {})
     if "chain" not in tables and not network.get("store_and_forward", network.get("model") == "contacts"):
         keys["consensus.delta_ms"] = 500
-    return with_keys(tables, keys)
+    tables = with_keys(tables, keys)
+    for fault in tables.get("fault", ()):
+        _upgrade_fault(fault)
+    return tables
+
+
+def _upgrade_fault(fault):
+    if fault["kind"] in ("loss", "slow", "duplicate"):
+        target = fault["target"]
+        fault["target"] = _at_ends(target) if isinstance(target, str) else [_at_ends(each) for each in target]
+    if fault["kind"] in ("outage", "blackhole") and "share" in fault:
+        fault.setdefault("among", "replicas")
+
+
+def _at_ends(target):
+    return re.sub(r"^link/((?:sat|plane)/.*)~((?:sat|plane)/.*)", r"link/replicas/\1~replicas/\2", target)

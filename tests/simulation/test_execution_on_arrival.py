@@ -233,7 +233,7 @@ def test_no_check_blames_the_protocol_for_the_execution_of_a_backlog():
 @pytest.mark.parametrize(
     ("protocol", "behaviour"),
     [
-        *(("longest_chain", each) for each in ("selfish_mining", "twins", "clock_skew", "equivocate")),
+        *(("longest_chain", each) for each in ("selfish_mining", "clock_skew", "equivocate")),
         *(("gasper", each) for each in ("twins", "amnesia", "replay")),
     ],
 )
@@ -312,8 +312,7 @@ def test_a_written_choice_has_no_caveat_but_a_stored_default_has(tmp_path):
     assert not late_executions(simulate(load_scenario(stored, set=ON_COMMIT)))
 
 
-@pytest.mark.parametrize("fault", [{"behaviour": "clock_skew"}, {"behaviour": "twins", "victims": ["replica/0"]}])
-def test_an_adversary_executes_blocks_on_its_processor(fault, monkeypatch):
+def test_an_adversary_executes_blocks_on_its_processor(monkeypatch):
     costs_ns, execute = [], Processor.execute_on_second_core
 
     def record(self, cost_ns, now_ns):
@@ -321,6 +320,7 @@ def test_an_adversary_executes_blocks_on_its_processor(fault, monkeypatch):
         return execute(self, cost_ns, now_ns)
 
     monkeypatch.setattr(Processor, "execute_on_second_core", record)
-    settings = {"committee.0.weight": [1, 0], "fault": [{"kind": "byzantine", "target": "replica/1"} | fault]}
+    fault = {"kind": "byzantine", "target": "replica/1", "behaviour": "clock_skew"}
+    settings = {"committee.0.weight": [1, 0], "fault": [fault]}
     simulate(chain(blocks=8, count=2, settings=settings))
     assert set(costs_ns) == {SECOND}

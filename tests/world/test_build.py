@@ -272,13 +272,13 @@ def test_an_outage_of_a_link_that_never_was_can_have_no_effect():
 def test_faults_that_strike_nothing():
     faults = [
         {"kind": "crash", "target": "sat/s1/00/01"},
-        {"kind": "slow", "target": "link/sat/s1/00/00~sat/s1/00/01", "delay_ms": 5.0},
+        {"kind": "slow", "target": "link/sat/s1/00/00~sat/s1/00/02", "delay_ms": 5.0},
         {"kind": "outage", "target": "gs/quito"},
         {"kind": "outage", "target": "sat/s1/00/01"},
     ]
     assert problems({"on": "s1", "count": 12}, ground_station=[QUITO], fault=faults) == (
         'scenario: fault[0].target = "sat/s1/00/01": affects no replica, and crash needs one',
-        'scenario: fault[1].target = "link/sat/s1/00/00~sat/s1/00/01": affects no replica, and slow needs one',
+        'scenario: fault[1].target = "link/sat/s1/00/00~sat/s1/00/02": affects no replica, and slow needs one',
         'scenario: fault[2].target = "gs/quito": affects nothing: it has no replica and relays no traffic',
     )
 

@@ -34,7 +34,7 @@ from quorbit.result.run_stalls import (
     may_explain,
 )
 from quorbit.result.stable_leader import sole_leader
-from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.fault_kinds import FAULTS, harm_of
 
 if TYPE_CHECKING:
     from quorbit.result.model import FaultReport, Result
@@ -88,7 +88,9 @@ def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: 
         return crashes + routes
     if 2 * total_ns(span.clip(_list_route_gaps(result, with_faults=False))) > pause.length_ns:
         # The chain would have stalled without the faults too, except for those that take routes away.
-        outages = [each for each in find_faults(result, *span) if FAULTS[each.kind].harms in ("places", "relays")]
+        outages = [
+            each for each in find_faults(result, *span) if harm_of(each.kind, each.target) in ("places", "relays")
+        ]
         outages = _keep_suspects(result, outages, _OF_STALLS)
         return [*(crashes if down else ()), *_describe_faults(result, outages[:MOST_FAULTS]), *routes]
     faults = find_suspects(result, pause, span.begin_ns)

@@ -16,7 +16,6 @@ _SHORTER: Final = {
     "missed_events": "the run ends before its events",
     "few_blocks": "too few blocks",
     "stalled_lead_in": "the window began with a stall",
-    "stranded_load": "the load waited at cut-off replicas",
     "derived_pace": "blocks wait for a default pace",
     "undeclared_contents": "messages do not declare all that they carry",
     "failed": "some runs have no value",
@@ -26,6 +25,7 @@ _SHORTER: Final = {
     "refused": "cannot run",
     "model": "at the limit of the model",
     # Only stored results have these.
+    "stranded_load": "the load waited at cut-off replicas",
     "no_transport": "TCP, which is left out, may change this",
     "overloaded_link": "queues at links are not modelled",
     "handover_gaps": "messages lost in handovers are not sent again",

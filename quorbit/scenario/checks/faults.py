@@ -4,10 +4,12 @@ from collections.abc import Iterator
 
 from quorbit.consensus.byzantine import BEHAVIOURS, declaration_of
 from quorbit.consensus.byzantine.message_assembler import Habit
+from quorbit.consensus.byzantine.twins import Twins
 from quorbit.consensus.replica import Dag, LaneCuts
 from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.key_declarations import keys_of
 from quorbit.network.space.conditions import CONDITIONS, Belt
+from quorbit.network.space.link_names import REPLICAS_AT, ends_of
 from quorbit.node.attack_registry import is_attack, load_attack
 from quorbit.node.protocol_registry import advise_on_file_name, load_protocol
 from quorbit.scenario.checks.protocol import facts_of, is_lottery
@@ -110,7 +112,11 @@ def _check_behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
             yield Mistake(where, why, victim)
     protocol = places.draft.consensus.protocol
     wanted = {"leaders": False, "mining": True}.get(behaviour.suits)
-    if wanted is not None and wanted != is_lottery(protocol):
+    if name == Twins.name and is_lottery(protocol):
+        text = 'would double a miner\'s power, because both copies mine; for a fork, use "private_attack"'
+        if fault.leaders is None:  # a schedule has its own refusal
+            yield Mistake((*path, "behaviour"), text, name)
+    elif wanted is not None and wanted != is_lottery(protocol):
         yield Mistake((*path, "behaviour"), f"does not apply to {protocol}, which has no {behaviour.suits}", name)
 
 
@@ -161,9 +167,15 @@ def _check_target(places: Places, fault: Fault, target: str, path: KeyPath) -> I
     elif target.startswith("link/") and not FAULTS[fault.kind].on_links:
         *some, last = (kind.name for kind in FAULTS.values() if kind.on_links)
         yield Mistake(path, f"links can have {', '.join(some)} or {last}, not {fault.kind}", target)
+    elif _names_replicas_at_ends(target) and FAULTS[fault.kind].harms != "messages":
+        yield Mistake(path, f'{fault.kind} acts on the link itself; leave out "{REPLICAS_AT}"', target)
     elif (why := places.target_mistake(target)) is not None:
         meant = did_you_mean(target, (LEADER,), likeness=0.8)
         yield Mistake(path, f'"{target}" matches nothing{meant}' if meant else why, target)
+
+
+def _names_replicas_at_ends(target: str) -> bool:
+    return target.startswith("link/") and any(end.startswith(REPLICAS_AT) for end in ends_of(target))
 
 
 def _why_no_leader(places: Places, fault: Fault) -> str | None:

@@ -63,6 +63,8 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
     """True if `first_leader = 0` was written, and not just stored as the default."""
     drawn_leader: int | None = None
     """The `first_leader` that a study drew for a window."""
+    independent_draws: bool = False
+    """True if each fault draws its victims without regard to the others. Only a migration sets it."""
 
     def with_derived(self, values: Mapping[KeyPath, object]) -> Origin:
         return replace(self, derived=self.derived | {key_text(path): value for path, value in values.items()})

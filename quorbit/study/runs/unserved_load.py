@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from quorbit.diagnosis.caveats import STRANDED_LOAD
 from quorbit.measure.latency_windows import LatencyWindow
 from quorbit.measure.throughput import FULL
 from quorbit.scenario.quantities import seconds
@@ -59,7 +58,6 @@ def _may_miss_replicas(result: Result) -> bool:
         or workload.dropped.keys() - _OVERFLOWS
         or workload.backlog_at_clients
         or any(each.unserved for each in clients)
-        or any(each.kind == STRANDED_LOAD for each in result.caveats or ())
     )
 
 

@@ -21,7 +21,7 @@ from quorbit.scenario.epoch_keys import Follower
 from quorbit.scenario.host_values import values_of_hosts
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, Places, as_committee_table
 from quorbit.scenario.network_keys import GroundStationTable
-from quorbit.study.worlds.host_moves import PLACE_TARGETS, PlacedHost, seats_of, with_faults_on_hosts, with_own_rates
+from quorbit.study.worlds.host_moves import PLACE_TARGETS, PlacedHost, faults_on_hosts, seats_of, with_own_rates
 from quorbit.study.worlds.placements import IN_ORBIT, OVER_FIBRE, RELAYED
 from quorbit.world.build import constellation_of
 from quorbit.world.network_objects import stations_of
@@ -92,9 +92,9 @@ def relayed(scenario: Scenario) -> Scenario:
     clients = [each.model_copy(update={"at": at_dish.get(each.at, each.at)}) for each in scenario.client]
     needs_fibre = bool(scenario.follower) or any(client.at.startswith("net/") for client in clients)
     network = scenario.network.model_copy(update={"hybrid": scenario.network.hybrid and needs_fibre})
-    moved = _reattach_stations(_with_moving_faults(scenario), GROUND)
+    moved = _reattach_stations(scenario, GROUND)
     keys = {"ground_station": tuple(stations), "client": tuple(clients), "network": network}
-    return _connect_users(moved.model_copy(update=keys), scenario)
+    return _with_moving_faults(_connect_users(moved.model_copy(update=keys), scenario), scenario)
 
 
 def in_orbit(scenario: Scenario) -> Scenario:
@@ -112,7 +112,8 @@ def in_orbit(scenario: Scenario) -> Scenario:
         shells = tuple(dict.fromkeys(endpoint.split("/")[1] for endpoint in select))
         place = {"on": shells, "select": select, "keep_order": True, "count": None, "offset": None}
         committee.append(table.model_copy(update=place | values_of_hosts(scenario, [seat.host for seat in own])))
-    return _connect_users(_with_moving_faults(scenario).model_copy(update={"committee": tuple(committee)}), scenario)
+    moved = scenario.model_copy(update={"committee": tuple(committee)})
+    return _with_moving_faults(_connect_users(moved, scenario), scenario)
 
 
 def minutes_above_cities(scenario: Scenario) -> int | None:
@@ -141,9 +142,10 @@ def _nearest_satellites(scenario: Scenario) -> tuple[Constellation, list[GroundS
     return constellation, stations, taken
 
 
-def _with_moving_faults(scenario: Scenario) -> Scenario:
+def _with_moving_faults(world: Scenario, before: Scenario) -> Scenario:
     """Let faults follow the hosts of a city. In a real chain, the name of a station also means its host."""
-    return with_faults_on_hosts(scenario, seats_of(scenario), PLACE_TARGETS if scenario.real_chain else ("city",))
+    kinds = PLACE_TARGETS if before.real_chain else ("city",)
+    return world.model_copy(update={"fault": faults_on_hosts(before, world, seats_of(before), kinds)})
 
 
 def _is_station(endpoint: str) -> bool:

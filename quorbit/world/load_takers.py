@@ -1,0 +1,121 @@
+"""Decides which replicas take a load without clients, where each transaction enters at one: in a DAG, or in batches.
+
+A user would not submit to a replica that is down or cut off, and only that replica could pass its share on.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Collection, Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+import numpy as np
+
+from quorbit.network.arrays import NEVER_NS, BoolArray
+from quorbit.network.routes.crossings import count_crossings
+from quorbit.network.spreading.peer_mesh import components
+from quorbit.network.spreading.reachability import Reachability
+from quorbit.node.downtimes import Takers, hosts_up, takers_in
+from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.world.fault_windows import total_blackholes
+
+if TYPE_CHECKING:
+    from quorbit.world.fault_windows import Episode
+    from quorbit.world.run_settings import Setup
+
+
+class LoadTakers:
+    """Finds the replicas that are up, and connected to a quorum directly or through others.
+
+    It looks where faults or links change, and only as far as it is asked. The run then needs the same routes anyway.
+    """
+
+    def __init__(self, setup: Setup) -> None:
+        self._setup = setup
+        self._periods: list[Takers] = []
+        self._cut_off = frozenset[int]()
+
+    def at(self, now_ns: int) -> Takers:
+        while (known_ns := self._periods[-1].until_ns if self._periods else 0) <= now_ns:
+            self._periods.append(self._find_from(known_ns))
+        return takers_in(self._periods, now_ns)
+
+    def list_all(self) -> tuple[Takers, ...]:
+        """Return the takers throughout the run, for nodes, which do not know the network."""
+        self.at(self._setup.config.duration_ns)
+        following = [*(each.replicas for each in self._periods[1:]), None]
+        return tuple(each for each, later in zip(self._periods, following, strict=True) if each.replicas != later)
+
+    def _find_from(self, at_ns: int) -> Takers:
+        config = self._setup.config
+        everybody = range(config.committee.n)
+        up, until_ns = hosts_up(config.downtimes[: len(everybody)] or [()] * len(everybody), at_ns)
+        connected = self._find_connected(at_ns, up)
+        if connected is not None:  # while no side has a quorum, none is a better choice than it was before
+            self._cut_off = frozenset(everybody) - connected
+        replicas = [each for each in up if each not in self._cut_off] or up or everybody
+        until_ns = min(until_ns, self._next_change_ns(at_ns))
+        return Takers(tuple(replicas), until_ns if until_ns <= config.duration_ns else NEVER_NS)
+
+    def _find_connected(self, at_ns: int, up: Collection[int]) -> set[int] | None:
+        """Return the side that has a quorum, and the replicas that are down; None if there is no such side."""
+        committee = self._setup.committee
+        passes = self._find_open_pairs(at_ns)
+        if passes.all():
+            return set(range(committee.n))
+        is_up = np.isin(np.arange(committee.n), list(up))
+        side_of = components(passes & passes.T & is_up & is_up[:, None])
+        votes = np.bincount(side_of, is_up * np.array(committee.stakes or 1))
+        if votes.max() < committee.quorum:
+            return None
+        return set(np.flatnonzero((side_of == votes.argmax()) | ~is_up).tolist())
+
+    def _find_open_pairs(self, at_ns: int) -> BoolArray:
+        """Mark the pairs [source, target] whose messages can arrive."""
+        world, n = self._setup.world, self._setup.committee.n
+        passes = ~self._reachability.separated(at_ns)
+        if world.network.contacts is not None:  # messages wait for a route, so only an outage cuts a replica off
+            for outage in (each for each in self._outages if at_ns in each.window):
+                passes[[each for each in outage.target.replicas if each < n]] = False
+        elif world.all_delays.detour_ns(at_ns) is None:  # otherwise all routes exist, and need not be computed
+            passes &= world.all_delays.at(at_ns).reachable[:n, :n]
+        if holes := [each.target for each in self._blackholes if at_ns in each.window]:
+            relays = {relay for hole in holes for relay in hole.endpoints}
+            links = {link for hole in holes for link in hole.links}
+            passes &= count_crossings(world.network.mesh(), at_ns, n, relays, links)[:n, :n] == 0
+        return passes
+
+    def _next_change_ns(self, at_ns: int) -> int:
+        edge_ns = self._edges_ns[bisect_right(self._edges_ns, at_ns)]
+        network = self._setup.world.network
+        if network.orbits is None or network.contacts is not None:
+            return edge_ns
+        return min(edge_ns, network.orbits.handover.span_ns(at_ns)[1])
+
+    @cached_property
+    def _edges_ns(self) -> Sequence[int]:
+        """The times at which faults begin or end, and links change, except for those of orbits."""
+        world = self._setup.world
+        windows = (each.window for each in (*self._outages, *self._blackholes))
+        edges_ns = {edge_ns for each in windows for edge_ns in (each.begin_ns, each.end_ns) if edge_ns is not None}
+        if world.network.orbits is None and world.network.contacts is None:
+            edges_ns.update(world.all_delays.link_changes_ns(self._setup.config.duration_ns))
+        return sorted(edges_ns.union(self._reachability.fault_edges_ns))
+
+    @cached_property
+    def _reachability(self) -> Reachability:
+        """The pairs that faults on messages keep apart. A dish's gaps are too brief for a user to go elsewhere."""
+        config, world = self._setup.config, self._setup.world
+        specs = (each for each in config.conditions.faults if not world.scenario.fault[each.number].of_dish)
+        faults = [each.fault(len(world.all_delays.endpoints), config.rng) for each in specs]
+        return Reachability(None, faults, [()] * config.committee.n, config.duration_ns)
+
+    @cached_property
+    def _outages(self) -> list[Episode]:
+        faults = zip(self._setup.scenario.fault, self._setup.world.episodes, strict=True)
+        return [each for fault, episodes in faults if FAULTS[fault.kind].harms == "places" for each in episodes]
+
+    @cached_property
+    def _blackholes(self) -> list[Episode]:
+        return [each for _, each in total_blackholes(self._setup.scenario, self._setup.world.episodes)]
