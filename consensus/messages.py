@@ -183,7 +183,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
         return msgspec.structs.replace(self, signature=b"") if self.signature else self
 
     def certificates(self) -> Iterator[Certificate]:
-        """Yield the certificates in this message. The receiving host verifies their signatures too."""
+        """Yield the certificates in this message. The receiving host drops it if one of their signatures is invalid."""
         return iter(())
 
     def evidence(self) -> Iterator[Evidence]:
@@ -201,8 +201,12 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
 
     @property
     def payload_bytes(self) -> int:
-        """The size in bytes of the transactions that this message carries, which adds to the message's encoded size."""
-        return 0
+        """The size in bytes of the transactions that this message carries, which adds to the message's encoded size.
+
+        By default, they are those of the block that it proposes.
+        """
+        block = self.proposes()
+        return 0 if block is None else block.payload.size_bytes
 
     @property
     def payload_count(self) -> int:
@@ -360,6 +364,7 @@ class Proposal(Message, frozen=True, array_like=True, tag=True):
 
     @property
     def payload_bytes(self) -> int:
+        # A subclass that forwards the block without proposing it still carries the transactions.
         return self.block.payload.size_bytes
 
 

@@ -21,6 +21,7 @@ from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import ProtocolFacts, Replica
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS, intercept_exits
 from quorbit.node.external.command import CommandName
+from quorbit.node.own_messages import find_possible_headers
 from quorbit.node.protocol_source import (
     Source,
     find_other_version,
@@ -93,9 +94,23 @@ def protocol_of(name: str, folder: Path | None) -> type[Replica]:
     path = _path(name, folder)
     protocol = _load(name, path, folder)
     check_one_version(f"protocol {name!r}", path, folder)
+    _settle_headers(name, protocol, folder)
     if any(entry.name == name for entry in _kept_entries(folder)):
         _KEPT_PATHS[name] = path
     return protocol
+
+
+def _settle_headers(name: str, protocol: type[Replica], folder: Path | None) -> None:
+    """Raise `LookupError` if it is unclear whether the protocol's proposals carry their transactions.
+
+    A stored run's copy is not the user's to edit. It can only have run with proposals that were headers.
+    """
+    if (headers := find_possible_headers(protocol.messages)) is None:
+        return
+    if folder is None or not is_kept_in(name, folder):
+        raise LookupError(f"protocol {name!r} {headers.describe()}")
+    for kind in headers.proposals:
+        setattr(kind, "payload_bytes", 0)  # noqa: B010
 
 
 def import_class(subject: str, path: str, folder: Path | None) -> object:

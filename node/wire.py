@@ -9,6 +9,7 @@ import msgspec
 
 from quorbit.consensus.messages import Content, Message, parts_of
 from quorbit.consensus.types import ReplicaId
+from quorbit.node.own_messages import signatures_in_fields
 
 if TYPE_CHECKING:  # `quorbit protocols` starts without numpy
     from quorbit.network.arrays import IntArray
@@ -123,6 +124,9 @@ class Envelope:
             # `payload_bytes` already counts the transactions that the protocol sends with this message.
             self.size_bytes -= _content_bytes(message)
         charged = (message.signature, *(signature for _, _, signature in message.evidence()))
+        if carried := signatures_in_fields(message):
+            declared = frozenset(charged)
+            charged += tuple(signature for signature in carried if signature not in declared)
         self.signatures = frozenset(charged)
         """The sender's signature and all signatures inside the message."""
         self._charged = self.signatures

@@ -564,8 +564,9 @@ class Participant:
                 self._on_proof(proof)
             elif has_blocks and proof.epoch == head.epoch and (sender != self._source or self._instance is not None):
                 self._sends.append(Send(sender, SyncRequest(head.position, "nothing")))
-            if isinstance(message, FinalBlocks) and message.more:
-                self._fetch_on(sender, more=True)  # another peer has sent these blocks first
+            is_asked = self._fetcher is not None and sender == self._fetcher.peer
+            if isinstance(message, FinalBlocks) and (message.more or is_asked):
+                self._fetch_on(sender, more=message.more)  # another peer has sent these blocks first
         elif self._instance is not None and not self._stamps:
             pass  # a committee that never changes catches up through its protocol
         elif isinstance(message, StateSnapshot):
@@ -624,6 +625,9 @@ class Participant:
         if more and sender == self._probes.peer:
             # The source has fallen behind. Each voter is probed in turn, so liars cannot always take over like this.
             self._fetcher = self._probes.peer = None
+        if not more and self._head.position >= self._shown:
+            # Nothing is missing. A peer that had nothing new when it was asked sends this later, and is not slow.
+            self._fetcher = None
         fetcher = self._fetcher
         if fetcher is not None and not fetcher.answered(sender, self._now_ns, fetcher.max_bytes if more else 0):
             return

@@ -110,10 +110,6 @@ class SlotBlock(Message, frozen=True, array_like=True, tag=True):
     def proposes(self) -> Block:
         return self.block
 
-    @property
-    def payload_bytes(self) -> int:
-        return self.block.payload.size_bytes
-
 
 class Skip(Message, frozen=True, array_like=True, tag=True):
     """A signed vote to skip a slot. `fallback` is True if the sender had already voted for a block in that slot."""

@@ -92,10 +92,6 @@ class Car(Message, frozen=True, array_like=True, tag=True):
         if self.before is not None:
             yield from self.before.evidence(self.block.proposer)
 
-    @property
-    def payload_bytes(self) -> int:
-        return self.block.payload.size_bytes
-
 
 class FetchBatches(Message, frozen=True, array_like=True, tag=True):
     """A request for a missing transaction batch (`tip`) and its predecessors above the height `above`.

@@ -56,10 +56,6 @@ class BeaconBlock(Message, frozen=True, array_like=True, tag=True):
     def proposes(self) -> Block:
         return self.block
 
-    @property
-    def payload_bytes(self) -> int:
-        return self.block.payload.size_bytes
-
     def evidence(self) -> Iterator[Evidence]:
         for votes in decode_votes(body_of(self.block)) or ():
             yield from votes.evidence()

@@ -55,10 +55,6 @@ class Mined(Message, frozen=True, array_like=True, tag=True):
     def proposes(self) -> Block:
         return self.block
 
-    @property
-    def payload_bytes(self) -> int:
-        return self.block.payload.size_bytes
-
 
 def mined(parent: Block, miner: ReplicaId, instant: int, payload: AnyPayload) -> Mined:
     """Build the message that announces the `instant`-th block of `miner`, counted from 1."""

@@ -52,10 +52,6 @@ class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
         """Report this vertex as its author's vote, so that two in one round count as a double vote."""
         yield "vertex", self.block.view, self.block.height, BlockId(self.name.vertex)
 
-    @property
-    def payload_bytes(self) -> int:
-        return self.block.payload.size_bytes
-
     @cached_property
     def name(self) -> Reference:
         """The (round, author, hash) by which other vertices refer to this one."""

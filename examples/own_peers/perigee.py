@@ -17,10 +17,6 @@ class Relay(Message, frozen=True, array_like=True, tag=True):
     def proposes(self):
         return self.block
 
-    @property
-    def payload_bytes(self):
-        return self.block.payload.size_bytes
-
 
 class Link(Message, frozen=True, array_like=True, tag=True):
     up: bool  # True if the sender has chosen the receiver, False if it has dropped it

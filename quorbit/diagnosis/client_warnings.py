@@ -54,7 +54,7 @@ def warn_of_clients(setup: Setup, pool: Pool, effects: Sequence[FaultEffect], un
     """
     if not isinstance(pool, Lanes):
         return ClientWarnings([], set())
-    warnings = [*_antenna_warning(setup), *_unshared_compact_warning(setup)]
+    warnings = list(_antenna_warning(setup))
     found, has_advised = list(_find_lost_clients(setup, pool, until_ns)), False
     for client, record, reason in found[:MOST_NAMED]:
         at, late = setup.scenario.client[client].at, reason == "late"
@@ -103,20 +103,6 @@ def _antenna_warning(setup: Setup) -> Iterator[str]:
                 f" give it a [[ground_station]] with customer = true, and otherwise put the client at gs/{station.name}"
             )
             return
-
-
-def _unshared_compact_warning(setup: Setup) -> Iterator[str]:
-    """Yield a warning if compact blocks assume that their receivers have transactions which nobody sent to them."""
-    rules, compact = setup.submissions, setup.messaging.compact
-    if compact is None or rules is None or rules.share_interval_ns is not None or rules.batches is not None:
-        return
-    if rules.clients and any(each is not None and not each.misses for each in compact.receivers):
-        why = f"{setup.facts.name} shares none" if rules.side_by_side else 'workload.share = "none"'
-        yield (
-            f"compact blocks with misses = 0 assume that replicas already have the clients' transactions, but {why},"
-            " so their bytes cross no link between replicas, and throughput can be too high; set"
-            " network.compact.enabled = false" + ("" if rules.side_by_side else ', or workload.share = "all"')
-        )
 
 
 def _crashed_suspect(setup: Setup, client: int, until_ns: int) -> str:

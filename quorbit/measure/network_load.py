@@ -100,7 +100,8 @@ class BusyLink(ReportPart, frozen=True, kw_only=True):
     bytes: Annotated[int, Unit("B")]
     """Number of bytes transmitted over the link."""
     utilisation: Annotated[float | None, AtMost(1.0)] = None
-    """Share of the run in which the link was transmitting; only for links with queues."""
+    """Share of the run in which the link was transmitting, at the rate that `network.isl_busy` leaves; only for links
+    with queues."""
     queueing_ms: Annotated[float | None, Unit("ms"), Beside("longest_queueing_ms")] = None
     """Mean time that a message waited for the link; only in the `links` model."""
     longest_queueing_ms: Annotated[float | None, Unit("ms")] = None

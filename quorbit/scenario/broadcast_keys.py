@@ -61,7 +61,8 @@ class Receiver(Table):
     name: Annotated[Name, Label("Receiver type")]
     """Name by which `committee.receiver` selects this type."""
     misses: Annotated[Share, Label("Blocks with missing transactions", "%")] = 0.0
-    """Share of compact blocks of which such a replica lacks some transactions."""
+    """Share of compact blocks of which such a replica lacks some transactions. The default is that of
+    `network.compact.misses`."""
     missing: Annotated[Shares, Label("Missing share of a block", "%"), _MISSES] = (0.1,)
     """Share of the block's bytes that the replica then lacks. Given a list, one entry is drawn at random each time."""
 
@@ -75,7 +76,8 @@ class CompactTable(Table):
     """Size in bytes of the reference to one transaction."""
     misses: Annotated[Share, Label("Receivers with missing transactions", "%"), _COMPACT] = 0.0
     """Share of receivers that lack some transactions of a block. It is drawn once for each block and receiver, so a
-    replica with several senders lacks the same transactions in every copy."""
+    replica with several senders lacks the same transactions in every copy. If the replicas do not share their clients'
+    transactions, as with `workload.share = "none"` or in a DAG, the default is 1, and so is that of `missing`."""
     missing: Annotated[Shares, Label("Missing share of a block", "%"), _COMPACT, _MISSES] = (0.1,)
     """Share of the block's bytes that such a receiver lacks. Given a list, one entry is drawn at random each time."""
     request_bytes: Annotated[NonNegativeInteger, Label("Request size"), _COMPACT, _REQUESTS] = 64

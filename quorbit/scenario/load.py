@@ -68,6 +68,7 @@ from quorbit.scenario.merge.protocol_swap import adapt_to_protocol
 from quorbit.scenario.merge.run_length import convert_duration
 from quorbit.scenario.merge.stored_defaults import choices_for, mark_unwritten, put_back
 from quorbit.scenario.merge.stored_layer import open_times, reopen
+from quorbit.scenario.merge.unshared_transactions import fill_in_misses
 from quorbit.scenario.merge.unsigned_times import zero_signature_times
 from quorbit.scenario.mistakes import ScenarioError, Sources, printable_text
 from quorbit.scenario.models import DEFAULT_START, Scenario
@@ -373,6 +374,7 @@ def _fill_in_defaults(tables: dict[str, object], protocol: type[Replica] | None)
     """Fill in the defaults that depend on other keys."""
     fill_in_compute(tables, tables_at(tables, "committee"), None if protocol is None else protocol.facts)
     fill_in_access(tables)
+    fill_in_misses(tables, None if protocol is None else protocol.facts)
     _fill_in_limits(tables)
     expand_dishes(tables, tables_at(tables, "ground_station"))
     join_hosts_to_satellites(tables)

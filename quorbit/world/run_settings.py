@@ -230,7 +230,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
 def slowest_bits_per_s(scenario: Scenario) -> float:
     """Return the lowest bit rate of the scenario's links."""
     network = scenario.network
-    gbps = [network.terrestrial_rate_gbps, *map(network.isl_rate_of, scenario.shell)]
+    gbps = [network.terrestrial_rate_gbps, *map(network.free_isl_rate_of, scenario.shell)]
     gsl = [rates for each in scenario.ground_station for rates in (each.gsl_rate_mbps, network.gsl_rate_mbps)]
     mbps = [rate for rates in gsl if rates is not None for rate in (rates.up, rates.down) if rate is not None]
     mbps += scenario.own_uplinks_mbps

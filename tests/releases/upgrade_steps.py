@@ -15,6 +15,8 @@ def upgraded(tables):
     keys, network = ideal_keys(tables), tables.get("network", {})
     if "chain" not in tables and not network.get("store_and_forward", network.get("model") == "contacts"):
         keys["consensus.delta_ms"] = 500
+    if "client" in tables and network.get("compact", {}).get("enabled") and "misses" not in network["compact"]:
+        keys["network.compact.misses"] = 0
     tables = with_keys(tables, keys)
     for fault in tables.get("fault", ()):
         _upgrade_fault(fault)

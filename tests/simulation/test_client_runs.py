@@ -179,7 +179,7 @@ def test_compact_blocks_refer_to_transactions_however_long_they_are(
     for sizes, default in (([5000] * 100, transaction_bytes), ((), 5000)):
         client = {"at": "lab/0", "trace": trace(tmp_path, *at_s, sizes=sizes)}
         workload = {"share": "none", "transaction_bytes": default}
-        network = {"model": "fixed", "delay_ms": 10.0, "compact": {"enabled": True}}
+        network = {"model": "fixed", "delay_ms": 10.0, "compact": {"enabled": True, "misses": 0}}
         result, _ = run([client], protocol=protocol, duration_s=2, network=network, workload=workload)
         assert result.to_dict()["workload"]["final"] == 100
         egress_kb.append(result.to_dict()["network"]["leader_egress_kb"])

@@ -107,7 +107,7 @@ def test_the_bound_holds_where_the_wait_for_other_traffic_differs(model):
     world = build_world(scenario(network=network))
     mesh = world.delays.mesh(0)
     lasers = mesh.link_class < LinkClass.GSL_UP
-    expected_ns = 0.5 * 0.1e6 * mesh.ns_per_byte[lasers]
+    expected_ns = 0.5 * 0.1e6 * mesh.ns_per_byte[lasers] / 2  # a burst has the whole rate, and messages half
     assert mesh.waits_ns[lasers] == pytest.approx(expected_ns)
     assert set(np.rint(expected_ns).tolist()) == {200_000, 40_000}
     idle_ns = build_world(scenario(network={"model": model})).delays.mesh(0).delay_ns

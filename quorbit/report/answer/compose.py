@@ -51,6 +51,7 @@ from quorbit.result.fault_findings import findings_of
 from quorbit.result.outcome import SPLIT, UNDECIDED, UNEVEN, UNSAFE
 from quorbit.result.stable_leader import replicas_with, sole_leader
 from quorbit.scenario.assumptions.replicas import describe_relaying
+from quorbit.scenario.merge.default_length import has_default_length
 from quorbit.scenario.merge.derived_delta import describe_longer_delta, lengthened_delta_ms
 from quorbit.scenario.unused.missing_load import BLOCKS_WERE_EMPTY, gives_no_load
 from quorbit.time_units import format_duration, format_timestamps
@@ -274,6 +275,7 @@ def _describe_progress(result: Result) -> Iterator[Line]:
     yield from limit
     yield from describe_full_processor(result)
     yield from describe_missing_start(result)
+    yield from _describe_longer_count(result)
     if not stalls:
         yield from describe_pauses(result)
         if has_timeouts(result) and not has_many_timeouts(result):
@@ -281,6 +283,14 @@ def _describe_progress(result: Result) -> Iterator[Line]:
         yield from _describe_spared_leader(result)
     if silent := result.consensus.never_committed:
         yield Line(f"{named_replicas(silent).capitalize()} committed nothing.")
+
+
+def _describe_longer_count(result: Result) -> Iterator[Line]:
+    """Say why a run has counted over twice the blocks that its scenario asks for."""
+    wanted, blocks = result.scenario.duration_blocks, result.engine.counted_blocks or 0
+    if wanted and blocks > 2 * wanted and not has_default_length(result.scenario):
+        reason = "to cover what repeats, such as the leaders' turns"
+        yield Line(f"The run counted {blocks:,} blocks instead of {wanted:,.0f}, {reason}.")
 
 
 def _describe_measurements(result: Result) -> Iterator[Line]:

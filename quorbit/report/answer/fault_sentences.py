@@ -33,6 +33,9 @@ _FLAGS: Final = {
 def name_fault(result: Result, number: int) -> str:
     """Return a noun phrase such as "the crash of replica 2", or "the crash (fault.0)" if its victims do not name it."""
     kind, preposition, victims = name = _name(result.faults[number])
+    if (fault := result.scenario.fault[number]).of_dish:  # the user has written no such fault
+        dishes = f"the dish at {victims}" if victims and len(fault.targets) == 1 else "the dishes"
+        return f"the handover {'gap' if FAULTS[fault.kind].loses else 'pause'} of {dishes}"
     is_unique = sum(_name(each) == name for each in result.active_faults) < 2
     return f"{kind} {preposition} {victims}" if victims and is_unique else f"{kind} (fault.{number})"
 

@@ -189,8 +189,8 @@ def _describe_faults(result: Result, faults: Sequence[FaultReport]) -> Iterator[
 
 
 def _describe_fault(result: Result, fault: FaultReport) -> str:
-    if (targets := name_victims(fault)) is None:
-        number = next(number for number, each in enumerate(result.faults) if each is fault)
+    number = next(number for number, each in enumerate(result.faults) if each is fault)
+    if result.scenario.fault[number].of_dish or (targets := name_victims(fault)) is None:
         return f"{name_fault(result, number)} struck"
     if FAULTS[fault.kind].isolates():
         return f"a partition cut off {targets}"
@@ -215,7 +215,17 @@ def _describe_crashes(
         lacked = format_seconds(total_ns(whole) / SECOND_NS, 0.01)
         yield Clause(f"{down}, which left no quorum for {lacked}", crashes)
     elif replicas:
-        yield Clause(f"{named_replicas(replicas)} {_were(len(replicas))} down", crashes)
+        length = _describe_brief_downtime(result, span, replicas)
+        yield Clause(f"{named_replicas(replicas)} {_were(len(replicas))} down{length}", crashes)
+
+
+def _describe_brief_downtime(result: Result, span: Period, replicas: Collection[int]) -> str:
+    """Return a phrase such as " for 2 s of that time" if each of the replicas was up for most of `span`, or else ""."""
+    down = find_down(result, *span)
+    longest_ns = max(total_ns(down.get(replica, [])) for replica in replicas)
+    if not 0 < 2 * longest_ns <= span.length_ns:
+        return ""
+    return f" for {'up to ' if len(replicas) > 1 else ''}{format_seconds(longest_ns / SECOND_NS, 0.01)} of that time"
 
 
 def _describe_down(result: Result, since_ns: int, end_ns: int) -> str:

@@ -23,6 +23,7 @@ _DISPLACED_BY: Final[Mapping[KeyPath, Collection[KeyPath]]] = {
     ("workload", "block_max_bytes"): (("workload", "block_bytes"),),
     ("network", "round_trips"): (("network", "file"),),
 }
+_MISSES: Final = (("network", "compact", "misses"), ("network", "compact", "missing"))
 
 
 class StoredDefault(NamedTuple):
@@ -40,6 +41,7 @@ def set_aside(table: Tables, key: str) -> StoredDefault:
 def set_aside_defaults(tables: Tables, path: KeyPath, model: type[Table], fill_in: FillIn) -> list[StoredDefault]:
     """Remove the keys of the table at `path` that would get the same value from their defaults, or from `fill_in`."""
     defaults = {name: key.default for name, key in model.model_fields.items()}
+    defaults |= {name: list(value) for name, value in defaults.items() if isinstance(value, tuple)}  # as TOML has them
 
     def loaded(without: str) -> Tables:
         copy = deepcopy(tables)
@@ -82,7 +84,7 @@ def put_back(layers: Layers, defaults: Collection[StoredDefault]) -> None:
 
 def _is_displaced(layers: Layers, path: KeyPath) -> bool:
     """Return True if an override rules out the stored default at `path`, or replaces what it described."""
-    if "compute" in path:  # processing times follow the protocol, and a new one is not loaded yet
+    if "compute" in path or path in _MISSES:  # these follow the protocol, and a new one is not loaded yet
         return not layers.overrides.keys().isdisjoint({("chain",), ("consensus",), PROTOCOL, COMMAND})
     return any(layers.rank(by) > FILE and layers.get(by) not in (None, [], ()) for by in _DISPLACED_BY.get(path, ()))
 

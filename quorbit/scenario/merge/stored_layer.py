@@ -8,6 +8,7 @@ from copy import deepcopy
 from typing import NamedTuple
 
 from quorbit.consensus.replica import Replica
+from quorbit.scenario.broadcast_keys import CompactTable
 from quorbit.scenario.compute import Compute, GroupCompute
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_path import KeyPath
@@ -97,6 +98,7 @@ def _set_aside_filled_in(tables: Tables, protocol: type[Replica] | None, fill_in
     defaults = []
     for key, model in (("compute", Compute), ("workload", Workload), ("network", Network)):
         defaults += set_aside_defaults(context, (key,), model, fill_in)
+    defaults += set_aside_defaults(context, ("network", "compact"), CompactTable, fill_in)
     if protocol is None and verification is not None:  # its default depends on the protocol
         tables["compute"]["verification"] = verification
     for table in tables_at(tables, "committee"):

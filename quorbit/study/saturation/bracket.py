@@ -15,6 +15,7 @@ from quorbit.study.runs.row import Row
 
 THROUGHPUT: Final = "workload.steady_transactions_per_s"
 LATENCY: Final = "workload.steady_latency_ms"
+LONGEST_LATENCY: Final = "consensus.transaction_latency_ms.max"
 SHORTFALL: Final = 0.05
 """A chain falls behind if its throughput lacks this share of the load, beyond the scatter of random arrivals."""
 CLEAR_SHORTFALL: Final = 0.1
@@ -51,6 +52,8 @@ class Trial:
     row: Row
     shorter: Trial | None = None
     """The doubtful trial that this one repeats."""
+    has_growing_queue: bool = False
+    """True if a run of another length has shown that the slowest of the replicas' own queues grows."""
 
     @property
     def served_share(self) -> float:
@@ -70,8 +73,21 @@ class Trial:
         return self.row.numbers.get(LATENCY, 0.0) / 1e3
 
     @property
+    def longest_latency_s(self) -> float:
+        return self.row.numbers.get(LONGEST_LATENCY, 0.0) / 1e3
+
+    @property
+    def has_long_wait(self) -> bool:
+        """True if the run is too short to show a steady state of the slowest queue."""
+        return self.row.numbers.get("engine.virtual_s", 0.0) < STEADY_LATENCIES * self.longest_latency_s
+
+    def waits_longer_than(self, shorter: Trial) -> bool:
+        """Return True if the longest wait has grown with the run's length, as it does in an overloaded queue."""
+        return self.has_long_wait and 0 < SLOWDOWN * shorter.longest_latency_s < self.longest_latency_s
+
+    @property
     def is_carried(self) -> bool:
-        return self._is_steady and not self._piles_up and not self._lacks(SHORTFALL)
+        return self._is_steady and not (self.has_growing_queue or self._piles_up or self._lacks(SHORTFALL))
 
     @property
     def is_doubtful(self) -> bool:
@@ -164,6 +180,8 @@ class Bracket:
         It is not if an overload lowers it, as when batches starve the votes, or raises it, as when the fast replicas of
         a DAG go on while the slow ones fall behind. Nor is it if it merely follows the load.
         """
+        if self.failed[0].has_growing_queue:
+            return 0.0
         first, *others = (each.throughput for each in self.failed[:2])
         if first == self.failed[0].served_rate or (self.carried and first * _SLACK < self.carried.throughput):
             return 0.0

@@ -14,7 +14,9 @@ from typing import Final
 
 import msgspec
 
+from quorbit.consensus.replica import Dag
 from quorbit.scenario import Fault, Scenario
+from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.study.runs.row import Row
 from quorbit.study.saturation.bracket import ABOVE, WIDE_STEP, Bracket, Trial, throughput_of
 from quorbit.study.saturation.loads import can_fill_blocks, offered_rate, round_rate, with_full_blocks, with_load
@@ -168,14 +170,40 @@ def close_in(scenario: Scenario, lengths: Lengths, first_rate: float, growth: fl
 
 def _try_load(scenario: Scenario, rate: float, lengths: Lengths) -> Search[Trial]:
     """Run a load, and once more for longer if the result is doubtful."""
-    duration_s = lengths.at(rate)
-    trial = yield from _run_trial(scenario, rate, duration_s)
-    if not trial.is_doubtful:
-        return trial
+    trial = yield from _run_trial(scenario, rate, lengths.at(rate))
+    if trial.is_doubtful:
+        scenario, duration_s = _stretched(scenario, trial.duration_s, _LONGER)
+        trial = yield from _run_trial(scenario, rate, min(lengths.longest_s, duration_s), shorter=trial)
+    if trial.is_carried and trial.has_long_wait and _has_own_queues(scenario):
+        grows = yield from _slowest_queue_grows(scenario, trial, lengths)
+        return replace(trial, has_growing_queue=grows)
+    return trial
+
+
+def _stretched(scenario: Scenario, duration_s: float, factor: float) -> tuple[Scenario, float]:
+    """Return the scenario and the duration for a run that is `factor` times as long."""
     if scenario.duration_blocks:
-        scenario = scenario.model_copy(update={"duration_blocks": _LONGER * scenario.duration_blocks})
-    duration_s = min(lengths.longest_s, _two_digits(_LONGER * duration_s))
-    return (yield from _run_trial(scenario, rate, duration_s, shorter=trial))
+        scenario = scenario.model_copy(update={"duration_blocks": math.ceil(factor * scenario.duration_blocks)})
+    return scenario, _two_digits(factor * duration_s)
+
+
+def _has_own_queues(scenario: Scenario) -> bool:
+    """Return True if each replica must send its own part of the load, so that one can fall behind alone."""
+    workload = scenario.workload
+    is_unshared = bool(scenario.client) and workload.share == "none"
+    return is_unshared or workload.batches is not None or isinstance(load_scenario_protocol(scenario).facts.shape, Dag)
+
+
+def _slowest_queue_grows(scenario: Scenario, trial: Trial, lengths: Lengths) -> Search[bool]:
+    """Compare the trial's longest wait with that of a longer run, or of a shorter one if it may not be longer.
+
+    The total backlog and the mean latency hide one replica's queue among the others.
+    """
+    may_be_longer = 2 * trial.row.numbers["engine.virtual_s"] <= lengths.longest_s
+    scenario, duration_s = _stretched(scenario, trial.duration_s, _LONGER if may_be_longer else 1 / _LONGER)
+    duration_s = min(lengths.longest_s, duration_s)
+    other = Trial(trial.rate, duration_s, (yield with_load(scenario, trial.rate, duration_s)))
+    return other.waits_longer_than(trial) if may_be_longer else trial.waits_longer_than(other)
 
 
 def _run_trial(scenario: Scenario, rate: float, duration_s: float, shorter: Trial | None = None) -> Search[Trial]:

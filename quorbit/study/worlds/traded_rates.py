@@ -92,7 +92,7 @@ def _sending_gbps(scenario: Scenario, table: CommitteeTable) -> float:
     """Return the rate at which a table's hosts send: that of their links, unless they have a lower one of their own."""
     network = scenario.network
     on_fibre = _has_only_fibre(scenario, table)
-    rates = [network.terrestrial_rate_gbps] if on_fibre else [*map(network.isl_rate_of, scenario.shell)]
+    rates = [network.terrestrial_rate_gbps] if on_fibre else [*map(network.free_isl_rate_of, scenario.shell)]
     if links_of_group(scenario, table).antenna:
         rates.append(network.gsl_rate_mbps.up / 1e3)
     if network.limits_hosts:
