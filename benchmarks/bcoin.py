@@ -33,7 +33,7 @@ def tables(**more: Any) -> dict[str, Any]:
     """Return the scenario tables that the emulation and the simulation share, with the tables in `more` added."""
     return {
         "duration_s": FIRST_S + 2 * BLOCKS + 6,
-        "committee": [{"on": "s1", "count": NODES}],
+        "committee": [{"on": "s1", "select": "spread", "count": NODES}],
         "shell": [SHELL],
         "network": {"model": "latency"},
         **more,

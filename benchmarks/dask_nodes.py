@@ -24,7 +24,10 @@ def dask_row(duration_s: float = 60.0) -> str:
 
     from quorbit.launch.cluster import Cluster
 
-    tables = {"consensus": {"protocol": "hotstuff", "delta_ms": 250}, "committee": [{"on": "s1", "count": 16}]}
+    tables = {
+        "consensus": {"protocol": "hotstuff", "delta_ms": 250},
+        "committee": [{"on": "s1", "select": "spread", "count": 16}],
+    }
     tables |= {"network": {"model": "latency"}, "workload": {"transactions_per_s": 1000}}
     scenario = make_scenario({**tables, "duration_s": duration_s, "shell": [SHELL], "mqtt": {"clock": "wall"}})
     with (

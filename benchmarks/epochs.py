@@ -26,7 +26,7 @@ SHELL = {
     "altitude_km": 550,
     "inclination_deg": 53,
 }
-SPREAD = {"on": "s1", "count": 16}
+SPREAD = {"on": "s1", "select": "spread", "count": 16}
 COMPACT = {"select": "compact", "near": "Frankfurt", "count": 16}
 NO_CPU_TIME = {"signatures": "modelled", "sign_us": 0, "verify_us": 0}
 FROM_LIGHT_DELAYS_MS = {"spread": 244, "compact": 33, 60: 29, 300: 29, 900: 29}

@@ -29,7 +29,6 @@ from quorbit.study.worlds.placements import (
     FILED_ONE,
     FLOWN,
     FLOWN_ALL,
-    FLOWN_ONE,
     ON_GROUND,
     OVER_FIBRE,
 )
@@ -73,7 +72,7 @@ def chains() -> str:
 
 def chains_relayed() -> str:
     """Tabulate by how much the lasers as a relay change each real chain's first figure, paired by repetition."""
-    rows, worlds = [], (FILED_ALL, FLOWN_ALL, FILED_ONE, FLOWN_ONE)
+    rows, worlds = [], (FILED_ALL, FLOWN_ALL, FILED_ONE)
     for chain, labels in FIGURES.items():
         stored = _compare_worlds(chain, "relay")
         runs = rows_in_table(load_study(Path("studies", stored.name)).runs, stored.design)

@@ -42,7 +42,7 @@ def _engine(broker: Broker, n: int) -> dict[str, Any]:
     tables = {
         "duration_s": DURATION_S,
         "consensus": {"protocol": "hotstuff", "delta_ms": 250},
-        "committee": [{"on": "s1", "count": n}],
+        "committee": [{"on": "s1", "select": "spread", "count": n}],
         "shell": [SHELL],
         "network": {"model": "latency"},
         "workload": {"transactions_per_s": 1000},

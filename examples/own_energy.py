@@ -16,7 +16,7 @@ def joules_per_block(result):
 
 
 committee = [
-    {"on": "orbit", "count": 5, "select": "stratified", "compute": {"preset": "radiation_hardened"}},
+    {"on": "orbit", "count": 5, "compute": {"preset": "radiation_hardened"}},
     {"on": "ground", "select": "all", "compute": {"preset": "server"}},
 ]
 stations = [

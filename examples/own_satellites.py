@@ -10,7 +10,6 @@ scenario = make_scenario(
         "shell": [
             {"name": "mine", "planes": 5, "satellites_per_plane": 8, "altitude_km": 1200, "inclination_deg": 70},
         ],
-        "network": {"model": "full", "isl_max_range_km": 7000},  # eight satellites in a plane are 5,800 km apart
     }
 )
 result = simulate(scenario)

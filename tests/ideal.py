@@ -1,7 +1,8 @@
 """Scenarios for tests that are not about the defaults. They are cheaper, and their faults drop messages.
 
 Unless a test says otherwise, such a scenario has the ideal network, a load of 1,000 transactions per second and a
-length of 60 s. If it names a transport, its connections start cold and never give up.
+length of 60 s. If it names a transport, its connections start cold and never give up. Its hosts are evenly spread, so
+that they do not depend on the seed.
 """
 
 from contextlib import suppress
@@ -10,7 +11,7 @@ from math import inf
 
 from quorbit import scenario
 from quorbit.migrations.scenarios import is_stored
-from quorbit.scenario.merge.layers import table_at, tables_at
+from quorbit.scenario.merge.layers import list_groups, table_at, tables_at
 from quorbit.scenario.overrides import Setting, apply_override, settings_of
 
 
@@ -60,6 +61,15 @@ def with_keys(tables, keys):
     return tables
 
 
+def with_spread_hosts(tables):
+    """Return a copy of `tables` in which each group with a count is spread, unless it says where it is."""
+    tables = deepcopy(dict(tables))
+    for _, group in list_groups(tables):
+        if "count" in group and "cities" not in group and group.get("on", "laboratory") != "laboratory":
+            group.setdefault("select", "spread")
+    return tables
+
+
 def make_scenario(tables, overrides=(), **options):
     """Call `quorbit.make_scenario` with the ideal keys that neither `tables` nor the overrides give."""
     if is_stored(tables):
@@ -69,4 +79,4 @@ def make_scenario(tables, overrides=(), **options):
     for setting in (*settings, *settings_of(options.get("set") or {}, None)):
         with suppress(ValueError):  # loading reports it
             apply_override(changed, setting)
-    return scenario.make_scenario(with_keys(tables, ideal_keys(changed)), overrides, **options)
+    return scenario.make_scenario(with_keys(with_spread_hosts(tables), ideal_keys(changed)), overrides, **options)

@@ -27,4 +27,4 @@ def shipped_run(scenario: str, *overrides: str) -> Result:
 
 def demo() -> Result:
     """The first seconds of `starlink_shell1_hotstuff`."""
-    return shipped_run("starlink_shell1_hotstuff", "duration_s=5")
+    return shipped_run("starlink_shell1_hotstuff", "duration_s=5", "committee.0.select=spread")

@@ -7,7 +7,7 @@ its line of sight dips into the atmosphere.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Literal
@@ -115,6 +115,13 @@ class IslLimits:
             allowed[some][near] = self.allow(one_km.take(near, axis=0), other_km.take(near, axis=0))
         return allowed.reshape(-1, times), length_km.reshape(-1, times)
 
+    def reach_km(self, one_km: FloatArray, other_km: FloatArray) -> float:
+        """Return the greatest length of a link between two sets of satellites, given as rows of (x, y, z)."""
+        lowest_km = EARTH_EQUATORIAL_RADIUS_KM + self.grazing_altitude_km
+        radii_km = np.sqrt([dots(each, each).max() for each in (one_km, other_km)])
+        to_horizons_km = np.sqrt(np.maximum(radii_km**2 - lowest_km**2, 0.0))
+        return min(self.max_range_km, float(to_horizons_km.sum()))
+
     def widest_rad(self, one_km: FloatArray, other_km: FloatArray) -> FloatArray:
         """Return the largest angle, seen from the Earth's centre, across which each pair of satellites can be linked.
 
@@ -186,7 +193,12 @@ def _strided_pairs(shell: WalkerShell, policy: IslPolicy) -> IntArray:
 
 def strides_of(shell: WalkerShell, policy: IslPolicy) -> Strides:
     """Build the `Strides` link pattern of a Walker `shell` from the settings in `policy`."""
-    return Strides(shell, policy.in_plane_stride, policy.cross_plane_strides, policy.altitude_strides, policy.links_to)
+    strides = policy.in_plane_stride, policy.cross_plane_strides, policy.altitude_strides
+    return Strides(shell, *strides, policy.links_to, closes_seam=_closes_seam(shell, policy))
+
+
+def _closes_seam(shell: WalkerShell, policy: IslPolicy) -> bool:
+    return policy.seam == "closed" and shell.is_evenly_spread
 
 
 def _ring_pairs(shell: WalkerShell, _: IslPolicy) -> IntArray:
@@ -207,8 +219,7 @@ def _cross_plane_pairs(shell: WalkerShell, policy: IslPolicy) -> IntArray:
     following = level * shell.planes + (plane + 1) % shell.planes
     pairs = np.column_stack((np.arange(shell.count), following * shell.satellites_per_plane + abreast))
     # With two planes, closing the seam would link the same two planes a second time.
-    closed = policy.seam == "closed" and shell.planes > 2 and shell.is_evenly_spread
-    return pairs if closed else pairs[~last]
+    return pairs if _closes_seam(shell, policy) and shell.planes > 2 else pairs[~last]
 
 
 def brick_wall(
@@ -325,6 +336,8 @@ def nearest_pairs(position_km: FloatArray, here: IntArray, there: IntArray, coun
     from scipy.spatial import cKDTree  # imported lazily: it takes 0.3 s, and few policies need it
 
     tree = cKDTree(position_km[there])
+    # Without a finite range, a satellite that sees no partner would examine them all.
+    limits = replace(limits, max_range_km=limits.reach_km(position_km[here], position_km[there]))
     wanted, found, asked = here, [], min(2 * count + 2, len(there))
     while len(wanted):
         row, candidate, exhausted = _candidates(tree, position_km, wanted, there, asked, limits)

@@ -50,6 +50,8 @@ class Strides:
     cross_plane_strides: tuple[int, ...]
     altitude_strides: tuple[int, ...]
     links_to: tuple[str, ...]
+    closes_seam: bool
+    """True if the last planes link to the first ones."""
 
     @cached_property
     def role_count(self) -> int:
@@ -95,7 +97,7 @@ class Strides:
         ahead = plane * places + (index + self.in_plane_stride) % places
         found = [np.column_stack((np.arange(len(ahead)), ahead))]
         for role, stride in enumerate(self.cross_plane_strides):
-            one = np.arange(shell.planes if shell.goes_round else max(0, shell.planes - stride))
+            one = np.arange(shell.planes if self.closes_seam else max(0, shell.planes - stride))
             other = (one + stride) % shell.planes
             found.append(self._link_planes(role, one, other, shell.phasing * (one - other) / shell.planes))
         layer = np.concatenate(found)

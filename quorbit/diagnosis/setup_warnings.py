@@ -23,10 +23,6 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
     yield from setup.world.warnings
     if setup.scenario.program:
         yield PROGRAMS_DID_NOT_RUN
-    if any(station.dish for station in setup.scenario.ground_station):
-        from quorbit.scenario.assumptions.network import nearest_dish_warnings
-
-        yield from nearest_dish_warnings(setup.scenario)
     yield from shared_endpoint_warnings(setup.world)
     yield from _quorum_warning(setup)
     yield from _weights_warning(setup)

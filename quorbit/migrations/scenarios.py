@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from copy import deepcopy
+from math import inf
 from pathlib import Path
 from typing import Any, Final
 
@@ -13,11 +14,13 @@ from quorbit.migrations.faults import keep_victims
 from quorbit.migrations.scenario_defaults import ADDED_KEYS, PARAMETERS
 from quorbit.migrations.scenario_origins import guess_origin
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.scenario.merge.layers import table_at, tables_at
+from quorbit.scenario.merge.layers import list_groups, table_at, tables_at
 from quorbit.scenario.merge.origin import FORMAT_NUMBER, TABLE, hash_consensus
 from quorbit.scenario.mistakes import ScenarioError
+from quorbit.scenario.name_lookup import DRAWN
 from quorbit.stored_format import StoredFormat
 
+_FIRST_RANGE_KM: Final = 5016
 _ALWAYS_STORED: Final = frozenset(
     {"seed", "shell", "ground_station", "network", "workload", "compute", "fault", "expect", "mqtt"}
 )
@@ -57,6 +60,8 @@ def _from_first_format(tables: dict[str, Any]) -> dict[str, Any]:
     _record_network(tables)
     _fix_default_times(tables)
     keep_victims(tables)
+    _drop_unused_range(tables)
+    _keep_draws(tables)
     if is_unedited:
         origin["consensus_hash"] = hash_consensus(tables)
     return tables
@@ -105,6 +110,21 @@ def _fix_default_times(tables: dict[str, Any]) -> None:
     if not table_at(tables, "network").get("store_and_forward"):
         for key in ("consensus.delta_ms", "mqtt.lateness_budget_ms"):
             table_at(tables, TABLE, "derived").pop(key, None)
+
+
+def _drop_unused_range(tables: dict[str, Any]) -> None:
+    """Delete the former default range of lasers where no shell has any. It would be reported as unused."""
+    network = table_at(tables, "network")
+    has_lasers = any(shell.get("isl") != "none" or shell.get("links_to") for shell in tables_at(tables, "shell"))
+    if not has_lasers and network.get("isl_max_range_km") == _FIRST_RANGE_KM:
+        network["isl_max_range_km"] = inf
+
+
+def _keep_draws(tables: dict[str, Any]) -> None:
+    """Let each group draw regardless of the others. Lists would keep one run's hosts, but not a study's draws."""
+    _, *later = [group.get("select") for _, group in list_groups(tables)] or [None]
+    if any(select in DRAWN for select in later):
+        table_at(tables, TABLE)["independent_draws"] = True
 
 
 SCENARIO: Final = StoredFormat("scenario", FORMAT_NUMBER, {1: _from_first_format})

@@ -32,7 +32,8 @@ _PRESETS: Final[Mapping[str, Mapping[str, float]]] = {
 (SpaceX, "Improving Starlink's latency", March 2024)."""
 
 ACCESS_PRESETS: Final = tuple(_PRESETS)
-STARLINK_ACCESS: Final = _PRESETS["starlink_2025"]
+LATEST_PRESET: Final = "starlink_2025"
+STARLINK_ACCESS: Final = _PRESETS[LATEST_PRESET]
 STARLINK_CROSSING_MS: Final = sum_in_order(STARLINK_ACCESS.values())
 """The mean access delay of one crossing of a ground link."""
 

@@ -5,13 +5,15 @@ filings and differ from the deployed systems. The phasing, the spacing of planes
 assumptions.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from copy import deepcopy
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from pathlib import PurePath
 from typing import Any, Final
 
 from quorbit.example_menu import FOLDER, Example
+from quorbit.scenario.access_presets import LATEST_PRESET
 from quorbit.scenario.key_path import KeyPath
 
 type ShellTable = dict[str, Any]
@@ -55,9 +57,13 @@ class NamedConstellation:
         ]
 
     def network_keys(self) -> dict[str, object]:
-        """Return the `[network]` settings for inter-satellite links that this constellation needs."""
+        """Return the `[network]` settings for this constellation's links.
+
+        All have Starlink's access delay. The others have published none, and a comparison must not favour them for it.
+        """
         network: Any = (self.network or {}) if self.example is None else Example(self.example).tables["network"]
-        return {key: value for key, value in network.items() if key.startswith("isl_")}
+        lasers = {key: value for key, value in network.items() if key.startswith("isl_")}
+        return lasers | {"access_preset": LATEST_PRESET}
 
 
 def _with_each_shell(name: str, system: NamedConstellation) -> dict[str, NamedConstellation]:
@@ -144,6 +150,12 @@ def expand_constellation(tables: dict[str, object], name: object, lines: Mapping
 def is_starlink(shell: ShellTable) -> bool:
     """Return True if `shell` has the orbits of one of Starlink's filed shells."""
     return tuple(shell.get(key) for key in _GEOMETRY) in _STARLINK.shells
+
+
+def is_flown(shells: Iterable[ShellTable]) -> bool:
+    """Return True if the only element sets among `shells` are those of `starlink_2026`, or a stored run's copy."""
+    files = [PurePath(str(shell.get("file"))).name for shell in shells if shell.get("pattern") == "elements"]
+    return files == [STARLINK_2026.element_file]
 
 
 def find_larger_system(shell: ShellTable) -> str | None:

@@ -14,6 +14,8 @@ from math import isfinite
 from typing import Final, NamedTuple
 
 from quorbit.scenario.access_presets import STARLINK_ACCESS
+from quorbit.scenario.constellations import is_flown
+from quorbit.scenario.merge.layers import tables_at
 
 GOOD, POOR = "starlink", "starlink_poor"
 SLOT_S: Final = 15.0
@@ -44,18 +46,26 @@ def expand_dishes(tables: dict[str, object], stations: Sequence[dict[str, object
     # A stored scenario has these faults already, and an override may have changed its dishes.
     faults = [fault for fault in faults if not (isinstance(fault, dict) and fault.get("of_dish") is True)]
     offset_s = network.get("reconfiguration_offset_s", 0) if isinstance(network, dict) else 0
-    for name, boundary in DISHES.items():
-        own = [station for station in stations if station.get("dish") == name]
-        for station in own:
-            for key, value in {"antennas": 1, "fibre": False, **STARLINK_ACCESS}.items():
+    # The flown model was fitted with the best routes. The nearest satellite makes long paths twice as slow as measured.
+    antennas = {} if is_flown(tables_at(tables, "shell")) else {"antennas": 1}
+    for station in stations:
+        if station.get("dish") in tuple(DISHES):
+            for key, value in {**antennas, "fibre": False, **STARLINK_ACCESS}.items():
                 station.setdefault(key, value)
             if isinstance(rates := station.setdefault("gsl_rate_mbps", {}), dict):
                 station["gsl_rate_mbps"] = _RATES_MBPS | rates
-        if own and isinstance(offset_s, int | float) and isfinite(offset_s):  # any other is reported by itself
-            shared = {"target": [f"gs/{station.get('name')}" for station in own], "every_s": SLOT_S, "of_dish": True}
-            faults += (fault | shared for fault in _faults_at(boundary, offset_s))
+    if isinstance(offset_s, int | float) and isfinite(offset_s):  # any other is reported by itself
+        faults += list_dish_faults([(each.get("name"), each.get("dish")) for each in stations], offset_s)
     if faults or "fault" in tables:
         tables["fault"] = faults
+
+
+def list_dish_faults(stations: Sequence[tuple[object, object]], offset_s: float) -> Iterator[dict[str, object]]:
+    """Yield the `[[fault]]` tables of the dishes among `stations`, each of which is a name and its `dish`."""
+    for dish, boundary in DISHES.items():
+        if target := [f"gs/{name}" for name, own in stations if own == dish]:
+            shared = {"target": target, "every_s": SLOT_S, "of_dish": True}
+            yield from (fault | shared for fault in _faults_at(boundary, offset_s))
 
 
 def _faults_at(boundary: _Boundary, offset_s: float) -> Iterator[dict[str, object]]:

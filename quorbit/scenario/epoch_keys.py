@@ -56,6 +56,6 @@ class Follower(Table):
     """Location of the followers, as in `committee.on`."""
     select: Annotated[Names, Label("Follower placement")] = "spread"
     """Endpoints at that location that get a follower: all, spread, stratified, random, first, plane:N or a list, as
-    in `committee.select`."""
+    in `committee.select`, and with its defaults. All host groups count as earlier."""
     count: Annotated[Count | None, Label("Followers", counts="followers")] = None
     """Number of endpoints to select. When left out, all are selected. It is required for "laboratory"."""

@@ -1,16 +1,17 @@
 """Finds the stake, the uplink and the kinds of links of each host, which come from its table or its station."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from math import inf
 from typing import Any, NamedTuple
 
 import numpy as np
 
+from quorbit.network.arrays import IntArray
 from quorbit.node.random_streams import numpy_random, python_random, sample_indices
 from quorbit.scenario.epoch_keys import Follower
 from quorbit.scenario.models import CommitteeTable, Scenario
-from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
+from quorbit.scenario.name_lookup import DRAWN, GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
 
 
@@ -25,18 +26,33 @@ def station_hosts(scenario: Scenario, number: int) -> list[StationHost]:
     table = scenario.committee[number]
     if table.on not in (GROUND, TERRESTRIAL):
         return []
-    kind = "gs" if table.on == GROUND else "net"
-    stations = {f"{kind}/{station.name}": station for station in scenario.ground_station}
-    if isinstance(table.select, str):
-        among = [endpoint for endpoint, station in stations.items() if station.has_antenna]
-        count = len(among) if table.select == "all" else min(table.count or len(among), len(among))
-        members = [among[at] for at in select_indices(scenario.seed, f"committee/{number}", table, count, len(among))]
-    else:
-        listed = stations.keys() & table.select
-        members = [endpoint for endpoint in (table.select if table.keep_order else stations) if endpoint in listed]
+    taken: set[str] = set()
+    for earlier in range(number if avoids_others(scenario, table) else 0):
+        taken.update(_select_stations(scenario, earlier, taken))
+    stations = _select_stations(scenario, number, taken)
+    members = list(stations)
     weights = own_values(scenario, members, [table] * len(members), "weight")
     uplinks = own_values(scenario, members, [table] * len(members), "uplink_mbps")
     return [StationHost(stations[member], weights[at], uplinks[at]) for at, member in enumerate(members)]
+
+
+def _select_stations(scenario: Scenario, number: int, taken: Collection[str]) -> dict[str, GroundStationTable]:
+    """Return the stations of a host group by their endpoints. `taken` are the endpoints of earlier groups."""
+    table = scenario.committee[number]
+    if table.on not in (GROUND, TERRESTRIAL):
+        return {}
+    kind = "gs" if table.on == GROUND else "net"
+    stations = {f"{kind}/{station.name}": station for station in scenario.ground_station}
+    if isinstance(table.select, str):
+        among = station_endpoints(scenario, table)
+        count = len(among) if table.select == "all" else min(table.count or len(among), len(among))
+        occupied = np.flatnonzero([endpoint in taken for endpoint in among])
+        indices = select_indices(scenario, f"committee/{number}", table, count, len(among), occupied)
+        members = [among[index] for index in indices]
+    else:
+        listed = stations.keys() & table.select
+        members = [endpoint for endpoint in (table.select if table.keep_order else stations) if endpoint in listed]
+    return {endpoint: stations[endpoint] for endpoint in members}
 
 
 def values_of_hosts(scenario: Scenario, hosts: Sequence[StationHost]) -> dict[str, Any]:
@@ -76,23 +92,52 @@ def own_values(scenario: Scenario, members: Sequence[str], blocks: Sequence[Comm
     return values
 
 
-def select_indices(seed: int, stream: str, block: CommitteeTable, count: int, total: int) -> list[int]:
+def avoids_others(scenario: Scenario, block: CommitteeTable) -> bool:
+    """Return True if a group keeps off the endpoints of earlier groups."""
+    return block.select in DRAWN and not (scenario._origin and scenario._origin.independent_draws)
+
+
+def select_indices(
+    scenario: Scenario, stream: str, block: CommitteeTable, count: int, total: int, taken: IntArray
+) -> list[int]:
     """Pick `count` of `total` endpoints, and return their indices, which are sorted without `keep_order`.
 
     `block.select` says how: evenly spread, stratified, at random, or the first ones. `stream` names the random stream.
+    Draws avoid the indices `taken`, as long as others are free.
     """
     if block.select == "spread":
         return sorted((place * total // count + (block.offset or 0)) % total for place in range(count))
-    seed = seed if block.offset is None else block.offset
-    if block.select == "stratified":
-        edges = np.arange(count + 1) * total // max(count, 1)
-        chosen: list[int] = numpy_random(seed, stream).integers(edges[:-1], edges[1:]).tolist()
-        return chosen
-    if block.select == "random" and block.keep_order:
-        return python_random(seed, stream).sample(range(total), count)
-    if block.select == "random":
-        return sample_indices(seed, stream, count, total)
-    return list(range(count))
+    if block.select not in DRAWN:
+        return list(range(count))
+    seed = scenario.seed if block.offset is None else block.offset
+    edges = np.arange(count + 1) * total // max(count, 1) if block.select == "stratified" else None
+    chosen: list[int]
+    if edges is not None:
+        chosen = numpy_random(seed, stream).integers(edges[:-1], edges[1:]).tolist()
+    elif block.keep_order:
+        chosen = python_random(seed, stream).sample(range(total), count)
+    else:
+        chosen = sample_indices(seed, stream, count, total)
+    if len(taken) and avoids_others(scenario, block):
+        _draw_again(chosen, taken, total, edges, numpy_random(seed, f"{stream}/again"))
+    return chosen if block.keep_order else sorted(chosen)
+
+
+def _draw_again(
+    chosen: list[int], taken: IntArray, total: int, edges: IntArray | None, rng: np.random.Generator
+) -> None:
+    """Replace those of `chosen` that are `taken` by free indices, if possible from their own part between `edges`."""
+    is_free = np.ones(total, dtype=np.bool_)
+    is_free[taken] = is_free[chosen] = False
+    unplaced = []
+    for place in np.flatnonzero(np.isin(chosen, taken)).tolist():
+        if edges is not None and (part := is_free[edges[place] : edges[place + 1]]).any():
+            chosen[place] = int(edges[place] + rng.choice(np.flatnonzero(part)))
+            is_free[chosen[place]] = False
+        else:
+            unplaced.append(place)
+    for place, index in zip(unplaced, rng.permutation(np.flatnonzero(is_free)), strict=False):
+        chosen[place] = int(index)
 
 
 class HostLinks(NamedTuple):

@@ -51,6 +51,7 @@ from quorbit.scenario.merge.default_network import (
     lost_transport_warnings,
     with_model_of_preset,
 )
+from quorbit.scenario.merge.default_placement import fill_in_placement
 from quorbit.scenario.merge.layers import Input, Layers, name_shells, tables_at, value_at
 from quorbit.scenario.merge.moved_hosts import keep_host_values
 from quorbit.scenario.merge.origin import (
@@ -253,6 +254,7 @@ def _build(given: Input) -> Scenario:
     mistakes += expand_sites(tables)
     unsigned = zero_signature_times(tables, None if protocol is None else protocol.facts)
     _fill_in_defaults(tables, protocol)
+    fill_in_placement(tables)
     _resolve_names(tables)
     reader = Reader(folder, given.to_run, overridden=placed)
     draft = reader.scenario(tables)
@@ -292,9 +294,9 @@ def _adapt(layers: Layers, protocol: type[Replica] | None, stored: Origin) -> Or
         convert_integer_parameters(table, protocol)
     name, base = str(layers.get(PROTOCOL)), None if protocol is None else built_in_base(protocol)
     origin = record_origin(layers, swapped=swapped, extends={name: base} if base and base != name else {})
-    origin = msgspec.structs.replace(origin, independent_draws=stored.independent_draws)
     is_drawn = FIRST_LEADER not in layers.overrides and layers.get(FIRST_LEADER) == stored.drawn_leader
-    return msgspec.structs.replace(origin, drawn_leader=stored.drawn_leader) if is_drawn else origin
+    drawn_leader = stored.drawn_leader if is_drawn else None
+    return msgspec.structs.replace(origin, drawn_leader=drawn_leader, independent_draws=stored.independent_draws)
 
 
 def _filled_in(scenario: Scenario, layers: Layers, origin: Origin) -> dict[KeyPath, object]:
@@ -304,6 +306,8 @@ def _filled_in(scenario: Scenario, layers: Layers, origin: Origin) -> dict[KeyPa
         LATENESS: scenario.mqtt.lateness_budget_ms,
         VERIFICATION: scenario.compute.verification,
     }
+    for array, groups in (("committee", scenario.committee), ("follower", scenario.follower)):
+        values |= {(array, at, "select"): each.select for at, each in enumerate(groups) if isinstance(each.select, str)}
     values = {path: value for path, value in values.items() if not layers.is_given(path)}
     return values if origin.duration_blocks is None else values | {DURATION: scenario.duration_s}
 

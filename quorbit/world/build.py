@@ -56,7 +56,7 @@ from quorbit.world.fault_windows import (
 from quorbit.world.file_warnings import file_warnings, trace_warnings
 from quorbit.world.gossip_peers import peer_mistakes
 from quorbit.world.laser_faults import Lasers, laser_mistakes, with_lossy_lasers
-from quorbit.world.link_limits import default_range_warning, detour_warning, isl_limit_warning
+from quorbit.world.link_limits import detour_warning, isl_limit_warning
 from quorbit.world.missing_routes import missing_routes
 from quorbit.world.network_objects import (
     build_delay_map,
@@ -463,7 +463,7 @@ def _route_warnings(
     `delays` has the delays between the replicas, and `network` also includes the clients.
     """
     if network.contacts is not None:  # messages that wait for contacts need no route at any time
-        return _RouteWarnings([*default_range_warning(scenario, topology, members)] if topology else [])
+        return _RouteWarnings([])
     # Flooding needs no routes, and computing all of them can take longer than the run.
     detour_ns = delays.detour_ns()
     missing = missing_routes(scenario, delays, topology) if detour_ns is None else None

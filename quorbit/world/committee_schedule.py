@@ -119,7 +119,7 @@ def place_hosts(scenario: Scenario, constellation: Constellation | None) -> tupl
         # The voters were drawn. They are numbered by now, so their seats do not decide which host replica/16 is.
         committees = _shuffle_free_seats(scenario.seed, committees)
     hosts = [candidates[candidate] for candidate in kept]
-    following, mistakes = choose_followers(scenario, constellation, len(candidates))
+    following, mistakes = choose_followers(scenario, constellation, candidates)
     taken = set(hosts)
     hosts += [endpoint for endpoint in following if endpoint not in taken]
     first = 0 if epochs else len(kept)

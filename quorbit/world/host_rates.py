@@ -20,11 +20,12 @@ def host_limits_of(world: World) -> HostLimits | None:
     scenario, network = world.scenario, world.scenario.network
     factor = mesh_factor(scenario)
     has_limits = network.terrestrial_rate_of != "link" or scenario.own_uplinks_mbps or factor > 1
-    if not (has_limits and network.limits_hosts):
+    if not (network.limits_hosts and (has_limits or _find_steered_dishes(scenario))):
         return None
+    rates_gbps = uplinks_gbps(world) if has_limits else own_uplinks_gbps(world)  # a dish limits no other station
     connection_gbps = network.terrestrial_rate_gbps if network.terrestrial_rate_of == "connection" else None
     return HostLimits(
-        uplink_ns_per_byte=tuple(NS_PER_BYTE_AT_1_GBPS / gbps for gbps in uplinks_gbps(world)),
+        uplink_ns_per_byte=tuple(NS_PER_BYTE_AT_1_GBPS / gbps for gbps in rates_gbps),
         hosts=len(world.hosts),
         connection_ns_per_byte=None if connection_gbps is None else NS_PER_BYTE_AT_1_GBPS / connection_gbps,
         mesh_factor=factor,
@@ -32,16 +33,31 @@ def host_limits_of(world: World) -> HostLimits | None:
 
 
 def own_uplinks_gbps(world: World) -> list[float]:
-    """Return the uplink rate of each host, and then of each client, regardless of its dish; inf if unlimited."""
+    """Return the uplink rate of each host, and then of each client, apart from what links limit; inf if unlimited."""
     scenario, network = world.scenario, world.scenario.network
     tables = [scenario.committee[group] for group in world.groups]
     own_mbps = dict(enumerate(own_values(scenario, world.hosts[: len(tables)], tables, "uplink_mbps")))
     usual_gbps = network.terrestrial_rate_gbps if network.terrestrial_rate_of == "host" else inf
-    found = []
-    for member in range(len(world.all_delays.endpoints)):
+    dish_mbps, found = _find_steered_dishes(scenario), []
+    for member, endpoint in enumerate(world.all_delays.endpoints):
         mbps = own_mbps.get(member) if network.limits_hosts else None
-        found.append(usual_gbps if mbps is None else mbps / 1e3)
+        found.append(min(usual_gbps if mbps is None else mbps / 1e3, dish_mbps.get(endpoint, inf) / 1e3))
     return found
+
+
+def _find_steered_dishes(scenario: Scenario) -> dict[str, float]:
+    """Return the uplink rates of the dishes that choose a satellite for each route, by their endpoints.
+
+    Such a dish has a link to each satellite in view. These share its rate, because it is still one antenna.
+    """
+    network = scenario.network
+    if not network.limits_hosts or network.gsl_policy != "all":
+        return {}
+    return {
+        f"gs/{station.name}": getattr(station.gsl_rate_mbps, "up", None) or network.gsl_rate_mbps.up
+        for station in scenario.ground_station
+        if station.dish and not station.antennas and not (station.fibre and network.hybrid)
+    }
 
 
 def has_own_uplinks(world: World) -> bool:

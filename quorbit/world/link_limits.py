@@ -90,22 +90,6 @@ def isl_limit_warning(
             return
 
 
-def default_range_warning(scenario: Scenario, topology: Topology, members: Sequence[str]) -> Iterator[str]:
-    """Warn if the default range of ISLs disconnects replicas at the start, where messages wait for contacts.
-
-    Missing routes are normal there, so a limit that the user chose gets no warning.
-    """
-    rules = topology.rules
-    if rules.isl_limits.max_range_km != type(scenario.network).model_fields["isl_max_range_km"].default:
-        return
-    limited, freer, _ = next(_lifted_in_turn(_Network(scenario, topology, members, ())))
-    if len(freer.links.isl) > len(limited.links.isl) and freer.connections > limited.connections:
-        # Such runs last for orbits, in which links stretch. None gets longer than the radii of its two orbits together.
-        radii_km = np.linalg.norm(topology.constellation.positions_itrs_km(0.0), axis=1)
-        cause, remedy = _describe_range(limited, freer, radii_km[freer.links.isl].sum(axis=1).max())
-        yield f"{cause}, so messages wait that would otherwise have a route; {remedy}"
-
-
 def detour_warning(
     scenario: Scenario, delays: OrbitDelays | None, members: Sequence[str], outages: Sequence[Outage]
 ) -> Iterator[str]:
@@ -178,9 +162,9 @@ def _freer_rules(rules: LinkRules) -> Iterator[tuple[LinkRules, _Describe]]:
     yield replace(rules, isl_limits=through_earth), _describe_grazing
 
 
-def _describe_range(limited: _Network, freer: _Network, later_km: float = 0.0) -> tuple[str, str]:
+def _describe_range(limited: _Network, freer: _Network) -> tuple[str, str]:
     most_km, lengths_km = limited.topology.rules.isl_limits.max_range_km, freer.links.isl_km
-    longest_km = max(lengths_km.max(), later_km)
+    longest_km = lengths_km.max()
     step_km = 10 ** int(log10(longest_km) - 1)  # round up to two digits, as link lengths vary over time
     return (
         f"network.isl_max_range_km = {most_km:g} forbids {np.sum(lengths_km > most_km):,} of {len(lengths_km):,}"

@@ -8,7 +8,7 @@ from quorbit.network.arrays import NO_PLANE, IntArray
 from quorbit.network.delivery.internet import Regions
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.endpoint_names import Endpoints
-from quorbit.scenario.host_values import own_values, select_indices, station_endpoints
+from quorbit.scenario.host_values import avoids_others, own_values, select_indices, station_endpoints
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.name_lookup import (
@@ -43,7 +43,7 @@ def choose_members(
             chosen = _laboratory_endpoints(block, laboratory)
             laboratory += len(chosen)
         else:
-            chosen, wrong = select_endpoints(scenario, constellation, block, ("committee", number), compact)
+            chosen, wrong = select_endpoints(scenario, constellation, block, ("committee", number), members, compact)
             mistakes += wrong
         members += chosen
         blocks += [block] * len(chosen)
@@ -51,20 +51,22 @@ def choose_members(
 
 
 def choose_followers(
-    scenario: Scenario, constellation: Constellation | None, replicas: int
+    scenario: Scenario, constellation: Constellation | None, replicas: Collection[str]
 ) -> tuple[dict[str, None], list[Mistake]]:
     """Choose the locations of the non-voting hosts (`[[follower]]`), and return them with any scenario mistakes.
 
-    The locations are the keys of the returned dict, in order. In a synthetic network, they are numbered after the
-    `replicas` voting hosts.
+    The locations are the keys of the returned dict, in order. `replicas` has the endpoint of each voting host. In a
+    synthetic network, followers are numbered after those.
     """
     endpoints: dict[str, None] = {}
     mistakes: list[Mistake] = []
     for number, block in enumerate(map(as_committee_table, scenario.follower)):
         if block.on == LABORATORY:
-            chosen = _laboratory_endpoints(block, replicas + len(endpoints))
+            chosen = _laboratory_endpoints(block, len(replicas) + len(endpoints))
         else:
-            chosen, wrong = select_endpoints(scenario, constellation, block, ("follower", number))
+            chosen, wrong = select_endpoints(
+                scenario, constellation, block, ("follower", number), [*replicas, *endpoints]
+            )
             mistakes += wrong
         endpoints |= dict.fromkeys(chosen)
     return endpoints, mistakes
@@ -95,11 +97,12 @@ def select_endpoints(
     constellation: Constellation | None,
     block: CommitteeTable,
     path: tuple[str, int],
+    taken: Collection[str],
     compact: ChooseCompact | None = None,
 ) -> tuple[list[str], list[Mistake]]:
     """Choose the satellites or stations for the `[[committee]]` table `block`. Return (endpoints, mistakes).
 
-    `path` is the table's key path, such as ("committee", 0).
+    `path` is the table's key path, such as ("committee", 0). `taken` are the endpoints of earlier tables.
     """
     # There may be fewer satellites than the file lists, because unusable element sets are dropped.
     if block.on in (GROUND, TERRESTRIAL):
@@ -111,8 +114,8 @@ def select_endpoints(
     else:
         names = constellation.endpoints
         there = _satellites_of(constellation, block)
+    known = names if isinstance(names, Endpoints) else Endpoints((), names)  # it finds a name without a search
     if not isinstance(block.select, str):
-        known = names if isinstance(names, Endpoints) else Endpoints((), names)  # it finds a name without a search
         place = {name: known.index(name) for name in block.select if name in known}
         missing = [
             Mistake((*path, "select", row), "was left out: its element set is unusable at the start time", name)
@@ -133,7 +136,8 @@ def select_endpoints(
     if block.select == "compact" and compact is not None:
         indices = compact(block, [names[place] for place in there.tolist()], count)
     else:
-        indices = select_indices(scenario.seed, "/".join(map(str, path)), block, count, len(there))
+        occupied = np.flatnonzero(np.isin(there, _find_all(known, taken if avoids_others(scenario, block) else ())))
+        indices = select_indices(scenario, "/".join(map(str, path)), block, count, len(there), occupied)
     return [names[int(there[index])] for index in indices], []
 
 
@@ -143,8 +147,11 @@ def count_free_endpoints(
     """Count the endpoints from which a table's rule in `select` chooses, without those that are `taken`."""
     if constellation is None or not shells_of(block):
         return len(set(station_endpoints(scenario, block)).difference(taken))
-    satellites = [index for index in map(constellation.endpoints.find, taken) if index is not None]
-    return len(np.setdiff1d(_eligible(constellation, block), satellites))
+    return len(np.setdiff1d(_eligible(constellation, block), _find_all(constellation.endpoints, taken)))
+
+
+def _find_all(known: Endpoints, names: Collection[str]) -> list[int]:
+    return [index for index in map(known.find, names) if index is not None]
 
 
 def _asked_count(block: CommitteeTable) -> int | None:

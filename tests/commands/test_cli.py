@@ -481,7 +481,7 @@ def test_the_delays_of_a_sky_can_be_replayed_as_a_matrix(capsys, tmp_path):
     assert survey["satellites"] == 66
     assert len(survey["delays"]) == 2 * 4 * 3
     first = survey["delays"][0]
-    assert first["path"].split()[0] == first["source"] == "sat/star/00/00"
+    assert first["path"].split()[0] == first["source"] == "sat/star/00/04"
     assert len(first["path"].split()) == first["hops"] + 1
     matrix = read_delays(delays)
     assert list(matrix.labels) == list(dict.fromkeys(row["source"] for row in survey["delays"]))

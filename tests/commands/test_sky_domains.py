@@ -20,7 +20,7 @@ def test_the_command_under_the_table_shows_the_halt(capsys, monkeypatch, tmp_pat
     assert main(["sky", SMOKE, "--set", "seed=3", "--domains"]) == 0
     *table, _, sentence, command = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in table[2:]] == ["planes", "altitudes", "shells", "operators"]
-    assert sentence == "No quorum is connected without plane/star/1, as this run shows:"
+    assert sentence == "No quorum is connected without plane/star/4, as this run shows:"
     program, *arguments = shlex.split(command)
     assert program == "quorbit"
     assert main(arguments) == 1

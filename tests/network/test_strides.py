@@ -100,3 +100,11 @@ def test_a_sun_synchronous_plane_keeps_its_local_time() -> None:
         x, y, _ = z[rising] + share * (z[rising + 1] - z[rising])
         utc_h = (12 + (times_s[rising] + share * 20) / 3600) % 24
         assert (utc_h + np.degrees(np.arctan2(y, x)) / 15) % 24 == pytest.approx(17.5, abs=0.03)
+
+
+@pytest.mark.parametrize("pattern", ["walker_delta", "walker_star"])
+@pytest.mark.parametrize("seam", ["closed", "open"])
+def test_only_a_closed_seam_has_links(pattern, seam):
+    shell = WalkerShell("s", pattern, 8, 6, 0, 550.0, 53.0)
+    planes = strides_of(shell, IslPolicy("strides", cross_plane_strides=(1, 3), seam=seam)).standing() // 6
+    assert set((planes[:, 1] - planes[:, 0]).tolist()) == ({0, 1, 3, -5, -7} if seam == "closed" else {0, 1, 3})

@@ -5,7 +5,7 @@ Stored data takes none of them: `quorbit/migrations/` must do that.
 
 import re
 
-from tests.ideal import ideal_keys, with_keys
+from tests.ideal import ideal_keys, with_keys, with_spread_hosts
 
 
 def upgraded(tables):
@@ -17,10 +17,19 @@ def upgraded(tables):
         keys["consensus.delta_ms"] = 500
     if "client" in tables and network.get("compact", {}).get("enabled") and "misses" not in network["compact"]:
         keys["network.compact.misses"] = 0
-    tables = with_keys(tables, keys)
+    if "constellation" in tables and network.keys().isdisjoint({"access_preset", "access_jitter_ms"}):
+        keys["network.access_delay_ms"] = 0.0
+    if _has_lasers(tables):
+        keys["network.isl_max_range_km"] = 5016.0
+    tables = with_keys(with_spread_hosts(tables), keys)
     for fault in tables.get("fault", ()):
         _upgrade_fault(fault)
     return tables
+
+
+def _has_lasers(tables):
+    shells = tables.get("shell") or [{}] * ("constellation" in tables)
+    return any(shell.get("isl") != "none" or shell.get("links_to") for shell in shells)
 
 
 def _upgrade_fault(fault):

@@ -46,6 +46,15 @@ def test_a_run_that_reaches_its_bound_says_so() -> None:
     )
 
 
+def test_the_headline_has_the_mean_if_the_median_hides_far_leaders():
+    near, far = ({"on": "terrestrial", "cities": each} for each in ({"Frankfurt": 6}, {"Sydney": 1}))
+    tables = {"consensus": {"protocol": "tendermint"}, "committee": [near, far], "duration_blocks": 14}
+    result = simulate(make_scenario(tables))
+    finality_ms = result.consensus.finality_ms
+    assert finality_ms.mean > 2 * finality_ms.p50
+    assert f"is {time_text(finality_ms.p50)} (mean {time_text(finality_ms.mean)})" in answer(result).text
+
+
 SLOW = {"verify_us": 30_000, "sign_us": 10_000}
 
 

@@ -58,7 +58,7 @@ def test_a_guess_gets_the_usual_keys_once_and_no_spelling(table, guess, right):
         ({"compute": {"signature_verify_ms": 2}}, "verify_us = 130"),
         ({"shell": [{"walker": "star"}]}, 'pattern = "walker_star"'),
         ({"shell": [{"pattern": "walker_star", "kind": "star"}]}, 'pattern = "walker_star"'),
-        ({"committee": [{"on": "orbit", "placement": "spread"}]}, 'select = "spread"'),
+        ({"committee": [{"on": "orbit", "placement": "spread"}]}, 'select = "random"'),
         ({"fault": [], "faults": [{}]}, 'faults: unknown key, did you mean "fault"?'),
         ({"fault": [{"type": "loss"}]}, "[begin])\n    rate = 0.1 (messages affected)\n"),
         ({"fault": [{"type": "crash"}]}, "[begin])\n"),

@@ -105,7 +105,7 @@ def test_constellations_have_the_published_numbers_of_satellites():
 
 def test_the_first_starlink_shell_is_that_of_the_examples():
     named = load_scenario("starlink_shell1_hotstuff", ["constellation=starlink_shell1"])
-    assert named == load_scenario("starlink_shell1_hotstuff")
+    assert named.shell == load_scenario("starlink_shell1_hotstuff").shell
 
 
 def test_the_keys_of_a_constellation_can_be_changed_in_the_file_and_from_outside():

@@ -77,7 +77,7 @@ dissemination = "unicast"
 update_interval_s = 1
 reconfiguration_interval_s = 15
 isl_rate_gbps = 100
-isl_max_range_km = 5016
+isl_max_range_km = inf
 isl_grazing_altitude_km = 80
 gsl_rate_mbps = { up = 160, down = 1000 }
 processing_us_per_hop = 0

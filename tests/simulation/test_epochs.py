@@ -404,7 +404,7 @@ def test_a_client_may_send_to_a_follower_that_can_pass_on_transactions():
     client = {"at": "sat/s/00/00", "transactions_per_s": 1, "to": "replica/5"}
     overlapping = {"committee.0.count": 4, "follower": [{"on": "s", "count": 2, "select": "first"}], "client": [client]}
     with pytest.raises(ScenarioError, match=r"matches nothing; this run has replica/0 to replica/4"):
-        build_world(make_scenario(ORBIT, set=overlapping))
+        build_world(make_scenario(ORBIT, set=overlapping | {"committee.0.select": "spread"}))
 
 
 def test_a_replica_program_is_refused(tmp_path):

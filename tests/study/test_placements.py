@@ -23,7 +23,6 @@ from quorbit.study.worlds.placements import (
     FILED_ALL,
     FILED_ONE,
     FLOWN_ALL,
-    FLOWN_ONE,
     IN_ORBIT,
     NETWORK,
     OVER_FIBRE,
@@ -87,12 +86,12 @@ def test_the_verdict_gives_the_paired_difference():
 
 
 def test_a_relay_is_judged_for_each_number_of_antennas():
-    factors = {OVER_FIBRE: 1, FILED_ONE: 0.9, FLOWN_ONE: 1.3, FILED_ALL: 0.8, FLOWN_ALL: 0.9}
+    factors = {OVER_FIBRE: 1, FILED_ONE: 0.9, FILED_ALL: 0.8, FLOWN_ALL: 1.3}
     one, many = judge({name: [factor * each for each in (100, 110, 120)] for name, factor in factors.items()})
-    assert one.startswith("Relayed from the ground with one antenna, it is not known whether the chain is faster")
-    assert "since the models of Starlink disagree" in one
-    assert many.startswith("Relayed with an antenna for each satellite in view, the chain is faster")
-    assert re.findall(r"\(([-+]\d+)", one + many) == ["-10", "+30", "-20", "-10"]
+    assert one.startswith("Relayed from the ground with one antenna, the chain is faster")
+    assert many.startswith("Relayed with an antenna for each satellite in view, it is not known whether the chain is")
+    assert "since the models of Starlink disagree" in many
+    assert re.findall(r"\(([-+]\d+)", one + many) == ["-10", "-20", "+30"]
 
 
 def test_a_world_without_values_leaves_only_its_own_placement_open():
@@ -163,7 +162,7 @@ def test_other_varied_keys_get_a_verdict_for_each_value():
 def test_a_relay_leaves_the_hosts_in_their_cities_and_takes_them_off_the_fibre(preset):
     scenario = load_scenario("cardano", ["committee.0.count=4"]) if preset else make_scenario(CHAIN)
     moved = plan_study(scenario, {"worlds": True, "relay": True}).sweep.scenarios(1)
-    assert list(moved) == [OVER_FIBRE, FILED_ONE, FLOWN_ONE, FILED_ALL, FLOWN_ALL]
+    assert list(moved) == [OVER_FIBRE, FILED_ONE, FILED_ALL, FLOWN_ALL]
     ground = build_world(moved[OVER_FIBRE])
     for name, policy in ((FILED_ONE, "best"), (FLOWN_ALL, "all")):
         world, network = build_world(moved[name]), moved[name].network
@@ -181,7 +180,7 @@ def test_a_relay_leaves_the_hosts_in_their_cities_and_takes_them_off_the_fibre(p
 def test_a_relay_runs_on_both_models_of_starlink():
     variants = plan_of(relay=True).sweep.variants
     assert [len(variants[name].shell) for name in (OVER_FIBRE, FILED_ONE, FILED_ALL)] == [0, 5, 5]
-    assert [variants[name].network.isl_delay_us for name in (FLOWN_ONE, FLOWN_ALL)] == [900, 900]
+    assert variants[FLOWN_ALL].network.isl_delay_us == 900
 
 
 @pytest.mark.usefixtures("small_starlink")
@@ -241,7 +240,7 @@ def test_a_host_behind_a_dish_has_fibre_in_the_world_of_fibre():
 def test_a_scenarios_own_satellites_get_the_notes_too():
     notes = notes_of(plan_of("constellation=iridium"))
     assert re.search(r"nearest to its city\. That does not last: within \d min", notes[MOVE])
-    assert notes[GROUND_LINKS].startswith("Relayed by satellites, stations have unlimited antennas and no access delay")
+    assert notes[GROUND_LINKS].startswith("Relayed by satellites, stations have unlimited antennas, which favours")
     assert "estimated from distance" in notes[FIBRE]
 
 

@@ -218,7 +218,7 @@ def test_strided_links_follow_the_satellites_from_the_epoch():
     epoch = datetime(2026, 3, 1, tzinfo=UTC)
     shell = WalkerShell("s1", "walker_delta", 6, 12, 1, (500.0, 900.0), 53.0, epoch=epoch)
     first, later = (Constellation([shell], epoch + timedelta(hours=hours)) for hours in (0, 20))
-    before, after = (Strides(each.shells[0], 1, (1,), (1,), ()) for each in (first, later))
+    before, after = (Strides(each.shells[0], 1, (1,), (1,), (), closes_seam=True) for each in (first, later))
     np.testing.assert_array_equal(*(next(one.between_altitudes(at_s)) for one, at_s in ((before, 72_000), (after, 0))))
     np.testing.assert_allclose(after.places_km(np.arange(144), 0.0), later.positions_teme_km(0.0), atol=30)
 

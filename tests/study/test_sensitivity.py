@@ -127,7 +127,7 @@ def single():
         factor = (0.6, 1.1, 1.9)[number] if name == "random placement" else factors.get(name, 1.0)
         return None if name == "another phasing" else factor * (99, 100, 101)[number]
 
-    return made_up(planned("smoke", IDEAL), finality_ms)
+    return made_up(planned("smoke", IDEAL, "committee.0.select=spread"), finality_ms)
 
 
 def test_a_stop_comes_first_then_large_effects_and_the_rest_has_its_margin():

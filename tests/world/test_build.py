@@ -434,7 +434,7 @@ def test_warnings(decaying_file):
 )
 def test_what_forbids_lasers_is_told(shell, told):
     shells, eight = [SHELL | {"inclination_deg": 55} | shell], {"on": "s1", "count": 8}
-    found = build_world(scenario(eight, shell=shells)).warnings
+    found = build_world(scenario(eight, shell=shells, network={"isl_max_range_km": 5016})).warnings
     assert told in found[-1]
     if longer := re.search(r"; (\d+) allows them all", found[-1]):
         free = scenario(eight, shell=shells, network={"isl_max_range_km": float(longer[1])})
@@ -442,8 +442,8 @@ def test_what_forbids_lasers_is_told(shell, told):
 
 
 def test_a_shell_without_lasers_is_told_without_a_committee():
-    high = scenario({"on": "s1"}, shell=[SHELL | {"altitude_km": 20_180}]).model_copy(update={"committee": ()})
-    (told,) = build_world(high, to_run=False).warnings
+    high = scenario({"on": "s1"}, shell=[SHELL | {"altitude_km": 20_180}], network={"isl_max_range_km": 5016})
+    (told,) = build_world(high.model_copy(update={"committee": ()}), to_run=False).warnings
     assert told.startswith("network.isl_max_range_km = 5016 forbids")
     assert build_world(scenario({"on": "s1"}).model_copy(update={"committee": ()}), to_run=False).warnings == ()
 

@@ -1,5 +1,8 @@
 """Faults that repeat, the link of a real dish, and the two models of Starlink."""
 
+import tomllib
+from math import inf
+
 import pytest
 
 from quorbit import ScenarioError, load_scenario, simulate
@@ -7,9 +10,10 @@ from quorbit.cli import main
 from quorbit.network.delivery.faults import Phases, Strike
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.scenario.assumptions import list_assumptions
-from quorbit.scenario.assumptions.network import nearest_dish_warnings, starlink_model
+from quorbit.study.design.repetition import OVER, repetition
 from quorbit.study.metrics.defaults import choose_metrics
 from quorbit.world.build import build_world
+from quorbit.world.host_rates import host_limits_of
 from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 
@@ -181,14 +185,44 @@ def test_each_model_of_starlink_leads_to_the_other(tmp_path):
 
 
 @pytest.mark.validate
-def test_a_dish_under_the_flown_model_is_marked_as_too_slow():
-    flown = {"constellation": "starlink_2026", "duration_s": 0.1}
-    assert any("twice as slow as measured" in each for each in simulate(with_dish(**flown)).warnings)
-    assert not list(nearest_dish_warnings(with_dish(**flown, **{"ground_station.0.antennas": 1000})))
-    for dish in ("starlink", None):
-        filed = with_dish(dish, constellation="starlink")
-        assert not list(nearest_dish_warnings(filed))
-        assert bool(starlink_model(filed).alternatives[0].doubt) == bool(dish)
+def test_a_dish_under_the_flown_model_takes_the_best_route_and_keeps_its_rate(tmp_path):
+    flown = {"constellation": "starlink_2026", "network.transport.kind": "tcp"}
+    best = with_dish(**flown)
+    worlds = [build_world(each) for each in (best, with_dish(**flown, **{"ground_station.0.antennas": 1}))]
+    best_ns, nearest_ns = (each.delays.at(0).delay_ns[0, 1:] for each in worlds)
+    assert (best_ns <= nearest_ns).all()
+    assert best_ns.sum() < nearest_ns.sum()
+    assert host_limits_of(worlds[0]).uplink_ns_per_byte == (pytest.approx(8e3 / 45), 0, 0, 0)
+    assert host_limits_of(worlds[1]) is None
+    (tmp_path / "flown.toml").write_text(best.toml())
+    stored = (load_scenario(tmp_path / "flown.toml", [each]) for each in ("seed=2", "constellation=starlink"))
+    assert [each.ground_station[0].antennas for each in stored] == [None, 1]
+
+
+def repeated(scenario, number, over=tuple(OVER)):
+    return repetition(scenario, number, scenario.start, over, seed=1)
+
+
+def test_repetitions_draw_the_phase_of_a_dish():
+    scenario = with_dish(fault=[{"kind": "crash", "target": "replica/1"}])
+    faults = [repeated(scenario, number).fault for number in range(1, 31)]
+    assert all(own == scenario.fault[0] for own, _ in faults)
+    assert {int(pause.begin_s / 5) for _, pause in faults} == {0, 1, 2}
+    assert repeated(scenario, 1, ("chance",)).fault == scenario.fault
+
+
+@pytest.mark.parametrize("offset_s", [0, 4])
+def test_repetitions_keep_a_written_phase(offset_s):
+    scenario = with_dish(**{"network.reconfiguration_offset_s": offset_s})
+    assert repeated(scenario, 1).fault == scenario.fault
+
+
+@pytest.mark.parametrize("interval_s", [15, 2, inf])
+def test_a_drawn_phase_is_stored_whenever_links_change(interval_s):
+    drawn = repeated(with_dish(**{"network.reconfiguration_interval_s": interval_s}), 1)
+    assert drawn.network.reconfiguration_offset_s == drawn.fault[0].begin_s > 2
+    assert drawn.network.grid_offset_s < min(interval_s, 15)
+    assert make_scenario(tomllib.loads(drawn.toml())).fault == drawn.fault
 
 
 def test_sky_says_that_its_delays_leave_out_the_jitter(tmp_path, capsys):

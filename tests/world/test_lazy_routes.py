@@ -187,7 +187,9 @@ def test_a_mean_delay_exists_only_if_all_pairs_have_routes(changes):
 def test_every_way_to_read_a_snapshot_gives_the_values_of_the_trees(large_from, monkeypatch):
     """Two satellites have two hosts each, one of them is down, and a station sees none. A client comes last."""
     monkeypatch.setattr(lazy_matrix, "LARGE_FROM", large_from)
-    world = build_world(make_scenario(MINERS, set=POLAR | {"network.access_jitter_ms": 2}))
+    world = build_world(
+        make_scenario(MINERS, set=POLAR | {"network.access_jitter_ms": 2, "network.isl_max_range_km": 5016})
+    )
     hosts, topology = [*world.hosts[:23], world.hosts[0], world.hosts[-1], "sat/s/05/09"], world.network.orbits.topology
     hosts[10] = hosts[3]
     outages = [Outage(0, None, frozenset({hosts[3]}))]

@@ -19,7 +19,7 @@ POLAR = {"pattern": "walker_star", "planes": 6, "satellites_per_plane": 11, "alt
 def world(shell, count=10, **network):
     consensus = {"protocol": "pbft", "delta_ms": 5000}
     tables = {"shell": [shell], "committee": [{"on": "s1", "count": count}], "consensus": consensus}
-    return build_world(make_scenario(tables | {"network": network}))
+    return build_world(make_scenario(tables | {"network": {"isl_max_range_km": 5016} | network}))
 
 
 def mean_delay_ns(built):
@@ -98,31 +98,11 @@ def test_a_raised_grazing_altitude_is_advised_to_be_lowered():
     assert world(SHORT_RANGE, isl_max_range_km=6000, isl_grazing_altitude_km=int(clear_km)).warnings == ()
 
 
-def relayed(links_to=("geo",), **network):
-    """Four low satellites with links to three geostationary ones, where messages wait for contacts."""
-    low = {"name": "leo", "planes": 4, "satellites_per_plane": 1, "altitude_km": 550, "inclination_deg": 97.6}
-    high = {"name": "geo", "planes": 1, "satellites_per_plane": 3, "altitude_km": 35786, "inclination_deg": 0}
-    tables = {
-        "duration_s": 6000,
-        "ground_stations": ["London", "Singapore"],
-        "shell": [low | {"isl": "none", "links_to": list(links_to)}, high | {"isl": "none"}],
-        "committee": [{"on": "leo"}],
-        "consensus": {"protocol": "pbft"},
-        "network": {"store_and_forward": True, "hybrid": True, **network},
-    }
-    return build_world(make_scenario(tables))
+def test_without_a_written_range_lasers_reach_to_the_horizon():
+    tables = {"shell": [SHORT_RANGE], "committee": [{"on": "s1", "count": 10}], "consensus": {"protocol": "pbft"}}
+    built = build_world(make_scenario(tables))
+    assert (len(built.topology.links_at(0.0).isl), built.warnings) == (216, ())
 
 
-@pytest.mark.validate
-def test_the_default_range_is_named_under_store_and_forward_with_a_remedy_for_the_whole_orbit():
-    (told,) = relayed().warnings
-    assert told.startswith("network.isl_max_range_km = 5016 forbids 4 of 4 inter-satellite links")
-    advised = relayed(isl_max_range_km=float(re.search(r"(\d+) allows them all$", told)[1]))
-    assert advised.warnings == ()
-    contacts = [each.network.contacts(6000 * 10**9).contacts for each in (advised, relayed(isl_max_range_km=1e6))]
-    assert contacts[0] == contacts[1]
-
-
-@pytest.mark.parametrize("keys", [{"isl_max_range_km": 4000}, {"links_to": ()}])
-def test_under_store_and_forward_a_chosen_range_and_a_fleet_without_lasers_get_no_warning(keys):
-    assert relayed(**keys).warnings == ()
+def test_under_store_and_forward_a_range_gets_no_warning():
+    assert world(SHORT_RANGE | {"phasing": 0}, store_and_forward=True).warnings == ()

@@ -32,6 +32,8 @@ NOTABLY_LONGER: Final = 1.005
 """Smallest ratio of two times that shows in three digits."""
 IDLE_FACTOR: Final = 1.5
 """A chain is idle between its blocks if their median interval is this many times their median finality."""
+FAR_MEAN: Final = 2
+"""A mean stands beside its median if it is over this many times as long."""
 _DROPS: Final = {
     "mempool_full": "a mempool was full",
     "no_route": "their client had no route to a replica",
@@ -74,7 +76,7 @@ def describe_waits(result: Result) -> Iterator[Line]:
 
 def _describe_confirmations(result: Result, confirmation_ms: Summary) -> Iterator[Line]:
     span = ", from a client's sending of a transaction to its confirmation."
-    yield Line("Median confirmation time is ", time_text(confirmation_ms.p50), span)
+    yield Line("Median confirmation time is ", time_text(confirmation_ms.p50), _far_mean(confirmation_ms) + span)
     share = result.workload.confirmed_share or 0.0
     if share < 1 - NOTABLE_PENDING:
         confirmed = f"the {format_percent(share)} of the transactions that were confirmed before the run ended"
@@ -91,7 +93,7 @@ def _describe_confirmations(result: Result, confirmation_ms: Summary) -> Iterato
 def _describe_transactions(result: Result, latency_ms: Summary) -> Iterator[Line]:
     start = "a client's sending" if result.scenario.client else "submission"
     span = f", from {start} to finality{describe_depth(result)}."
-    yield Line("Median transaction latency is ", time_text(latency_ms.p50), span)
+    yield Line("Median transaction latency is ", time_text(latency_ms.p50), _far_mean(latency_ms) + span)
     yield from describe_unfinished(result, also_in_flight=True)
     if result.workload.confirmed_share == 0:
         yield Line("No confirmation was back with a client when the run ended.")
@@ -152,7 +154,8 @@ def describe_finality(result: Result) -> Iterator[Line]:
         return
     comparison = _compare_with_bound(result, finality_ms)
     since = " from a block's proposal" if result.scenario.client else ""  # a client's wait ends with finality too
-    yield Line("Median finality is ", time_text(finality_ms.p50), f"{since}{describe_depth(result)}{comparison}.")
+    rest = f"{_far_mean(finality_ms)}{since}{describe_depth(result)}{comparison}."
+    yield Line("Median finality is ", time_text(finality_ms.p50), rest)
     if result.running.warm_up_s:
         blocks = counted(finality_ms.count, "block")
         yield Line(f"Finality counts the {blocks} after the first epoch, which takes longer than later ones.")
@@ -160,6 +163,11 @@ def describe_finality(result: Result) -> Iterator[Line]:
         yield Line("Only the first epoch became final, which takes longer than later ones; run for longer.")
     elif finality_ms.count == 1:
         yield Line("Only 1 block became final.")
+
+
+def _far_mean(times_ms: Summary) -> str:
+    """Return " (mean 296 ms)" if the median hides slow cases, as when a minority of the leaders is far away."""
+    return f" (mean {time_text(times_ms.mean)})" if times_ms.mean > FAR_MEAN * times_ms.p50 else ""
 
 
 def _compare_with_bound(result: Result, finality_ms: Summary) -> str:

@@ -10,6 +10,7 @@ from typing import Final
 
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.tables.text_files import describe_files
+from quorbit.scenario.access_presets import STARLINK_ACCESS
 from quorbit.scenario.assumptions.alternatives import (
     Alternative,
     Assumption,
@@ -24,8 +25,8 @@ from quorbit.scenario.assumptions.alternatives import (
 from quorbit.scenario.constellations import (
     CONSTELLATION_TITLES,
     CONSTELLATIONS,
-    STARLINK_2026,
     find_larger_system,
+    is_flown,
     is_starlink,
 )
 from quorbit.scenario.dishes import GOOD, OTHER_LOSS, POOR, SLOT_S
@@ -33,11 +34,12 @@ from quorbit.scenario.merge.default_network import least_give_up_s
 from quorbit.scenario.merge.origin import Origin
 from quorbit.scenario.models import Scenario, label_of
 from quorbit.scenario.name_lookup import TERRESTRIAL, committee_key
-from quorbit.scenario.network_keys import Elements, Shell, Walker, WalkerDelta
+from quorbit.scenario.network_keys import Shell, Walker, WalkerDelta
 from quorbit.scenario.transport_keys import ETCD_GIVE_UP_S, GIVE_UP_ROUND_TRIPS
 
 _FIBRE_RATE: Final = "network.terrestrial_rate_gbps"
 _UPLINK: Final = "committee.uplink_mbps"
+_NO_ACCESS: Final = tuple(f"network.{key}=0" for key in STARLINK_ACCESS)
 _TCP: Final = ("network.transport.kind=tcp", "network.transport.warm=true")
 
 
@@ -62,9 +64,6 @@ _UNDER_LOSS: Final = (
     "The transport model was checked only roughly under loss: "
     "most cases were within 15 %, but single ones were off by a factor of three, either way."
 )
-
-
-_NEAREST_IS_SLOW: Final = "a dish takes the nearest satellite, which makes long paths up to twice as slow as measured"
 
 
 _ONE_GAP_S: Final = SLOT_S + 1
@@ -199,7 +198,9 @@ def access_delay(scenario: Scenario) -> Assumption | None:
     if not uses_ground_links(scenario) or network.store_and_forward:  # the wait for a pass is far longer
         return None
     if has_access_delay(scenario):
-        return Assumption("Ground links add an access delay to their propagation delay.", key)
+        none = Alternative("no access delay", _NO_ACCESS, "The least possible. Only Starlink has published its own.")
+        others = [none] if network.access_delay_ms or network.access_jitter_ms else []
+        return Assumption("Ground links add an access delay to their propagation delay.", key, others)
     source = 'The median round trip of 25.7 ms in "Starlink network update", July 2025.'
     starlink = Alternative("Starlink's access delay", [f"{key}=starlink_2025"], source)
     return Assumption("A ground link has only its propagation delay.", key, [starlink])
@@ -239,7 +240,7 @@ def handovers(scenario: Scenario) -> Assumption | None:
     if _may_end_within(scenario, _SOME_HANDOVERS_S):
         doubt = f"These runs last {_SOME_HANDOVERS_S:g} s, longer than the others, so that they have handovers."
         slow = slow._replace(settings=[*slow.settings, f"duration_s={_SOME_HANDOVERS_S:g}"], doubt=doubt)
-    first_s = network.reconfiguration_offset_s or network.reconfiguration_interval_s
+    first_s = network.grid_offset_s or network.reconfiguration_interval_s
     # Other links bridge a handover, and a dish has pauses of its own.
     one_each = network.gsl_policy != "all" and network.gsl_best == 1
     stations = [each for each in scenario.ground_station if each.has_antenna and not each.dish]
@@ -427,7 +428,10 @@ def other_shells(scenario: Scenario) -> Assumption | None:
     # The system's first shell takes the place of the scenario's, so what differs from it is set again.
     known = WalkerDelta.model_validate(CONSTELLATIONS[system].shell_tables()[0]).model_dump(mode="json")
     own = {key: value for key, value in shell.model_dump(mode="json").items() if value != known[key] and key != "name"}
-    settings = [f"constellation={system}", *(f"shell.0.{key}={json.dumps(value)}" for key, value in own.items())]
+    settings = [
+        *_name_constellation(scenario, system),
+        *(f"shell.0.{key}={json.dumps(value)}" for key, value in own.items()),
+    ]
     whole = Alternative(
         "the system's other shells", settings, f"{CONSTELLATION_TITLES[system]}: each links to the first."
     )
@@ -438,33 +442,22 @@ def starlink_model(scenario: Scenario) -> Assumption | None:
     if not uses_satellites(scenario) or any(shell.isl == "none" for shell in scenario.shell):
         return None
     source = "It matches Starlink's published round trips about as well as the other model."
-    if _is_flown(scenario):
-        filed = Alternative("Starlink as filed", ["constellation=starlink", "network.isl_delay_us=0"], source)
+    shells = [shell.model_dump() for shell in scenario.shell]
+    if is_flown(shells):
+        settings = [*_name_constellation(scenario, "starlink"), "network.isl_delay_us=0"]
+        filed = Alternative("Starlink as filed", settings, source)
         return Assumption("Starlink is modelled by its element sets of August 2026.", "constellation", [filed])
-    if not all(is_starlink(shell.model_dump()) for shell in scenario.shell):
+    if not all(map(is_starlink, shells)):
         return None
-    flown = Alternative("Starlink as flown in 2026", ["constellation=starlink_2026"], source)
-    if _has_nearest_dish(scenario):
-        flown = flown._replace(doubt=f"Under starlink_2026, {_NEAREST_IS_SLOW}.")
+    flown = Alternative("Starlink as flown in 2026", _name_constellation(scenario, "starlink_2026"), source)
     return Assumption("Starlink is modelled as it was filed in 2020, not as it flies.", "constellation", [flown])
 
 
-def nearest_dish_warnings(scenario: Scenario) -> Iterator[str]:
-    """Yield a warning if dishes meet the model of Starlink that was fitted with another choice of satellite."""
-    if _is_flown(scenario) and _has_nearest_dish(scenario) and scenario.network.isl_delay_us:
-        yield (
-            f"under starlink_2026, {_NEAREST_IS_SLOW}; its delay per laser hop was fitted with the best routes, so"
-            ' set ground_station.antennas = 1000 for these, or use constellation = "starlink"'
-        )
-
-
-def _is_flown(scenario: Scenario) -> bool:
-    files = [describe_files(shell.file, short=True) for shell in scenario.shell if isinstance(shell, Elements)]
-    return files == [STARLINK_2026.element_file]
-
-
-def _has_nearest_dish(scenario: Scenario) -> bool:
-    return any(station.dish and station.antennas == 1 for station in scenario.ground_station)
+def _name_constellation(scenario: Scenario, name: str) -> list[str]:
+    """Return the settings that change only the satellites. The name alone would also bring an access delay."""
+    network = scenario.network
+    lacks_access = uses_ground_links(scenario) and not (network.access_delay_ms or network.access_jitter_ms)
+    return [f"constellation={name}", *(_NO_ACCESS if lacks_access else ())]
 
 
 def _describe_antennas(scenario: Scenario) -> str:

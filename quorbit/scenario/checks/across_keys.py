@@ -31,6 +31,7 @@ from quorbit.scenario.checks.programs import check_program
 from quorbit.scenario.checks.protocol import check_leaders, check_protocol, check_quorum, check_reversals
 from quorbit.scenario.checks.timeline import check_timeline
 from quorbit.scenario.compute import VERIFICATION_KEYS
+from quorbit.scenario.dishes import SLOT_S
 from quorbit.scenario.files.data_files import read_peers, read_regions, read_rtts
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake, until_unreadable
@@ -254,6 +255,8 @@ def check_reconfiguration_offset(places: Places) -> Iterator[Mistake]:
         places.draft.network.reconfiguration_interval_s,
     )
     path = ("network", "reconfiguration_offset_s")
+    if offset_s and offset_s < SLOT_S and any(station.dish for station in places.draft.ground_station):
+        return  # dishes pause at their own interval
     if offset_s and isinf(interval_s):
         yield Mistake(path, "needs a grid, and reconfiguration_interval_s = inf has none", offset_s)
     elif offset_s >= interval_s:

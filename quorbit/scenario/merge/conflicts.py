@@ -21,6 +21,7 @@ from quorbit.scenario.compute import GroupCompute
 from quorbit.scenario.host_sites import MOST_SITES, read_cities
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import FILE, Layers, find_preset, table_at, tables_at, value_at
+from quorbit.scenario.merge.origin import ACCESS_PRESET
 from quorbit.scenario.mistakes import Mistake, key_text
 from quorbit.scenario.name_lookup import GROUND, PLANE, TERRESTRIAL
 from quorbit.scenario.quantities import Count
@@ -41,7 +42,7 @@ def settle_conflicts(layers: Layers) -> None:
     _settle_load(layers)
     _settle_transport(layers)
     _settle_bundle(layers, ("compute", "preset"), _TIMES)
-    _settle_bundle(layers, ("network", "access_preset"), STARLINK_ACCESS)
+    _settle_access(layers)
     for index in range(len(tables_at(layers.tables, "committee"))):
         _settle_bundle(layers, ("committee", index, "compute", "preset"), _TIMES)
         _settle_placement(layers, ("committee", index))
@@ -115,6 +116,13 @@ def _settle_transport(layers: Layers) -> None:
     if "real_chain" in layers.tables and kind in layers.inherited and (is_stored or (method and method.over_links)):
         layers.report([kind], "these messages travel without connections")
         layers.drop(kind)
+
+
+def _settle_access(layers: Layers) -> None:
+    """Let a scenario's own access delay replace a constellation's whole preset, so that 0 means none."""
+    if not layers.is_own(ACCESS_PRESET) and any(layers.is_given(("network", key)) for key in STARLINK_ACCESS):
+        layers.drop(ACCESS_PRESET)
+    _settle_bundle(layers, ACCESS_PRESET, STARLINK_ACCESS)
 
 
 def _settle_bundle(layers: Layers, preset: KeyPath, keys: Iterable[str]) -> None:

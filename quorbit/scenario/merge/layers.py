@@ -291,3 +291,10 @@ def tables_at(tables: Mapping[str, Any], array: str) -> list[dict[str, Any]]:
     """Return the entries of an array of tables, such as "shell". Entries of another type are skipped."""
     written = tables.get(array, [])
     return [table for table in written if isinstance(table, dict)] if isinstance(written, list) else []
+
+
+def list_groups(tables: Mapping[str, Any]) -> Iterator[tuple[KeyPath, dict[str, Any]]]:
+    """Yield the tables of host groups and followers with their paths, in the order in which they get endpoints."""
+    for array in ("committee", "follower"):
+        for number, group in enumerate(tables_at(tables, array)):
+            yield (array, number), group

@@ -14,7 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from quorbit.scenario.key_path import KeyPath
-from quorbit.scenario.merge.layers import Layers, find_preset, table_at, tables_at, value_at
+from quorbit.scenario.merge.layers import Layers, find_preset, list_groups, table_at, tables_at, value_at
 from quorbit.scenario.mistakes import key_text
 
 FORMAT_NUMBER: Final = 2
@@ -29,7 +29,8 @@ LATENESS: Final = ("mqtt", "lateness_budget_ms")
 VERIFICATION: Final = ("compute", "verification")
 SIZE_SCOPE: Final = ("workload", "block_bytes_of")
 SHARING: Final = ("workload", "share_interval_ms")
-_SINGLE_KEYS: Final = (DURATION, BLOCKS, DELTA, TIMEOUT, LATENESS, VERIFICATION, SIZE_SCOPE, SHARING)
+ACCESS_PRESET: Final = ("network", "access_preset")
+_SINGLE_KEYS: Final = (DURATION, BLOCKS, DELTA, TIMEOUT, LATENESS, VERIFICATION, SIZE_SCOPE, SHARING, ACCESS_PRESET)
 
 
 class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -64,7 +65,7 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
     drawn_leader: int | None = None
     """The `first_leader` that a study drew for a window."""
     independent_draws: bool = False
-    """True if each fault draws its victims without regard to the others. Only a migration sets it."""
+    """True if host groups and faults draw without regard to each other. Only a migration sets it."""
 
     def with_derived(self, values: Mapping[KeyPath, object]) -> Origin:
         return replace(self, derived=self.derived | {key_text(path): value for path, value in values.items()})
@@ -101,6 +102,7 @@ def following_keys(tables: Mapping[str, Any]) -> list[KeyPath]:
         *(path for path in _SINGLE_KEYS if value_at(tables, path) is not None),
         *(("consensus", "parameters", key) for key in table_at(tables, "consensus", "parameters")),
         *(path for path in weights if isinstance(value_at(tables, path), resizable)),
+        *((*path, "select") for path, group in list_groups(tables) if isinstance(group.get("select"), str)),
     ]
 
 

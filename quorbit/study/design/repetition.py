@@ -14,7 +14,8 @@ from typing import Final
 
 from quorbit.consensus.types import GOLDEN
 from quorbit.node.random_streams import python_random
-from quorbit.scenario import Scenario, Walker
+from quorbit.scenario import Fault, Scenario, Walker
+from quorbit.scenario.dishes import SLOT_S, list_dish_faults
 from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.load import with_drawn_leader
 from quorbit.scenario.merge.derived_delta import with_open_delta
@@ -73,6 +74,17 @@ def _draw_first_leader(committee: Places, number: int, seed: int) -> int:
             return first
 
 
+def _with_dish_phase(scenario: Scenario, offset_s: float) -> Scenario:
+    """Shift the dishes' pauses, unless the user has. In step with a chain's slots, they always miss or always hit."""
+    stations = [(station.name, station.dish) for station in scenario.ground_station]
+    pauses = list(map(Fault.model_validate, list_dish_faults(stations, offset_s)))
+    if not pauses or "reconfiguration_offset_s" in scenario.network.model_fields_set:
+        return scenario
+    network = scenario.network.model_copy(update={"reconfiguration_offset_s": offset_s})
+    own = (fault for fault in scenario.fault if not fault.of_dish)
+    return scenario.model_copy(update={"network": network, "fault": (*own, *pauses)})
+
+
 def repetition(scenario: Scenario, number: int, start: datetime | None, over: tuple[str, ...], seed: int) -> Scenario:
     """Return a randomised copy of `scenario` for repetition `number` of a study.
 
@@ -90,6 +102,7 @@ def repetition(scenario: Scenario, number: int, start: datetime | None, over: tu
         changes["start"] = start = start + timedelta(days=draw("season", YEAR_DAYS))
     if "start" in over and start is not None:
         changes["start"] = start + timedelta(seconds=draw("start", DAY_S))
+        scenario = _with_dish_phase(scenario, draw("dish", round(1e3 * SLOT_S)) / 1e3)
     if "leader" in over:
         scenario = with_drawn_leader(scenario, _draw_first_leader(Places(scenario), number, seed))
     if "chance" in over:

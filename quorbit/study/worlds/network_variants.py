@@ -218,9 +218,10 @@ def _map_targets(scenario: Scenario, moves: Mapping[str, str]) -> dict[str, list
 
 def _list_followers(scenario: Scenario) -> list[Follower]:
     """Return the tables of followers with lists of endpoints, unless they select none."""
-    listed = []
+    listed, taken = [], [_endpoint_of(seat, scenario.committee[seat.table]) for seat in seats_of(scenario)]
     for number, table in enumerate(scenario.follower):
-        endpoints, _ = select_endpoints(scenario, None, as_committee_table(table), ("follower", number))
+        endpoints, _ = select_endpoints(scenario, None, as_committee_table(table), ("follower", number), taken)
+        taken += endpoints
         listed.append(Follower(on=table.on, select=tuple(endpoints)) if endpoints else table)
     return listed
 

@@ -32,7 +32,6 @@ from quorbit.study.worlds.placements import (
     FILED_ONE,
     FLOWN,
     FLOWN_ALL,
-    FLOWN_ONE,
     ON_GROUND,
     OVER_FIBRE,
 )
@@ -47,10 +46,10 @@ MOVES: Final = {ON_GROUND: StarlinkWorld(), FILED: StarlinkWorld("starlink"), FL
 RELAYS: Final = {
     OVER_FIBRE: MOVES[ON_GROUND],
     FILED_ONE: MOVES[FILED]._replace(one_antenna=True),
-    FLOWN_ONE: MOVES[FLOWN]._replace(one_antenna=True),
     FILED_ALL: MOVES[FILED],
     FLOWN_ALL: MOVES[FLOWN],
 }
+"""The flown model has no world with one antenna, whose round trips would be about four times the measured ones."""
 ORBIT_REPEAT: Final = 6
 STILL_FROM_S: Final = 60
 """In longer runs, finding new links and routes would take most of the time."""
@@ -74,9 +73,7 @@ def load_world(merged: MergedStudy, variant: Variant, world: StarlinkWorld) -> S
 
 
 def _ground_links(scenario: Scenario, world: StarlinkWorld) -> Iterator[str]:
-    """Yield the settings of a relay. The user's own access delay stays, and so does a policy for the one antenna."""
-    if not has_own_access(scenario):
-        yield "network.access_preset=starlink_2025"
+    """Yield the settings of a relay. The user's own policy for the one antenna stays."""
     if not world.one_antenna:
         yield "network.gsl_policy=all"
     elif scenario.network.gsl_policy == "all":

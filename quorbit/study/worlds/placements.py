@@ -9,7 +9,7 @@ NETWORK: Final = "Network"
 """The factor of a study whose values are the worlds. Programs select by their names."""
 ON_GROUND, FILED, FLOWN = "on the ground", "Starlink as filed", "Starlink as flown"
 OVER_FIBRE, RELAYED, IN_ORBIT = "over fibre", "relayed by satellites", "in orbit"
-FILED_ONE, FLOWN_ONE = f"{FILED} (one antenna)", f"{FLOWN} (one antenna)"
+FILED_ONE = f"{FILED} (one antenna)"
 FILED_ALL, FLOWN_ALL = f"{FILED} (all in view)", f"{FLOWN} (all in view)"
 
 
@@ -27,7 +27,7 @@ def _on_starlink(phrase: str, reference: str, filed: str, flown: str) -> Placeme
 
 PLACEMENTS: Final = (
     _on_starlink("on random satellites", ON_GROUND, FILED, FLOWN),
-    _on_starlink("relayed from the ground with one antenna", OVER_FIBRE, FILED_ONE, FLOWN_ONE),
+    Placement("relayed from the ground with one antenna", OVER_FIBRE, {FILED_ONE: f"on {FILED}"}),
     _on_starlink("relayed with an antenna for each satellite in view", OVER_FIBRE, FILED_ALL, FLOWN_ALL),
     Placement("on satellites that start above the hosts' cities", OVER_FIBRE, {IN_ORBIT: ""}),
     Placement("relayed from the ground by satellites", OVER_FIBRE, {RELAYED: ""}),
