@@ -26,6 +26,7 @@ Values = Literal["count", "count or 0", "ms", "ms or 0", "positive share", "file
 FromOne = Annotated[int, "count"]
 FromZero = Annotated[int, "count or 0"]
 TimeNs = Annotated[int, "ms or 0"]
+OptionalTimeNs = Annotated[int | None, "ms or 0"]
 TableFile = Annotated[Path | None, "file"]
 
 _NS_PER_MS = 1e6
@@ -64,7 +65,8 @@ def keys_of(rules: type) -> Iterator[Key]:
     for each in fields(rules):
         values, label = hints[each.name].__metadata__
         assert each.default is not MISSING, "a rule that a scenario leaves out has a default"
-        default = each.default / _NS_PER_MS if each.name.endswith("_ns") else each.default
+        is_time = each.name.endswith("_ns") and each.default is not None
+        default = each.default / _NS_PER_MS if is_time else each.default
         yield Key(_key_name(each.name), values, meanings[each.name], default, needed=False, label=label)
 
 

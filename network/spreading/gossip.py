@@ -22,7 +22,7 @@ import numpy as np
 
 from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.delivery.forwarding import UNDER_WAY
-from quorbit.network.key_declarations import FromOne, FromZero, TableFile, TimeNs
+from quorbit.network.key_declarations import FromOne, FromZero, OptionalTimeNs, TableFile, TimeNs
 from quorbit.network.spreading.dissemination import Dissemination, Medium, Peers, complete_graph
 
 
@@ -59,9 +59,11 @@ class GossipRules:
     flush_ns: Annotated[TimeNs, "Gossip flush interval"] = 0
     """Interval in ms at which a connection's write buffer is flushed, as CometBFT's flush_throttle_timeout (100). Each
     push and announcement waits a uniformly random part of it, in addition to sleep_ms."""
-    replace_ns: Annotated[TimeNs, "Peer replacement time"] = 0
+    replace_ns: Annotated[OptionalTimeNs, "Peer replacement time"] = None
     """Time in ms after which a replica replaces a peer that is down or unreachable, until that peer is back; 0 never
-    does. Peers that connect tell each other their tips. The peers of a peers_file reconnect, but are not replaced."""
+    does. Peers that connect tell each other their tips. The peers of a peers_file reconnect, but are not replaced.
+    When left out, it is 30,000 over TCP or QUIC. It is 0 without a transport, with a peers_file, and under
+    model = "latency" without faults."""
 
     def announced_bytes(self, size_bytes: int) -> int:
         """Return the size of the announcement of a message of `size_bytes`."""

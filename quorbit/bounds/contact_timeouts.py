@@ -29,6 +29,7 @@ from quorbit.world.build import World
 from quorbit.world.contact_waits import (
     contacts_until,
     describe_disconnected_replicas,
+    list_passes_ns,
     longest_wait_s,
     median_pass_s,
     wait_horizon_ns,
@@ -44,6 +45,10 @@ MAX_DECISION_STEPS: Final = 8
 """Maximum number of sequential message delays in one decision."""
 TIMEOUT_MARGIN: Final = 1.1
 """Safety factor: the initial view timeout is this multiple of the slowest decision found."""
+FEWEST_FINALITIES: Final = 5
+MOST_FINALITIES: Final = 20
+"""Between replicas that are always connected, a median pass lasts this many times to finality at most. That limits
+the cost of a run."""
 
 
 def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
@@ -64,11 +69,12 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
             text = f"must be given, as {describe_disconnected_replicas(world)}"
             raise world.scenario.error([Mistake(("consensus", "delta_ms"), text)])
         found["delta_ms"] = longest_s * 1e3
-    interval_s = scenario_pace(world.scenario, protocol).interval_s
+    pace = scenario_pace(world.scenario, protocol)
+    interval_s = pace.interval_s
     key = next(iter(pace_keys(protocol)), None)
-    # Slots follow from Δ. Miners need the longest wait between blocks to avoid forks, and leaders make one per pass.
+    # Slots follow from Δ. Miners need the longest wait between blocks to avoid forks, and leaders follow the passes.
     if key is not None and key not in shared_parameters(world.scenario) and not isinstance(facts.shape, Checkpoints):
-        derived_s = longest_s if facts.reverts else median_pass_s(world)
+        derived_s = longest_s if facts.reverts else _leaders_interval_s(world, pace.finality_blocks)
         if derived_s is not None:
             interval_s = derived_s
             found[key] = float(derived_s) * units_per_s(key)
@@ -81,6 +87,21 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
             healthy_s = view_wait_ns(protocol, parameters) / SECOND_NS + min(slowest_s, SPARE_DELTAS * longest_s)
             found["timeout_ms"] = (floor(max(slowest_s * TIMEOUT_MARGIN + interval_s, healthy_s)) + 1) * 1e3
     return found
+
+
+def _leaders_interval_s(world: World, finality_blocks: float) -> float | None:
+    """Return one median pass, or less if only clients wait for passes; None without passes.
+
+    A block is then final within half of the shortest pass, so that no reply misses its pass. Without any interval,
+    hours of blocks would take too long to simulate.
+    """
+    pass_s = median_pass_s(world)
+    if not pass_s or longest_wait_s(world) != 1:  # 1 s is only what is added for the route
+        return pass_s
+    finality_s = min(list_passes_ns(world)) / SECOND_NS / 2
+    finality_s = min(max(finality_s, pass_s / MOST_FINALITIES), pass_s / FEWEST_FINALITIES)
+    # With one digit, the repetitions of a study mostly get the same interval, although their passes differ a little.
+    return float(f"{finality_s / finality_blocks:.1g}")
 
 
 def timing_span_ns(world: World) -> int:

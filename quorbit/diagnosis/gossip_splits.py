@@ -13,6 +13,7 @@ from quorbit.network.spreading.dissemination import Peers
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.peer_mesh import adjacency, components
 from quorbit.world.changing_peers import reachability_of
+from quorbit.world.gossip_peers import replacement_ns
 
 if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup
@@ -32,7 +33,7 @@ class GossipSplit(NamedTuple):
 def has_fixed_peers(setup: Setup) -> bool:
     """Return True if broadcasts follow a gossip graph in which no lost peer is replaced."""
     rules = setup.messaging.spreading
-    return isinstance(rules, GossipRules) and (not rules.replace_ns or rules.peers_file is not None)
+    return isinstance(rules, GossipRules) and (not replacement_ns(setup.scenario) or rules.peers_file is not None)
 
 
 def peers_remedy(setup: Setup) -> str:

@@ -39,12 +39,10 @@ def resend_warning(
         is_slow = end_ns - begin_ns > resend_ns and at_ns < end_ns - delta_ns
         is_restart = FAULTS[kind].stops_nodes
         if is_slow and (is_restart or _has_lost(carried, begin_ns, end_ns)):
-            can_fetch = is_restart and not own.fetch_on_restart
             yield (
                 f"a timer may decide the recovery from the {kind} fault: replicas resend lost votes only after a"
                 f" round's timeouts plus 4 × consensus.delta_ms, at first {format_duration(resend_ns / 1e9)};"
                 " CometBFT sends them as soon as a peer connects"
-                f"{', so set consensus.parameters.fetch_on_restart = true' if can_fetch else ''}"
             )
             return
 

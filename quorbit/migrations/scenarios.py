@@ -11,6 +11,7 @@ from typing import Any, Final
 from quorbit.consensus.key_roles import list_parameters
 from quorbit.migrations.data_files import convert_data_files
 from quorbit.migrations.faults import keep_victims
+from quorbit.migrations.scenario_choices import drop_idle_execution, drop_idle_replacement, record_inherited_peers
 from quorbit.migrations.scenario_defaults import ADDED_KEYS, PARAMETERS
 from quorbit.migrations.scenario_origins import guess_origin
 from quorbit.node.protocol_registry import load_protocol
@@ -56,7 +57,10 @@ def _from_first_format(tables: dict[str, Any]) -> dict[str, Any]:
     origin = table_at(tables, TABLE)
     is_unedited = origin.get("consensus_hash") == hash_consensus(tables)
     _add_keys(tables)
+    drop_idle_execution(tables)
+    drop_idle_replacement(tables)
     _add_parameters(tables)
+    record_inherited_peers(tables)
     _record_network(tables)
     _fix_default_times(tables)
     keep_victims(tables)

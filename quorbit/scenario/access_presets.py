@@ -17,8 +17,6 @@ trips of 42 and 62 ms, where Starlink says "under 55" and "under 65".
 from collections.abc import Mapping
 from typing import Final
 
-from quorbit.consensus.float_sums import sum_in_order
-
 _FRAME_MS: Final = 1.33
 """Length of one radio frame. Source: Humphreys et al., "Signal structure of the Starlink Ku-band downlink", IEEE TAES
 59(5), 2023."""
@@ -34,8 +32,6 @@ _PRESETS: Final[Mapping[str, Mapping[str, float]]] = {
 ACCESS_PRESETS: Final = tuple(_PRESETS)
 LATEST_PRESET: Final = "starlink_2025"
 STARLINK_ACCESS: Final = _PRESETS[LATEST_PRESET]
-STARLINK_CROSSING_MS: Final = sum_in_order(STARLINK_ACCESS.values())
-"""The mean access delay of one crossing of a ground link."""
 
 
 def fill_in_access(tables: dict[str, object]) -> None:

@@ -86,21 +86,19 @@ class Compute(Table):
         Refines("Processors"),
         needs.TRANSACTIONS,
     ] = 0.0
-    """Time in µs to execute one transaction. By default that happens once its block is committed, and the commit
-    itself does not wait for it."""
+    """Time in µs to execute one transaction. `compute.execute` says when that happens."""
     execute: Annotated[
-        Literal["on_commit", "on_arrival"],
-        Choice(),
+        Annotated[Literal["on_commit", "on_arrival"], Choice()] | None,
         Label("Execution of blocks", values={"on_commit": "on commit", "on_arrival": "on arrival"}),
         Refines("Processors"),
         needs.EXECUTION_ON_ARRIVAL,
         needs.TRANSACTIONS,
         _EXECUTION_TIME,
-    ] = "on_commit"
-    """When a replica executes a block. on_commit: after it has committed the block. on_arrival: before it builds on
-    the block or votes for it, as real miners and Ethereum's validators do; only for longest_chain, gasper and their
-    variants. A second core then executes other proposers' blocks one at a time, so that relaying, other messages and
-    timers do not wait."""
+    ] = None
+    """When a replica executes a block. on_commit: after it has committed the block, so the commit does not wait.
+    on_arrival: before it builds on the block or votes for it, as real miners and Ethereum's validators do. A second
+    core then executes other proposers' blocks one at a time, so that relaying, other messages and timers do not wait.
+    When left out, it is on_arrival for longest_chain, gasper and their variants. No other protocol can do that."""
 
     def for_group(self, own: GroupCompute | None) -> Compute:
         """Return the times of a `[[committee]]` table's replicas, given the table's own `compute`."""
@@ -182,11 +180,6 @@ _PRESETS: Final[Mapping[str, Mapping[str, Mapping[str, float]]]] = {
 def preset_times(preset: str | None, verification: str) -> Mapping[str, float]:
     """Return the times that a preset gives to keys of `[compute]`; none if there is no such preset."""
     return _PRESETS.get(preset or "", {}).get(verification, {})
-
-
-def is_preset_execution(compute: Compute) -> bool:
-    """Return True if `execute_us` is what the preset gives, or 0."""
-    return compute.execute_us in (0, preset_times(compute.preset, compute.verification).get("execute_us"))
 
 
 def fill_in_compute(tables: dict[str, object], groups: Iterable[dict[str, Any]], facts: ProtocolFacts | None) -> None:

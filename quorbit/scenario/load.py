@@ -67,6 +67,7 @@ from quorbit.scenario.merge.origin import (
 )
 from quorbit.scenario.merge.protocol_swap import adapt_to_protocol
 from quorbit.scenario.merge.run_length import convert_duration
+from quorbit.scenario.merge.scaled_peers import with_scaled_peers
 from quorbit.scenario.merge.stored_defaults import choices_for, mark_unwritten, put_back
 from quorbit.scenario.merge.stored_layer import open_times, reopen
 from quorbit.scenario.merge.unshared_transactions import fill_in_misses
@@ -278,6 +279,7 @@ def _build(given: Input) -> Scenario:
     draft._duration_blocks = origin.duration_blocks
     draft._excused = handed_over | copied | station_table.explained | keys_choosing_tcp(tables, record)
     draft._origin = record if repeats_a_run else record.with_derived(_filled_in(draft, layers, origin) | unsigned)
+    draft = draft if repeats_a_run else with_scaled_peers(draft, layers)
     return with_model_of_preset(draft if has_length else with_default_length(draft))
 
 
@@ -401,12 +403,6 @@ def with_derived(scenario: Scenario, values: Mapping[KeyPath, object]) -> Scenar
     copy = scenario.model_copy()
     copy._origin = None if scenario._origin is None else scenario._origin.with_derived(values)
     return copy
-
-
-def is_derived_parameter(scenario: Scenario, name: str) -> bool:
-    """Return True if Quorbit, and not the user or a preset, has chosen this value of `consensus.parameters`."""
-    chosen = (scenario._origin or Origin()).derived.get(f"consensus.parameters.{name}")
-    return chosen is not None and chosen == scenario.consensus.parameters.get(name)
 
 
 def has_written_leader(scenario: Scenario) -> bool:

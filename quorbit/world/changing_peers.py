@@ -8,6 +8,7 @@ from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.peer_mesh import PeerMesh
 from quorbit.network.spreading.reachability import Reachability
 from quorbit.node.random_streams import python_random
+from quorbit.world.gossip_peers import replacement_ns
 
 if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup
@@ -22,11 +23,11 @@ def reachability_of(setup: Setup, end_ns: int) -> Reachability:
 
 def peer_mesh_of(setup: Setup, end_ns: int) -> PeerMesh | None:
     """Return the changing gossip graph of a run until `end_ns`, or None if it cannot change."""
-    rules = setup.messaging.spreading
-    if not isinstance(rules, GossipRules) or not rules.replace_ns:
+    rules, replace_ns = setup.messaging.spreading, replacement_ns(setup.scenario)
+    if not isinstance(rules, GossipRules) or not replace_ns:
         return None
     reachability = reachability_of(setup, end_ns)
     if reachability.always_whole:
         return None
     seed = None if rules.peers_file else python_random(setup.config.seed, "substitutes").getrandbits(32)
-    return PeerMesh(setup.messaging.peers(), reachability, rules.replace_ns, seed)
+    return PeerMesh(setup.messaging.peers(), reachability, replace_ns, seed)

@@ -196,7 +196,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
     crashes = any(FAULTS[fault.kind].stops_nodes for fault in scenario.active_faults)
     committee = committee_of(world, protocol)
     all_propose = isinstance(protocol.facts.shape, Dag)
-    on_arrival = scenario.compute.execute == "on_arrival" and can_execute_on_arrival(protocol)
+    on_arrival = _executes_on_arrival(scenario, protocol)
     return RunConfig(
         protocol=str(scenario.consensus.protocol),
         command=command_of(scenario.consensus.protocol),
@@ -225,6 +225,11 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         application=application_config_of(scenario),
         downtimes=tuple(_downtimes(world)) if crashes else (),
     )
+
+
+def _executes_on_arrival(scenario: Scenario, protocol: type[Replica]) -> bool:
+    takes_time = any(each.execute_us for each in scenario.group_computes)
+    return takes_time and scenario.compute.execute != "on_commit" and can_execute_on_arrival(protocol)
 
 
 def slowest_bits_per_s(scenario: Scenario) -> float:

@@ -51,7 +51,6 @@ ELSEWHERE = {
     ),  # below
     "diagnosis/timeout_advice.py",  # test_timeout_advice.py follows its advice
     "diagnosis/shared_endpoints.py",  # test_shared_endpoints.py follows its advice
-    "diagnosis/caveats.py",  # test_pace_advice.py follows its advice
     "report/answer/limit_sentences.py",  # test_named_limits.py runs its option
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine
     *("study/worlds/orbit_study.py", "study/worlds/notes.py"),  # test_orbit_study.py follows their advice

@@ -387,6 +387,8 @@ class Words:
                 return f"pass on that {self._notarized(message)}"
             case Standing():
                 return f"report {self._standing(message)}"
+            case Fetch() if message.block == NIL:
+                return "ask for the round"
             case Fetch():
                 return f"ask for {self.block(message.block)}"
             case Ancestors():

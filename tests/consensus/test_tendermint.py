@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import ANY
 
 import msgspec
 import pytest
@@ -128,6 +129,7 @@ def test_the_proposer_proposes_a_new_block() -> None:
         SetTimer("propose", PROPOSE_NS),
         Persist("proposed", proposal(FIRST)),
         Broadcast(proposal(FIRST)),
+        Persist("promise", ANY),
     ]
 
 
@@ -138,6 +140,7 @@ def test_the_others_wait_for_the_proposal() -> None:
         Entered(View(4_000_001)),
         SetTimer("repeat", REPEAT_NS),
         SetTimer("propose", PROPOSE_NS),
+        Persist("promise", ANY),
     ]
 
 
@@ -213,6 +216,7 @@ def test_a_block_interval_holds_the_proposer_back_and_gives_it_the_time() -> Non
         SetTimer("repeat", REPEAT_NS + 1_000_000),
         SetTimer("propose", PROPOSE_NS + 1_000_000),
         SetTimer("pace", 1_000_000),
+        Persist("promise", ANY),
     ]
     assert Broadcast(proposal(FIRST)) in replica.fire("pace", 1_000_000)
 
@@ -631,6 +635,9 @@ def store(effects: list[Effect]) -> dict[str | bytes, Any]:
     return kept
 
 
+ASK_FOR_THE_ROUND = [Send(ReplicaId(peer), Fetch(NIL, Height(1), Height(0))) for peer in range(4)]
+
+
 def again(me: int, effects: list[Effect]) -> tuple[Tendermint, list[Effect]]:
     replica = Tendermint(seat(me, TendermintParameters()))
     return replica, list(replica.start(store(effects), 0))
@@ -644,13 +651,14 @@ def test_a_restarted_replica_says_its_votes_again_and_no_others() -> None:
         SetTimer("repeat", REPEAT_NS),
         Broadcast(Standing(NOTHING_YET)),
         Broadcast(ballot(PREVOTE, 0, FIRST)),
+        *ASK_FOR_THE_ROUND,
     ]
     assert not [e for e in tell(replica, 1, proposal(OTHER)) if isinstance(e, Broadcast)]
     assert list(replica.fire("propose", PROPOSE_NS)) == []
 
 
 def test_a_peer_that_keeps_asking_for_the_round_gets_it_once_per_resend() -> None:
-    replica = Tendermint(seat(1, TendermintParameters(fetch_on_restart=True)))
+    replica = Tendermint(seat(1, TendermintParameters()))
     replica.start({}, 0)
     tell(replica, 1, proposal(FIRST))
     request = Fetch(NIL, Height(1), Height(0))
@@ -660,7 +668,9 @@ def test_a_peer_that_keeps_asking_for_the_round_gets_it_once_per_resend() -> Non
         assert tell(replica, peer, request) == []
     replica.fire("repeat", REPEAT_NS)
     assert len(tell(replica, 2, request)) == len(said)
-    assert tell(started(1), 2, request) == []
+    unwilling = Tendermint(seat(1, TendermintParameters(fetch_on_restart=False)))
+    unwilling.start({}, 0)
+    assert tell(unwilling, 2, request) == []
 
 
 def test_a_restarted_proposer_proposes_the_same_block_again() -> None:
@@ -671,6 +681,8 @@ def test_a_restarted_proposer_proposes_the_same_block_again() -> None:
         Entered(View(4_000_001)),
         SetTimer("repeat", REPEAT_NS),
         Broadcast(proposal(FIRST)),
+        Broadcast(Standing(NOTHING_YET)),
+        *ASK_FOR_THE_ROUND,
     ]
 
 
@@ -684,9 +696,10 @@ def test_a_restarted_replica_keeps_its_locks_its_round_and_the_proof_of_it() -> 
     replica, effects = again(0, said)
     assert (replica.view, replica.locked, replica.valid) == (at(1, 1), polka(0, FIRST), polka(0, FIRST))
     over = RoundCertificate(View(4_000_001), *_replicas(0, 1, 2), Height(1), (NIL,) * 3)
-    assert effects[-2:] == [
+    assert effects[-6:] == [
         Broadcast(Standing(NOTHING_YET, polka(0, FIRST), over)),
         Broadcast(ballot(PREVOTE, 1, None)),
+        *ASK_FOR_THE_ROUND,
     ]
 
 

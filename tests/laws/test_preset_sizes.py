@@ -4,7 +4,6 @@ import numpy as np
 import pytest
 
 from quorbit import simulate
-from quorbit.diagnosis.scaled_peers import preset_scales
 from quorbit.example_menu import chain_names
 from quorbit.report.figures.block_times import block_times
 from tests.cases import SEED, sample
@@ -30,11 +29,10 @@ def median_ms(case):
 def small_and_large(name):
     small = Case(name, {"expect.progress": False, **FEW_BLOCKS[name]})
     scenario = small.load()
-    scale = preset_scales()[scenario.real_chain.preset]
-    hosts = min(10 * scale.hosts, scale.nodes)
+    hosts = sum(table.count for table in scenario.committee)
+    added = min(10 * hosts, scenario.real_chain.nodes) - hosts
     last = scenario.committee[-1]
-    grown = {f"committee.{last.name}.count": last.count + hosts - scale.hosts}
-    return small, small.changed(grown | {"network.gossip.peers": scale.peers_for(hosts)})
+    return small, small.changed({f"committee.{last.name}.count": last.count + added})
 
 
 @pytest.mark.parametrize("name", chain_names())

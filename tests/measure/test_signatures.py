@@ -167,9 +167,10 @@ def test_a_proposer_that_restarts_waits_again():
 
 @pytest.mark.parametrize(("window_s", "misses"), [((0.3, 0.32), 1), ((0.3, 0.31), 0), ((0.311, 0.32), 0)])
 def test_a_proposer_lacks_the_votes_that_came_while_it_was_down(window_s, misses):
-    """The first block is proposed at 200 ms, and the far precommit is due at 310."""
+    """The first block is proposed at 200 ms, and the far precommit is due at 310. The proposer does not fetch it."""
     proposer = run(wait_ms=200, duration_s=0.5).blocks["proposer"][1].as_py()
-    result = run(wait_ms=200, fault=[crash(proposer, *window_s)])
+    consensus = {"parameters": {"timeout_commit_ms": 200, "fetch_on_restart": False}}
+    result = run(consensus=consensus, fault=[crash(proposer, *window_s)])
     assert missed(result) == (misses, 3)
 
 

@@ -21,6 +21,8 @@ from quorbit.scenario.load import changed_scenario, stored_scenario
 from quorbit.scenario.merge import default_network
 from quorbit.scenario.models import Consensus
 from quorbit.scenario.transport_keys import TransportTable
+from quorbit.scenario.unused.keys import idle_keys
+from quorbit.scenario.unused.used_parts import UsedParts
 from quorbit.scenario.workload import Workload
 from tests.releases.folders import COMMITS, RELEASES, copy_upgraded, find, find_stored
 from tests.releases.store_scenarios import parameters_of
@@ -46,6 +48,8 @@ def acting_values(scenario):
     tables = scenario.resolved()
     if scenario.network.transport.rules is None:
         tables["network"]["transport"] = {"kind": scenario.network.transport.kind}
+    if ("compute", "execute") in idle_keys(scenario) or not UsedParts(scenario).may_execute_on_arrival:
+        tables["compute"].pop("execute", None)
     return values_of(tables) | values_of(parameters_of(scenario), "parameters")
 
 
@@ -73,7 +77,9 @@ def test_each_parameter_has_the_value_that_stored_scenarios_mean():
 
 def test_the_current_format_stands_for_todays_defaults_of_the_parameters():
     """Only `_from_first_format` writes out a changed default, so a scenario stored today would get the new one."""
-    for name, known in PARAMETERS.items():
+    changed_in_this_format = {"tendermint": {"fetch_on_restart": True}}
+    for name, first in PARAMETERS.items():
+        known = dict(first) | changed_in_this_format.get(name, {})
         defaults = {each.name: each.default for each in list_parameters(load_protocol(name).Parameters)}
         assert known.items() <= defaults.items(), f"a default of {name} has changed: see the releases' README"
 
@@ -116,7 +122,7 @@ def test_a_changed_parameter_without_its_entry_is_found(stored_by_last_release, 
     change_parameter(monkeypatch)
     monkeypatch.delitem(PARAMETERS, "tendermint")
     found = changed_meanings([each for each in stored_by_last_release if "tendermint" in each[0].stem])
-    assert {key for _, key in found} == {"timeout_commit_ms"}
+    assert {key.rpartition(".")[2] for _, key in found} == {"timeout_commit_ms", "fetch_on_restart"}
 
 
 # -- these change a default -------------------------------------------------------------------------------------------

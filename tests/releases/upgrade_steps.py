@@ -5,6 +5,9 @@ Stored data takes none of them: `quorbit/migrations/` must do that.
 
 import re
 
+from quorbit.example_menu import Example
+from quorbit.scenario.merge.conflicts import PROTOCOL
+from quorbit.scenario.merge.layers import table_at, tables_at, value_at
 from tests.ideal import ideal_keys, with_keys, with_spread_hosts
 
 
@@ -12,24 +15,37 @@ def upgraded(tables):
     """Return a parsed file after the steps, which make it mean what it meant. A study file has the table `study`."""
     if "committee" not in tables and "chain" not in tables:
         return tables
-    keys, network = ideal_keys(tables), tables.get("network", {})
-    if "chain" not in tables and not network.get("store_and_forward", network.get("model") == "contacts"):
-        keys["consensus.delta_ms"] = 500
-    if "client" in tables and network.get("compact", {}).get("enabled") and "misses" not in network["compact"]:
-        keys["network.compact.misses"] = 0
-    if "constellation" in tables and network.keys().isdisjoint({"access_preset", "access_jitter_ms"}):
-        keys["network.access_delay_ms"] = 0.0
-    if _has_lasers(tables):
-        keys["network.isl_max_range_km"] = 5016.0
-    tables = with_keys(with_spread_hosts(tables), keys)
+    tables = with_keys(with_spread_hosts(tables), ideal_keys(tables))
+    tables = with_keys(tables, dict(_network_keys(tables)) | dict(_protocol_keys(tables)))
     for fault in tables.get("fault", ()):
         _upgrade_fault(fault)
     return tables
 
 
-def _has_lasers(tables):
+def _network_keys(tables):
+    network, compact = table_at(tables, "network"), table_at(tables, "network", "compact")
+    if "client" in tables and compact.get("enabled"):
+        yield "network.compact.misses", 0
+    if "constellation" in tables and network.keys().isdisjoint({"access_preset", "access_jitter_ms"}):
+        yield "network.access_delay_ms", 0.0
     shells = tables.get("shell") or [{}] * ("constellation" in tables)
-    return any(shell.get("isl") != "none" or shell.get("links_to") for shell in shells)
+    if any(shell.get("isl") != "none" or shell.get("links_to") for shell in shells):
+        yield "network.isl_max_range_km", 5016.0
+    has_connections = table_at(network, "transport").get("kind", "none") != "none" or network["model"] == "full"
+    if "chain" not in tables and network.get("dissemination") == "gossip" and has_connections:
+        yield "network.gossip.replace_ms", 0
+
+
+def _protocol_keys(tables):
+    network, preset = table_at(tables, "network"), Example(tables["chain"]).tables if "chain" in tables else {}
+    if not preset and not network.get("store_and_forward", network["model"] == "contacts"):
+        yield "consensus.delta_ms", 500
+    protocol = value_at(tables, PROTOCOL) or value_at(preset, PROTOCOL)
+    computes = [table_at(each, "compute") for each in (tables, *tables_at(tables, "committee"))]
+    if protocol in ("longest_chain", "gasper") and any(each.keys() & {"execute_us", "preset"} for each in computes):
+        yield "compute.execute", "on_commit"
+    if protocol == "tendermint" and tables.get("chain") != "cosmos_hub":
+        yield "consensus.parameters.fetch_on_restart", False
 
 
 def _upgrade_fault(fault):

@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
-from quorbit.diagnosis.caveats import unscaled_peers
 from quorbit.example_menu import Example, chain_names, published_names
 from quorbit.scenario import ScenarioError
 from quorbit.study.published import Experiment
@@ -137,28 +136,12 @@ def test_the_scenarios_of_the_manual_load(tmp_path):
         assert (load_scenario(tmp_path / "shown.toml").real_chain is not None) == ("chain = " in text)
 
 
-@pytest.mark.parametrize(
-    ("name", "settings", "remedy"),
-    [
-        ("cardano", ["committee.0.count=20"], "set network.gossip.peers = 4"),
-        ("cosmos_hub", ["committee.0.count=180"], "set network.gossip.peers = 50"),
-        ("ethereum", ["committee.0.count=16"], "no number of peers fits"),
-        ("cardano", ["committee.0.count=20", "network.gossip.peers=5"], None),
-        ("cardano", ["committee.0.count=60"], None),
-    ],
-)
-def test_a_preset_with_many_more_or_fewer_hosts_names_the_peers_that_fit(name, settings, remedy):
-    warnings = [each.warning for each in unscaled_peers(build_world(load_scenario(name, settings)))]
-    assert [remedy in each for each in warnings] == ([True] if remedy else [])
-
-
 @pytest.mark.parametrize("compact", [True, False])
 def test_a_run_warns_if_blocks_fill_the_uplinks_of_its_few_hosts(compact):
     small = [{"name": "relays", "count": 10}]
     tables = {"chain": "bitcoin", "duration_blocks": 10, "committee": small}
     result = simulate(make_scenario(tables, [f"network.compact.enabled={str(compact).lower()}"]))
     assert any("uplinks are full" in warning for warning in result.warnings) != compact
-    assert "unscaled_peers" in {each.kind for each in result.caveats}
 
 
 @pytest.mark.validate

@@ -12,7 +12,7 @@ from tests.ideal import make_scenario
 
 CHECKING = {"compute.verify_us": 200_000}
 HASHING = {"compute.hash_us_per_mb": 2e6, "workload.block_bytes": 100_000}
-EXECUTING = {"compute.execute_us": 1000, "workload.block_bytes": 100_000}
+EXECUTING = {"compute.execute": "on_commit", "compute.execute_us": 1000, "workload.block_bytes": 100_000}
 
 
 def miners(blocks, settings, count=10, **parameters):

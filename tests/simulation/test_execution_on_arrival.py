@@ -1,4 +1,4 @@
-"""With `compute.execute = "on_arrival"`, a replica executes a block once, before it builds on it or votes for it."""
+"""A miner or a validator of Gasper executes a block once, before it builds on it or votes for it."""
 
 import math
 from collections import Counter
@@ -11,11 +11,13 @@ from quorbit.consensus.protocols.gasper import Gasper
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.node.cpu import Processor
+from quorbit.scenario.load import changed_scenario
 from tests.cases import sample
 from tests.ideal import make_scenario
 
 SECOND = 10**9
 ON_COMMIT = {"compute.execute": "on_commit"}
+ON_ARRIVAL = {"compute.execute": "on_arrival"}
 PARAMETERS = {"longest_chain": {"block_interval_s": 15}, "gasper": {"slot_ms": 12_000, "slots_per_epoch": 4}}
 both_protocols = pytest.mark.parametrize("protocol", PARAMETERS)
 
@@ -28,7 +30,7 @@ def chain(protocol="longest_chain", blocks=20, count=4, settings=None):
         "workload": {"block_bytes": 10_000, "transaction_bytes": 100},
         "committee": [{"on": "laboratory", "count": count}],
         "network": {"model": "fixed", "delay_ms": 100},
-        "compute": {"signatures": "modelled", "execute_us": 10_000, "execute": "on_arrival"},
+        "compute": {"signatures": "modelled", "execute_us": 10_000},
     }
     return make_scenario(tables, set=settings or {})
 
@@ -98,7 +100,7 @@ def test_samples_do_not_stand_for_blocks_that_queue_for_their_execution():
 
 @pytest.mark.validate
 def test_bitcoin_loses_as_much_as_with_the_same_time_to_build():
-    settings = {"compute.execute": "on_arrival", "compute.execute_us": 300, "duration_blocks": 10}
+    settings = {"compute.execute_us": 300, "duration_blocks": 10}
     rate = simulate(load_scenario("bitcoin", set=settings)).consensus.stale_rate
     assert rate.estimated == pytest.approx(0.0025, rel=0.05)
 
@@ -280,36 +282,27 @@ def test_variants_execute_on_arrival(variant):
 )
 @pytest.mark.quick_cases(1)
 def test_the_key_is_named_where_it_changes_nothing(protocol, settings):
-    unwritten = {"compute": {"signatures": "modelled", "execute_us": 10_000}}
-    given, default = (simulate(chain(protocol, settings=each | settings)) for each in ({}, unwritten))
+    given, default = (simulate(chain(protocol, settings=each | settings)) for each in (ON_ARRIVAL, {}))
     assert given.digest == default.digest
     assert any("compute.execute " in each and "no effect" in each for each in given.warnings)
-    assert not late_executions(given) + late_executions(default)
 
 
-def late_executions(result):
-    return [each for each in result.caveats if each.kind == "late_execution"]
+@pytest.mark.parametrize(("settings", "reach_ms"), [({}, 1100), (ON_ARRIVAL, 1100), (ON_COMMIT, 100)])
+def test_only_a_written_on_commit_postpones_the_execution(settings, reach_ms):
+    result = simulate(chain(blocks=8, settings=settings))
+    assert result.propagation.t100_ms.p50 == pytest.approx(reach_ms, abs=2)
 
 
-@both_protocols
-def test_execution_on_commit_has_one_caveat_whose_advice_works(protocol):
-    (caveat,) = late_executions(simulate(chain(protocol, 8, settings={"compute": {"execute_us": 1}})))
-    assert 'compute.execute = "on_arrival"' in caveat.remedy
-    assert not late_executions(simulate(chain(protocol, 8)))
-
-
-@pytest.mark.parametrize(("block_bytes", "caveats"), [(10_000, 0), (4_000_000, 1)])
-def test_a_presets_execution_has_the_caveat_only_if_it_is_notable(block_bytes, caveats):
-    settings = {"compute": {"preset": "server"}, "workload.block_bytes": block_bytes}
-    assert len(late_executions(simulate(chain(blocks=8, settings=settings)))) == caveats
-
-
-def test_a_written_choice_has_no_caveat_but_a_stored_default_has(tmp_path):
-    assert not late_executions(simulate(chain(blocks=8, settings=ON_COMMIT)))
-    stored = tmp_path / "scenario.toml"
-    stored.write_text(chain(blocks=8, settings={"compute": {"execute_us": 1}}).toml())
-    assert late_executions(simulate(load_scenario(stored)))
-    assert not late_executions(simulate(load_scenario(stored, set=ON_COMMIT)))
+@pytest.mark.parametrize("way", ["override", "stored", "class"])
+def test_a_miner_that_replaces_another_protocol_executes_on_arrival(way, tmp_path):
+    pbft = chain("pbft", settings={"duration_s": 60, "workload.block_bytes": 1000})
+    (stored := tmp_path / "scenario.toml").write_text(pbft.toml(), encoding="utf-8")
+    swap = ["consensus.protocol=longest_chain"]
+    if way == "class":
+        result = simulate(pbft, protocol=OwnMiner)
+    else:
+        result = simulate(load_scenario(stored, swap) if way == "stored" else changed_scenario(pbft, swap))
+    assert result.propagation.t100_ms.p50 == pytest.approx(200, abs=2)
 
 
 def test_an_adversary_executes_blocks_on_its_processor(monkeypatch):

@@ -55,6 +55,7 @@ def mining_at(times_s):
 
 def run(faults, times_s, network=None, **gossip):
     gossip = {"peers": 3, "push": 3, "lazy": 0, "replace_ms": 30_000} | gossip
+    gossip = {key: value for key, value in gossip.items() if value is not None}
     tables = {
         "duration_s": 2000,
         "consensus": {"protocol": "longest_chain", "delta_ms": 60_000, "parameters": {"block_interval_s": 600}},
@@ -110,6 +111,13 @@ def test_a_split_graph_is_mended_or_reported(replace_ms):
     result = run(MOST_DOWN, {0: [60]}, replace_ms=replace_ms)
     assert np.isfinite(block_times(result).held_ms[0, :5]).all() == bool(replace_ms)
     assert ("split_gossip" in {each.kind for each in result.caveats}) != bool(replace_ms)
+
+
+@pytest.mark.parametrize(("network", "is_mended"), [({"transport": TCP}, True), ({}, False)])
+def test_by_default_only_connections_replace_their_peers(network, is_mended):
+    result = run(MOST_DOWN, {0: [60]}, network, replace_ms=None)
+    assert np.isfinite(block_times(result).held_ms[0, :5]).all() == is_mended
+    assert ("split_gossip" in {each.kind for each in result.caveats}) != is_mended
 
 
 def test_a_partition_that_leaves_both_sides_connected_is_no_split_of_the_graph():

@@ -1,24 +1,16 @@
 """A study withholds a comparison only if a doubt could reverse it, and leads with what moved most."""
 
 import pytest
-from pyarrow.parquet import read_table
 
 from quorbit import run_study
-from quorbit.diagnosis.caveats import RunCaveat
-from quorbit.study.analysis import analyse, reanalyse
+from quorbit.study.analysis import analyse
 from quorbit.study.design.variants import design_of, variants_of
-from quorbit.study.output.stored_study import read_stored_study
 from quorbit.study.runs.row import Row
-from quorbit.study.runs.run_table import rows_in_table
 from tests.study.verdicts import words_of
 
 FINALITY, WAIT = "consensus.finality_ms.p50", "consensus.transaction_latency_ms.mean"
 PROTOCOLS, SIZES = "consensus.protocol=pbft,raft", "committee.count=4,7,10,13"
 TROUBLES = {
-    "clustered": {
-        "layout": "one",
-        "caveats": [RunCaveat(kind="clustered", summary="it is clustered", detail="", remedy="stratify")],
-    },
     "stopped": {"outcome": "stopped", "last_final_s": 2},
     "incomplete": {"numbers": {"workload.final": 300}},
     "overloaded": {"overloaded": True, "numbers": {"workload.final": 700}},
@@ -61,27 +53,10 @@ def test_trouble_that_a_pair_shares_favours_neither(trouble):
 
 
 @pytest.mark.parametrize(
-    ("one", "other"), [("undecided", "undecided"), ("overloaded", "overloaded"), ("clustered", "failing")]
+    ("one", "other"), [("undecided", "undecided"), ("overloaded", "overloaded"), ("incomplete", "failing")]
 )
 def test_no_winner_is_named_if_its_own_trouble_favours_it(one, other):
     assert not study_of(PROTOCOLS, runs(100, **TROUBLES[one]), runs(300, **TROUBLES[other])).contrasts
-
-
-def test_clusters_on_different_shells_are_not_compared():
-    clustered = TROUBLES["clustered"]
-    study = study_of(PROTOCOLS, runs(100, **clustered), runs(300, **clustered | {"layout": "other"}))
-    assert not study.contrasts
-    assert all(point.unranked for point in study.variants)
-
-
-@pytest.mark.validate
-@pytest.mark.parametrize(("key", "values", "count"), [("altitude_km", [800, 2000], 1), ("phasing", [0, 3], 0)])
-def test_a_shell_keeps_its_layout_at_another_altitude(key, values, count, tmp_path):
-    settings = {"committee.count": 6, "duration_s": 1}
-    run_study("smoke", vary={f"shell.0.{key}": values}, set=settings, repeat=2, workers=1, out=tmp_path)
-    stored = read_stored_study(tmp_path)
-    rows = rows_in_table(read_table(tmp_path / "runs.parquet"), stored.design)
-    assert len(words_of(stored)) == len(words_of(reanalyse(stored, rows))) == count
 
 
 def test_of_two_overloads_the_one_that_finishes_less_can_lose():
@@ -94,19 +69,6 @@ def test_a_full_mempool_does_not_flatter_steady_finality(p90_ms, stall_ms, is_co
     numbers = {"workload.final": 700, "consensus.finality_ms.p90": p90_ms, "stalls.longest_ms": stall_ms}
     full = runs(100, overloaded=True, outcome="healthy", numbers=numbers)
     assert bool(words_of(study_of(PROTOCOLS, full, runs(300)))) == is_compared
-
-
-def test_under_faults_a_cluster_may_be_what_makes_a_variant_worse():
-    faulty = {"faults.0.effect.count": 1}
-    assert not study_of(PROTOCOLS, runs(100), runs(300, numbers=faulty, **TROUBLES["clustered"])).contrasts
-
-
-def test_a_cluster_is_no_doubt_for_the_placement_itself_or_for_a_cost():
-    placed = study_of("committee.select=spread,stratified", runs(100, **TROUBLES["clustered"]), runs(200))
-    assert words_of(placed) == {("stratified", "spread"): "higher"}
-    cost = "running.messages_per_block"
-    variants = runs(100, numbers={cost: 27}, **TROUBLES["clustered"]), runs(200, numbers={cost: 495})
-    assert words_of(study_of("committee.count=4,16", *variants, metric=cost)) == {("count 16", "count 4"): "higher"}
 
 
 def test_a_run_that_was_not_made_is_no_failure():

@@ -5,7 +5,6 @@ from pathlib import Path
 import pytest
 
 from quorbit.commands.study_runner import _describe_shortfall
-from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.study.analysis import analyse
 from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.plan import plan_study
@@ -80,11 +79,11 @@ def test_a_table_is_named_if_all_repetitions_drew_its_leaders(second, is_named):
     assert ['Only host group "sats" led' in each for each in found] == [True] * is_named
 
 
-def success_rows(outcomes, caveats=()):
+def success_rows(outcomes):
     """Return the rows of variants whose runs have these outcomes, by their first letters."""
     kinds = {
         "h": {"outcome": "healthy", "numbers": HEALTHY | {"success_rate": 1.0}},
-        "s": {"outcome": "stopped", "numbers": HEALTHY | {"success_rate": 0.0}, "caveats": caveats},
+        "s": {"outcome": "stopped", "numbers": HEALTHY | {"success_rate": 0.0}},
         "u": paused(20),
     }
     return [
@@ -108,13 +107,6 @@ def test_a_trend_in_success_rates_leaves_out_an_open_one():
     outcomes = dict(zip((each.name for each in variants), ("hhhhhh", "hhhhhu", "ssssss"), strict=True))
     verdict = analyse(success_rows(outcomes), "success_rate", (), design_of(variants)).verdict
     assert "rate falls as the number of faulty replicas grows from 1 to 3: from 100 to 0 %" in verdict
-
-
-def test_a_slower_network_is_no_doubt_about_a_stop():
-    ideal = RunCaveat(kind="no_access_delay", summary="ground links are ideal", detail="", remedy="add an access delay")
-    rows = success_rows({"good": "hhhhhh", "bad": "ssssss"}, [ideal])
-    assert analyse(rows, "success_rate", ()).footnotes() == []
-    assert any("access delay" in each for each in analyse(rows, "network.bytes", ()).footnotes())
 
 
 def mining_rows(forks, heights=208):

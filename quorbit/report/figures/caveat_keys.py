@@ -5,8 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 _SHORTER: Final = {
-    "unlimited_antennas": "stations have unlimited antennas",
-    "no_access_delay": "ground links have no access delay",
     "unscaled_peers": "gossip peers do not fit the number of hosts",
     "full_uplinks": "uplinks are full",
     "full_buffers": "buffers overflowed",
@@ -16,7 +14,6 @@ _SHORTER: Final = {
     "missed_events": "the run ends before its events",
     "few_blocks": "too few blocks",
     "stalled_lead_in": "the window began with a stall",
-    "derived_pace": "blocks wait for a default pace",
     "undeclared_contents": "messages do not declare all that they carry",
     "failed": "some runs have no value",
     "undecided": "some runs are undecided",
@@ -26,6 +23,9 @@ _SHORTER: Final = {
     "model": "at the limit of the model",
     # Only stored results have these.
     "stranded_load": "the load waited at cut-off replicas",
+    "unlimited_antennas": "stations have unlimited antennas",
+    "no_access_delay": "ground links have no access delay",
+    "derived_pace": "blocks wait for a default pace",
     "no_transport": "TCP, which is left out, may change this",
     "overloaded_link": "queues at links are not modelled",
     "handover_gaps": "messages lost in handovers are not sent again",

@@ -30,6 +30,7 @@ VERIFICATION: Final = ("compute", "verification")
 SIZE_SCOPE: Final = ("workload", "block_bytes_of")
 SHARING: Final = ("workload", "share_interval_ms")
 ACCESS_PRESET: Final = ("network", "access_preset")
+PEERS: Final = ("network", "gossip", "peers")
 _SINGLE_KEYS: Final = (DURATION, BLOCKS, DELTA, TIMEOUT, LATENESS, VERIFICATION, SIZE_SCOPE, SHARING, ACCESS_PRESET)
 
 
@@ -98,8 +99,9 @@ def following_keys(tables: Mapping[str, Any]) -> list[KeyPath]:
     """Return the keys of `tables` whose values can follow other keys."""
     weights = [("committee", index, "weight") for index in range(len(tables_at(tables, "committee")))]
     resizable = (list, int, float) if find_preset(tables) else list  # only a preset says what one weight adds up to
+    single_keys = (*_SINGLE_KEYS, PEERS) if find_preset(tables) else _SINGLE_KEYS
     return [
-        *(path for path in _SINGLE_KEYS if value_at(tables, path) is not None),
+        *(path for path in single_keys if value_at(tables, path) is not None),
         *(("consensus", "parameters", key) for key in table_at(tables, "consensus", "parameters")),
         *(path for path in weights if isinstance(value_at(tables, path), resizable)),
         *((*path, "select") for path, group in list_groups(tables) if isinstance(group.get("select"), str)),

@@ -18,12 +18,14 @@ from quorbit.scenario.merge.origin import (
     DELTA,
     FIRST_LEADER,
     LATENESS,
+    PEERS,
     Origin,
     find_unedited,
     following_keys,
     take_origin,
     undo_choices,
 )
+from quorbit.scenario.merge.scaled_peers import has_size_of_preset
 from quorbit.scenario.merge.stored_defaults import FillIn, StoredDefault, Tables, set_aside, set_aside_defaults
 from quorbit.scenario.merge.unsigned_times import restore_published
 from quorbit.scenario.models import Consensus, Mqtt
@@ -69,7 +71,8 @@ def reopen(tables: Tables, protocol: type[Replica] | None, fill_in: FillIn, sett
 
 def inherited_by_copy(tables: Tables) -> set[KeyPath]:
     """Return the keys that a file without `[origin]` has from its preset."""
-    return keys_of_preset(tables) - _weights_beside_own_count(tables)
+    inherited = keys_of_preset(tables) - _weights_beside_own_count(tables)
+    return inherited if has_size_of_preset(tables) else inherited - {PEERS}
 
 
 def _weights_beside_own_count(tables: Tables) -> set[KeyPath]:

@@ -175,6 +175,6 @@ ONE_PROPOSER: Final = Needs(
     lambda _, used: not used.all_propose, "in a protocol in which all replicas propose; leave it out"
 )
 EXECUTION_ON_ARRIVAL: Final = Needs(
-    lambda _, used: used.may_execute_on_arrival,
+    lambda compute, used: compute.execute == "on_commit" or used.may_execute_on_arrival,
     "in this protocol, which executes a block after its commit; it is for longest_chain, gasper and their variants",
 )

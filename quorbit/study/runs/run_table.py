@@ -17,7 +17,7 @@ from quorbit.study.runs.row import Job, Row
 _FIELDS: Final = (
     *("key", "variant", "repetition", "ok", "error", "digest", "cpu_s"),
     *("warnings", "never_committed", "last_final_s", "overloaded", "mined", "partitioned"),
-    *("outcome", "outcome_detail", "outcome_cut", "timers", "layout"),
+    *("outcome", "outcome_detail", "outcome_cut", "timers"),
 )
 """The fields of `Row` that become columns of the table of runs. A stored table may lack all but the first seven."""
 _CAVEATS: Final = pa.list_(pa.struct(dict.fromkeys(RunCaveat.__struct_fields__, pa.string())))

@@ -10,7 +10,7 @@ from quorbit.study.design.names import FLIGHT, as_line, name_condition, name_key
 from quorbit.study.design.repetition import CAN_VARY
 from quorbit.study.findings import ONE_SUFFICES, Caveat, Contrast
 from quorbit.study.verdict import templates
-from quorbit.study.verdict.caveats import find_clustered, select_runs
+from quorbit.study.verdict.caveats import select_runs
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.contrasts import write_contrasts
 from quorbit.study.verdict.deltas import DELTAS
@@ -136,16 +136,11 @@ def describe_mining_interval(comparison: Comparison) -> str:
 
 def describe_scope(comparison: Comparison, *, spread: bool = False) -> str:
     """Say what the repetitions vary. `spread` says that some committee is placed with `select = "spread"`."""
-    # Rotating a clustered committee varies almost nothing.
     design, count = comparison.design, comparison.repetitions
-    clustered = set(find_clustered(comparison.caveats.found))
     words = dict(CAN_VARY)
     if spread:
         words["places"] = _ONLY_SHIFTED
-    elif clustered:
-        words["places"] = "the placement where it is not clustered"
-    fixed = ["places"] if clustered == set(design.variants) else []
-    over = [words.get(each, each) for each in comparison.over if each not in fixed]
+    over = [words.get(each, each) for each in comparison.over]
     if count > 1:
         return f"{INTERVALS}, over {count} repetitions{f' that vary {join_words(over)}' if over else ''}."
     return ONE_REPETITION if design.axis.numeric or design.others else ""

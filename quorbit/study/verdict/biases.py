@@ -9,13 +9,11 @@ from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from quorbit.diagnosis.caveats import CLUSTERED
 from quorbit.result.outcome import HEALTHY, SPLIT, STOPPED, UNDECIDED, UNSAFE
-from quorbit.study.design.factors import Design
 from quorbit.study.metrics.defaults import FINALITY, STALL
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row
-from quorbit.study.verdict.caveats import COMPLETE, Caveats, Runs, is_open, share_layout
+from quorbit.study.verdict.caveats import COMPLETE, Caveats, Runs, is_open
 from quorbit.study.verdict.spared_leaders import SPARED_LEADER, is_spared
 
 ALIKE_SHARES: Final = 0.95
@@ -43,8 +41,8 @@ class _Trouble(NamedTuple):
 class Biases:
     """The biases among the variants of a study, for one metric."""
 
-    def __init__(self, metric: Metric, runs: Runs, design: Design, caveats: Caveats) -> None:
-        self._metric, self._runs, self._design, self._finished = metric, runs, design, caveats.finished
+    def __init__(self, metric: Metric, runs: Runs, caveats: Caveats) -> None:
+        self._metric, self._runs, self._finished = metric, runs, caveats.finished
         self._troubles = {}
         for name, rows in runs.items():
             doubts = frozenset(each.kind for each in caveats.found if each.is_doubt and name in each.variants)
@@ -58,14 +56,9 @@ class Biases:
 
     def of(self, name: str, other: str) -> Bias:
         """Return the bias of the variant `name` in a comparison with `other`."""
-        if name == other:
+        if name == other or not self._is_flattered(name, other):
             return Bias.NONE
-        is_closer = self._is_closer(name, other)
-        if not (is_closer or self._is_flattered(name, other)):
-            return Bias.NONE
-        # Replicas that are close together are fast, but an eclipse or a regional fault hits them all at once.
-        may_suffer = is_closer and any(map(has_faults, self._runs[name]))
-        return Bias.TOO_GOOD if self._metric.has_direction and not may_suffer else Bias.EITHER_WAY
+        return Bias.TOO_GOOD if self._metric.has_direction else Bias.EITHER_WAY
 
     def favours(self, name: str, other: str) -> bool:
         return self.of(name, other) is not Bias.NONE
@@ -76,16 +69,6 @@ class Biases:
     def may_lose(self, loser: str, winner: str) -> bool:
         """Return True if no bias could reverse the finding that `loser` is worse than `winner`."""
         return not self.favours(winner, loser) and self.of(loser, winner) is not Bias.EITHER_WAY
-
-    def _is_closer(self, name: str, other: str) -> bool:
-        """Return True if `name` has a cluster that `other` does not share, unless placements are what is compared."""
-        if CLUSTERED not in self._troubles[name].doubts:
-            return False
-        if CLUSTERED in self._troubles[other].doubts and share_layout([self._runs[name], self._runs[other]]):
-            return False
-        design = self._design
-        levels = zip(design.factors, design.variants[name], design.variants[other], strict=True)
-        return not any(factor.key.endswith(".select") for factor, own, its in levels if own != its)
 
     def _is_flattered(self, name: str, other: str) -> bool:
         own, its = self._troubles[name], self._troubles[other]

@@ -14,7 +14,7 @@ from itertools import chain, groupby
 from statistics import mean, median
 from typing import Final
 
-from quorbit.diagnosis.caveats import CLUSTERED, UNDELIVERED, UNREACHABLE_REPLICA, RunCaveat
+from quorbit.diagnosis.caveats import UNDELIVERED, UNREACHABLE_REPLICA, RunCaveat
 from quorbit.diagnosis.run_length import advise_length
 from quorbit.diagnosis.silent_connections import SILENT_CONNECTIONS
 from quorbit.measure.lead_in import counted_s
@@ -53,8 +53,6 @@ MOST_STAKE: Final = 0.9
 """If a host group has more than this share of the stake, it is no surprise that only its replicas led."""
 MOST_UNDECIDED: Final = 0.1
 """With a larger share of undecided runs, the success rate of the decided ones is too biased to be compared."""
-OPTIMISTIC: Final = ("no_access_delay", "unlimited_antennas")
-"""The kinds of a run's caveats which say that a real network is slower."""
 _BESIDE_NUMBERS: Final = ("to", "and", "more", "of", "no", "two", "is", "are", "ms", "s", "min", "h")
 
 
@@ -90,19 +88,8 @@ def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[st
             advantages |= dict.fromkeys(caveat.variants, "unequal faults")
     found += _collect_run_caveats(metric, runs)
     found += [*_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
-    clustered = find_clustered(each for each in found if each.is_doubt)
-    advantages = dict.fromkeys(clustered, "clustered placement") | advantages
     found += [*_find_silent_replicas(runs, design), *_find_idle_keys(valid, design)]
     return Caveats(found, advantages, partial.finished)
-
-
-def find_clustered(caveats: Iterable[Caveat]) -> list[str]:
-    """Return the variants whose placement is clustered."""
-    names = []
-    for caveat in caveats:
-        if caveat.kind == CLUSTERED:
-            names += caveat.variants
-    return names
 
 
 def _find_partial_values(metric: Metric, runs: Runs, valid: Runs) -> Caveats:
@@ -305,29 +292,17 @@ def _needed_blocks(rows: Sequence[Row]) -> float:
 def _collect_run_caveats(metric: Metric, runs: Runs) -> Iterator[Caveat]:
     """Yield each caveat of the runs themselves once, for all variants in which a run has it.
 
-    Blocks that never arrived bias only times. Beside other metrics, they are just among the study's warnings. A chain
-    that has stopped would be no success on a slower network either.
+    Blocks that never arrived bias only times. Beside other metrics, they are just among the study's warnings.
     """
     may_be_time = metric.label.unit == "ms" or metric.is_own
     irrelevant = () if may_be_time else (UNREACHABLE_REPLICA, UNDELIVERED)
     found: dict[tuple[str, str], tuple[RunCaveat, dict[str, None]]] = {}
     for name, rows in runs.items():
         for row in rows:
-            settled = OPTIMISTIC if metric.is_success and row.outcome == STOPPED else ()
-            for caveat in (each for each in row.caveats if each.kind not in (*irrelevant, *settled)):
+            for caveat in (each for each in row.caveats if each.kind not in irrelevant):
                 found.setdefault((caveat.footnote, caveat.kind), (caveat, {}))[1][name] = None
     for (text, _), (caveat, names) in found.items():
-        # Distances do not decide what a block costs.
-        is_doubt = caveat.kind == CLUSTERED and not metric.key.endswith("_per_block")
-        if len(names) == len(runs) and share_layout(list(runs.values())):
-            is_doubt = False
-        yield Caveat(caveat.kind, list(names), caveat.summary, text, comparable=not is_doubt)
-
-
-def share_layout(variants: Sequence[Sequence[Row]]) -> bool:
-    """Return True if all these variants' runs are known to have the same layout of satellites."""
-    layouts = {row.layout for rows in variants for row in rows if row.caveats}
-    return len(variants) == 1 or (len(layouts) == 1 and "" not in layouts)
+        yield Caveat(caveat.kind, list(names), caveat.summary, text, comparable=True)
 
 
 def _find_reversals(runs: Runs) -> Iterator[Caveat]:

@@ -125,7 +125,7 @@ class Comparison:
 
     @cached_property
     def biases(self) -> Biases:
-        return Biases(self.metric, self.runs, self.design, self.caveats)
+        return Biases(self.metric, self.runs, self.caveats)
 
     def with_values(self, names: Iterable[str]) -> list[str]:
         return [name for name in names if self.estimates[name].count]

@@ -48,7 +48,7 @@ TRIALS = [
         timeout_precommit_ms=1,
         timeout_growth_ms=1,
     ),
-    *parameter_trials("tendermint", with_fault("crash", 1, 0.1, 0.2, duration_s=0.5), fetch_on_restart=True),
+    *parameter_trials("tendermint", with_fault("crash", 1, 0.1, 0.2, duration_s=0.5), fetch_on_restart=False),
     *parameter_trials("alpenglow", LAB, block_interval_ms=200),
     *parameter_trials("alpenglow", with_fault("partition", 1), standstill_deltas=5),
     *parameter_trials("mysticeti", LAB, leaders=2, round_interval_ms=100, family="cordial_miners"),

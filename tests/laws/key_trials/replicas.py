@@ -113,7 +113,7 @@ def processor_trials(table):
 PROCESSORS = [
     *trials(HOTSTUFF, {"compute.signatures": "ed25519", "compute.verification": "aggregate"}),
     *trials(HOTSTUFF, {"compute.signature_bytes": 2420}, given={"compute.hash_us_per_mb": 100_000}),
-    *trials(MINING, {"compute.execute": "on_arrival"}, given={"compute.execute_us": 1000}),
+    *trials(MINING, {"compute.execute": "on_commit"}, given={"compute.execute_us": 1000}),
     *processor_trials("compute"),
     *processor_trials("committee.0.compute"),
 ]

@@ -1,0 +1,60 @@
+"""A scenario in the first format keeps an old default where it acted. Elsewhere, an override gets today's."""
+
+import tomllib
+
+import pytest
+import tomli_w
+
+from quorbit import load_scenario, make_scenario
+from quorbit.scenario.unused.keys import unused_keys
+from quorbit.world.gossip_peers import USUAL_REPLACEMENT_NS, replacement_ns
+
+TABLES = {
+    "committee": [{"on": "laboratory", "count": 4}],
+    "network": {"model": "fixed", "delay_ms": 10},
+    "workload": {"transactions_per_s": 10},
+}
+MINERS, SLOW = "consensus.protocol=longest_chain", "compute.execute_us=100"
+GOSSIP, TCP = "network.dissemination=gossip", "network.transport.kind=tcp"
+
+
+@pytest.fixture
+def reload(tmp_path):
+    """Store a scenario with `settings` in the first format, and load it with `changes`."""
+
+    def reloaded(settings, changes=()):
+        tables = tomllib.loads(make_scenario(TABLES, settings).toml())
+        del tables["schema"]
+        tables["compute"]["execute"] = "on_commit"
+        tables["network"]["gossip"]["replace_ms"] = 0.0
+        (tmp_path / "scenario.toml").write_text(tomli_w.dumps(tables), encoding="utf-8")
+        scenario = load_scenario(tmp_path / "scenario.toml", changes)
+        assert unused_keys(scenario) == {}
+        return scenario
+
+    return reloaded
+
+
+@pytest.mark.parametrize("time", [SLOW, "compute.preset=server", "committee.0.compute.execute_us=100"])
+def test_miners_go_on_executing_after_the_commit(reload, time):
+    for changes in ([], ["seed=2"], ["consensus.protocol=gasper"]):
+        assert reload([MINERS, time], changes).compute.execute == "on_commit"
+
+
+@pytest.mark.parametrize(("stored", "change"), [(SLOW, MINERS), (MINERS, SLOW)])
+def test_an_override_that_makes_miners_execute_means_what_it_does_in_a_file(reload, stored, change):
+    assert reload([stored], [change]).compute == make_scenario(TABLES, [stored, change]).compute
+
+
+def test_tendermint_goes_on_waiting_after_a_restart(reload):
+    for changes in ([], ["seed=2"]):
+        assert reload(["consensus.protocol=tendermint"], changes).consensus.parameters["fetch_on_restart"] is False
+
+
+def test_gossip_over_connections_keeps_its_peers(reload):
+    assert replacement_ns(reload([GOSSIP, TCP])) == replacement_ns(reload([GOSSIP, TCP], ["seed=2"])) == 0
+
+
+@pytest.mark.parametrize(("stored", "change"), [(GOSSIP, TCP), (TCP, GOSSIP)])
+def test_an_override_that_brings_gossip_over_connections_replaces_peers(reload, stored, change):
+    assert replacement_ns(reload([stored], [change])) == USUAL_REPLACEMENT_NS
