@@ -12,8 +12,8 @@ from quorbit.network.arrays import BoolArray
 from quorbit.network.spreading.dissemination import Peers
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.peer_mesh import adjacency, components
+from quorbit.scenario.merge.default_network import replacement_ns
 from quorbit.world.changing_peers import reachability_of
-from quorbit.world.gossip_peers import replacement_ns
 
 if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup

@@ -255,7 +255,6 @@ def _build(given: Input) -> Scenario:
     mistakes += expand_sites(tables)
     unsigned = zero_signature_times(tables, None if protocol is None else protocol.facts)
     _fill_in_defaults(tables, protocol)
-    fill_in_placement(tables)
     _resolve_names(tables)
     reader = Reader(folder, given.to_run, overridden=placed)
     draft = reader.scenario(tables)
@@ -379,6 +378,7 @@ def _fill_in_all(tables: dict[str, object], protocol: type[Replica] | None, fold
 def _fill_in_defaults(tables: dict[str, object], protocol: type[Replica] | None) -> None:
     """Fill in the defaults that depend on other keys."""
     fill_in_compute(tables, tables_at(tables, "committee"), None if protocol is None else protocol.facts)
+    fill_in_placement(tables)
     fill_in_access(tables)
     fill_in_misses(tables, None if protocol is None else protocol.facts)
     _fill_in_limits(tables)

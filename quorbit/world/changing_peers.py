@@ -8,7 +8,7 @@ from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.peer_mesh import PeerMesh
 from quorbit.network.spreading.reachability import Reachability
 from quorbit.node.random_streams import python_random
-from quorbit.world.gossip_peers import replacement_ns
+from quorbit.scenario.merge.default_network import replacement_ns
 
 if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup

@@ -3,35 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from quorbit.network.arrays import SECOND_NS, BoolArray
+from quorbit.network.arrays import BoolArray
 from quorbit.network.spreading.dissemination import Peers
 from quorbit.network.spreading.gossip import Gossip, GossipRules, regular_peers
 from quorbit.network.spreading.peer_mesh import adjacency, components
 from quorbit.node.random_streams import python_random
 from quorbit.scenario.files.data_files import read_peers
+from quorbit.scenario.merge.default_network import replacement_ns
 from quorbit.scenario.mistakes import Mistake
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario
-
-USUAL_REPLACEMENT_NS: Final = 30 * SECOND_NS
-"""The time to notice a dead peer and to find another. It is assumed, as in the presets."""
-
-
-def replacement_ns(scenario: Scenario) -> int:
-    """Return the time after which a lost gossip peer is replaced; 0 for never."""
-    network = scenario.network
-    if network.dissemination != Gossip.name:
-        return 0
-    gossip = network.rules(GossipRules)
-    if gossip.replace_ns is not None:
-        return gossip.replace_ns
-    if network.transport.rules is None or gossip.peers_file is not None:
-        return 0
-    # The faster engine for miners, which takes neither queues nor faults, needs fixed peers on moving satellites.
-    return 0 if network.model == "latency" and not scenario.active_faults else USUAL_REPLACEMENT_NS
 
 
 def peers_of(scenario: Scenario, n: int) -> Peers:

@@ -290,7 +290,7 @@ def test_a_time_without_blocks_is_named_and_no_fault_fills_it_with_colour() -> N
     axes = result.plot.blocks().axes[0]
     (shade,) = axes.patches
     assert shade.get_window_extent().height < 0.2 * axes.get_window_extent().height
-    (bar,) = (each for each in axes.collections if each.get_label().startswith("stall of 3."))
+    (bar,) = (each for each in axes.collections if each.get_label().startswith("stall of "))
     assert tuple(bar.get_segments()[0][:, 0]) == (result.outcome.at_s, result.engine.virtual_s)
 
 

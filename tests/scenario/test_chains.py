@@ -142,6 +142,7 @@ def test_a_run_warns_if_blocks_fill_the_uplinks_of_its_few_hosts(compact):
     tables = {"chain": "bitcoin", "duration_blocks": 10, "committee": small}
     result = simulate(make_scenario(tables, [f"network.compact.enabled={str(compact).lower()}"]))
     assert any("uplinks are full" in warning for warning in result.warnings) != compact
+    assert "unscaled_peers" in {each.kind for each in result.caveats}
 
 
 @pytest.mark.validate

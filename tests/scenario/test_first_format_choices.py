@@ -6,8 +6,8 @@ import pytest
 import tomli_w
 
 from quorbit import load_scenario, make_scenario
+from quorbit.scenario.merge.default_network import USUAL_REPLACEMENT_NS, replacement_ns
 from quorbit.scenario.unused.keys import unused_keys
-from quorbit.world.gossip_peers import USUAL_REPLACEMENT_NS, replacement_ns
 
 TABLES = {
     "committee": [{"on": "laboratory", "count": 4}],

@@ -82,7 +82,7 @@ def list_causes(result: Result, pause: Period, usual_ns: int, *, with_timeouts: 
     down, unrouted = span.clip(list_blocking_gaps(result)), span.clip(_list_route_gaps(result))
     down = down if matters(down) else []
     crashed = [replica for replica, periods in find_down(result, *span).items() if matters(periods)]
-    crashes = list(_describe_crashes(result, span, down, crashed, _OF_STALLS))
+    crashes = list(_describe_crashes(result, span, down, crashed, _OF_STALLS, pause))
     routes = list(_describe_route_gaps(unrouted))
     if crashes and 2 * total_ns(down) > pause.length_ns:
         return crashes + routes
@@ -200,9 +200,17 @@ def _describe_fault(result: Result, fault: FaultReport) -> str:
 
 
 def _describe_crashes(
-    result: Result, span: Period, gaps: Sequence[Period], replicas: Collection[int], keys: Collection[str]
+    result: Result,
+    span: Period,
+    gaps: Sequence[Period],
+    replicas: Collection[int],
+    keys: Collection[str],
+    pause: Period | None = None,
 ) -> Iterator[Clause]:
-    """Name the `gaps` without a quorum, or else the `replicas` that were down, unless they left `keys` as they are."""
+    """Name the `gaps` without a quorum, or else the `replicas` that were down, unless they left `keys` as they are.
+
+    `pause` is the stall within `span` whose length the sentence has given.
+    """
     faults = [each for each in find_faults(result, *span) if FAULTS[each.kind].stops_nodes]
     suspects = _keep_suspects(result, faults, keys)
     crashes = _numbers_of(result, suspects)
@@ -215,15 +223,15 @@ def _describe_crashes(
         lacked = format_seconds(total_ns(whole) / SECOND_NS, 0.01)
         yield Clause(f"{down}, which left no quorum for {lacked}", crashes)
     elif replicas:
-        length = _describe_brief_downtime(result, span, replicas)
+        length = "" if pause is None else _describe_brief_downtime(result, pause, replicas)
         yield Clause(f"{named_replicas(replicas)} {_were(len(replicas))} down{length}", crashes)
 
 
-def _describe_brief_downtime(result: Result, span: Period, replicas: Collection[int]) -> str:
-    """Return a phrase such as " for 2 s of that time" if each of the replicas was up for most of `span`, or else ""."""
-    down = find_down(result, *span)
+def _describe_brief_downtime(result: Result, pause: Period, replicas: Collection[int]) -> str:
+    """Return a phrase such as " for 2 s of that time" if each replica was up for most of `pause`, or else ""."""
+    down = find_down(result, *pause)
     longest_ns = max(total_ns(down.get(replica, [])) for replica in replicas)
-    if not 0 < 2 * longest_ns <= span.length_ns:
+    if not 0 < 2 * longest_ns <= pause.length_ns:
         return ""
     return f" for {'up to ' if len(replicas) > 1 else ''}{format_seconds(longest_ns / SECOND_NS, 0.01)} of that time"
 

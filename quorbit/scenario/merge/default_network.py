@@ -12,9 +12,11 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from quorbit.consensus.replica import LaneCuts
+from quorbit.network.arrays import SECOND_NS
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.dissemination import Dissemination, Unicast
+from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.node.protocol_registry import needs_import
 from quorbit.scenario.checks.protocol import facts_of, reverts
 from quorbit.scenario.key_path import KeyPath
@@ -31,6 +33,8 @@ _MODEL: Final = ("network", "model")
 _TRANSPORT: Final = ("network", "transport")
 _WITH_QUEUES: Final = "full"
 _WITHOUT_QUEUES: Final = "latency"
+USUAL_REPLACEMENT_NS: Final = 30 * SECOND_NS
+"""The time to notice a dead gossip peer and to find another. It is assumed, as in the presets."""
 
 
 def fill_in_network(tables: Tables) -> dict[str, Any]:
@@ -176,6 +180,20 @@ def least_give_up_s(scenario: Scenario) -> float:
     """
     pace = read_scenario_pace(scenario) if reverts(scenario.consensus.protocol) else None
     return max(ETCD_GIVE_UP_S, 0 if pace is None else pace.interval_s)
+
+
+def replacement_ns(scenario: Scenario) -> int:
+    """Return the time after which a lost gossip peer is replaced; 0 for never."""
+    network = scenario.network
+    if network.dissemination != Gossip.name:
+        return 0
+    gossip = network.rules(GossipRules)
+    if gossip.replace_ns is not None:
+        return gossip.replace_ns
+    if network.transport.rules is None or gossip.peers_file is not None:
+        return 0
+    # The faster engine for miners, which takes neither queues nor faults, needs fixed peers on moving satellites.
+    return 0 if network.model == _WITHOUT_QUEUES and not scenario.active_faults else USUAL_REPLACEMENT_NS
 
 
 def with_model_of_preset(scenario: Scenario) -> Scenario:
