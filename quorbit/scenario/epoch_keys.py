@@ -54,7 +54,7 @@ class Follower(Table):
 
     on: Annotated[Names, Label("Follower location")]
     """Location of the followers, as in `committee.on`."""
-    select: Annotated[Names, Label("Follower placement")] = "spread"
+    select: Annotated[Names, Label("Follower placement")] = "stratified"
     """Endpoints at that location that get a follower: all, spread, stratified, random, first, plane:N or a list, as
     in `committee.select`, and with its defaults. All host groups count as earlier."""
     count: Annotated[Count | None, Label("Followers", counts="followers")] = None
