@@ -42,8 +42,7 @@ def _draw_all(scenario: Scenario, directory: Directory, isls: Callable[[], IntAr
     """Draw the victims of all faults, so that simultaneous ones have different victims where their targets allow it."""
     faults, origin = list(scenario.fault), scenario._origin
     candidates = {number: _candidates(each, directory, isls) for number, each in enumerate(faults) if _draws(each)}
-    written = [each for each in scenario.active_faults if not _draws(each) and _takes_out(each)]
-    drawn: list[Fault] = []
+    settled = [number for number, each in enumerate(faults) if not (each.idle or _draws(each)) and _takes_out(each)]
     # In this order, a fault that has a choice does not take the victims that a later one needs.
     for number in sorted(candidates, key=lambda each: (len(candidates[each]), faults[each].begin_s)):
         fault, names = faults[number], candidates[number]
@@ -55,11 +54,11 @@ def _draw_all(scenario: Scenario, directory: Directory, isls: Callable[[], IntAr
             continue
         order: list[int] = numpy_random(scenario.seed, f"fault/{number}").permutation(len(names)).tolist()
         if not (origin and origin.independent_draws):
-            others = [each for each in (*written, *drawn) if _are_simultaneous(fault, each)]
+            others = [faults[each] for each in settled if _avoids(fault, scenario.fault[each])]
             order = _put_victims_last(order, names, others, directory)
         keys = {"count": None, "share": None, "among": None} if fault.among or fault.share is not None else {}
         faults[number] = fault.model_copy(update={"target": tuple(names[i] for i in sorted(order[:count])), **keys})
-        drawn.append(faults[number])
+        settled.append(number)
     return faults
 
 
@@ -71,6 +70,15 @@ def _takes_out(fault: Fault) -> bool:
     """Return True if a fault's targets are certain to be faulty or gone, so that a further fault would add little."""
     has_written_times = fault.during is None and fault.crashes_per_day is None
     return has_written_times and FAULTS[fault.kind].harms in ("replicas", "places")
+
+
+def _avoids(fault: Fault, other: Fault) -> bool:
+    """Return True if the draw of `fault` keeps off the victims of `other`. Both are as written.
+
+    A draw of satellites or links ignores faults on replicas. Otherwise these would shield the hosts' satellites.
+    """
+    is_alike = fault.among in (None, "replicas", other.among) or FAULTS[other.kind].harms == "places"
+    return is_alike and _are_simultaneous(fault, other)
 
 
 def _are_simultaneous(*faults: Fault) -> bool:

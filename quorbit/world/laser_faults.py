@@ -14,6 +14,7 @@ from quorbit.network.space.link_names import between_replicas, joins_satellites
 from quorbit.network.space.links import Topology
 from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS, is_loss_on_lasers
+from quorbit.scenario.features import Feature, features_of
 from quorbit.scenario.mistakes import Mistake
 from quorbit.world.fault_targets import Directory
 
@@ -73,10 +74,22 @@ def _split(loss: Fault, lasers: Lasers) -> list[Fault]:
 
 
 def laser_mistakes(scenario: Scenario, lasers: Lasers) -> Iterator[Mistake]:
-    """Yield a mistake for each laser under a fault that would spare what the laser relays."""
+    """Yield a mistake for each link between satellites on which a fault on messages cannot act as it says."""
     for number, fault in enumerate(scenario.fault):
-        if FAULTS[fault.kind].harms == "messages" and fault.kind != Losing.name and not fault.idle:
-            for target in filter(lasers.include, fault.targets):
-                text = f"is a laser, and {fault.kind} would spare all that it relays"
-                text += f'; for only the messages between the replicas at its ends, write "{between_replicas(target)}"'
-                yield Mistake(("fault", number, "target"), text, target)
+        if FAULTS[fault.kind].harms == "messages" and not fault.idle:
+            for target in filter(joins_satellites, fault.targets):
+                if text := _describe_mistake(scenario, fault, target, lasers):
+                    yield Mistake(("fault", number, "target"), text, target)
+
+
+def _describe_mistake(scenario: Scenario, fault: Fault, target: str, lasers: Lasers) -> str:
+    is_loss = fault.kind == Losing.name
+    if not lasers.include(target):
+        is_idle = is_loss and not lasers.join_hosts_instead(target)  # other kinds get the usual error
+        return "affects nothing: it is no laser, and lacks a replica at one end" if is_idle else ""
+    remedy = f'for only the messages between the replicas at its ends, write "{between_replicas(target)}"'
+    if not is_loss:
+        return f"is a laser, and {fault.kind} would spare all that it relays; {remedy}"
+    if Feature.STORE_AND_FORWARD in features_of(scenario):
+        return f"is a laser, and a relay that drops stored messages is not modelled; use an outage, or {remedy}"
+    return ""

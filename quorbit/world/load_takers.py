@@ -6,7 +6,7 @@ A user would not submit to a replica that is down or cut off, and only that repl
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -16,8 +16,9 @@ from quorbit.network.arrays import NEVER_NS, BoolArray
 from quorbit.network.routes.crossings import count_crossings
 from quorbit.network.spreading.peer_mesh import components
 from quorbit.network.spreading.reachability import Reachability
-from quorbit.node.downtimes import Takers, hosts_up, takers_in
+from quorbit.node.downtimes import Takers, hosts_up
 from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.features import Feature
 from quorbit.world.fault_windows import total_blackholes
 
 if TYPE_CHECKING:
@@ -26,50 +27,62 @@ if TYPE_CHECKING:
 
 
 class LoadTakers:
-    """Finds the replicas that are up, and connected to a quorum directly or through others.
+    """Finds the replicas that are up, and connected to a quorum.
 
-    It looks where faults or links change, and only as far as it is asked. The run then needs the same routes anyway.
+    Routes are costly, so it looks at them once between two changes of faults or links, and only if it is asked.
     """
 
     def __init__(self, setup: Setup) -> None:
         self._setup = setup
-        self._periods: list[Takers] = []
+        self._latest = Takers((), 0)
         self._cut_off = frozenset[int]()
 
     def at(self, now_ns: int) -> Takers:
-        while (known_ns := self._periods[-1].until_ns if self._periods else 0) <= now_ns:
-            self._periods.append(self._find_from(known_ns))
-        return takers_in(self._periods, now_ns)
+        """Return the takers at a time, which must not be earlier than that of the last call."""
+        if now_ns > self._latest.until_ns and (connected := self._find_connected(now_ns)) is not None:
+            self._latest = self._choose(now_ns, connected)
+        while self._latest.until_ns <= now_ns:  # without a quorum, the takers depend on the time before
+            self._latest = self._choose(self._latest.until_ns, self._find_connected(self._latest.until_ns))
+        return self._latest
 
     def list_all(self) -> tuple[Takers, ...]:
         """Return the takers throughout the run, for nodes, which do not know the network."""
-        self.at(self._setup.config.duration_ns)
-        following = [*(each.replicas for each in self._periods[1:]), None]
-        return tuple(each for each, later in zip(self._periods, following, strict=True) if each.replicas != later)
+        periods = [self.at(0)]
+        while periods[-1].until_ns < NEVER_NS:
+            periods.append(self.at(periods[-1].until_ns))
+        following = [*(each.replicas for each in periods[1:]), None]
+        return tuple(each for each, later in zip(periods, following, strict=True) if each.replicas != later)
 
-    def _find_from(self, at_ns: int) -> Takers:
+    def _find_up(self, at_ns: int) -> tuple[list[int], int]:
+        n = self._setup.committee.n
+        return hosts_up(self._setup.config.downtimes[:n] or [()] * n, at_ns)
+
+    def _choose(self, at_ns: int, connected: set[int] | None) -> Takers:
         config = self._setup.config
-        everybody = range(config.committee.n)
-        up, until_ns = hosts_up(config.downtimes[: len(everybody)] or [()] * len(everybody), at_ns)
-        connected = self._find_connected(at_ns, up)
+        everybody, (up, until_ns) = range(config.committee.n), self._find_up(at_ns)
         if connected is not None:  # while no side has a quorum, none is a better choice than it was before
             self._cut_off = frozenset(everybody) - connected
         replicas = [each for each in up if each not in self._cut_off] or up or everybody
         until_ns = min(until_ns, self._next_change_ns(at_ns))
         return Takers(tuple(replicas), until_ns if until_ns <= config.duration_ns else NEVER_NS)
 
-    def _find_connected(self, at_ns: int, up: Collection[int]) -> set[int] | None:
-        """Return the side that has a quorum, and the replicas that are down; None if there is no such side."""
+    def _find_connected(self, at_ns: int) -> set[int] | None:
+        """Return the replicas that reach a quorum, and those that are down; None if no side has a quorum."""
         committee = self._setup.committee
         passes = self._find_open_pairs(at_ns)
         if passes.all():
             return set(range(committee.n))
-        is_up = np.isin(np.arange(committee.n), list(up))
-        side_of = components(passes & passes.T & is_up & is_up[:, None])
-        votes = np.bincount(side_of, is_up * np.array(committee.stakes or 1))
+        is_up = np.isin(np.arange(committee.n), self._find_up(at_ns)[0])
+        stakes = is_up * np.array(committee.stakes or 1)
+        linked = (passes & passes.T & is_up & is_up[:, None]) | np.eye(committee.n, dtype=np.bool_)
+        side_of = components(linked)
+        votes = np.bincount(side_of, stakes)
         if votes.max() < committee.quorum:
             return None
-        return set(np.flatnonzero((side_of == votes.argmax()) | ~is_up).tolist())
+        reaches_directly = linked @ stakes >= committee.quorum
+        is_relayed = Feature.GOSSIP in self._setup.features or not reaches_directly.any()
+        reaches = side_of == votes.argmax() if is_relayed else reaches_directly
+        return set(np.flatnonzero(reaches | ~is_up).tolist())
 
     def _find_open_pairs(self, at_ns: int) -> BoolArray:
         """Mark the pairs [source, target] whose messages can arrive."""

@@ -25,7 +25,7 @@ def upgraded(tables):
 def _network_keys(tables):
     network, compact = table_at(tables, "network"), table_at(tables, "network", "compact")
     if "client" in tables and compact.get("enabled"):
-        yield "network.compact.misses", 0
+        yield from {"network.compact.misses": 0, "network.compact.missing": 0.1}.items()
     if "constellation" in tables and network.keys().isdisjoint({"access_preset", "access_jitter_ms"}):
         yield "network.access_delay_ms", 0.0
     shells = tables.get("shell") or [{}] * ("constellation" in tables)

@@ -95,13 +95,19 @@ def test_faults_that_would_spare_what_is_relayed_must_name_the_replicas(fault):
     ("fault", "network", "said"),
     [
         (LOSS, {"store_and_forward": True}, "a relay that drops stored messages is not modelled"),
+        (LOSS | {"target": "link/sat/s1/01/01~sat/s1/04/05"}, {}, "affects nothing: it is no laser"),
         ({"kind": "outage", "target": ENDS}, {}, 'acts on the link itself; leave out "replicas/"'),
         (LOSS | {"target": "link/replicas/3~replicas/4"}, {}, "must name a satellite or a plane"),
     ],
 )
 def test_mistakes(fault, network, said):
     with pytest.raises(ScenarioError, match=said):
-        scenario(fault, network=BASE["network"] | network)
+        build_world(scenario(fault, network=BASE["network"] | network), warn=False)
+
+
+def test_satellites_without_a_laser_can_lose_stored_messages():
+    stored = scenario(LOSS | {"target": NO_LASER}, network=BASE["network"] | {"store_and_forward": True})
+    assert build_world(stored, warn=False).faults[0].targets == ("link/replicas/plane/s1/0~replicas/plane/s1/2",)
 
 
 @pytest.mark.validate

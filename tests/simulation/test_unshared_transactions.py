@@ -43,7 +43,7 @@ def test_a_type_of_receiver_has_the_same_default():
     kinds = [{"name": "far"}, {"name": "near", "misses": 0.5}]
     groups = [{"on": "laboratory", "count": 2, "receiver": kind["name"]} for kind in kinds]
     far, near = scenario(compact={"receiver": kinds}, committee=groups).network.compact.receiver
-    assert (far.misses, far.missing, near.misses, near.missing) == (1, (1,), 0.5, (0.1,))
+    assert (far.misses, far.missing, near.misses, near.missing) == (1, (1,), 0.5, (1,))
 
 
 def test_all_replicas_know_a_load_without_clients():

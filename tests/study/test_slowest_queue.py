@@ -43,5 +43,17 @@ def test_a_growing_queue_is_found_whether_or_not_the_run_may_be_longer(longest_s
 def test_a_long_wait_that_does_not_grow_is_no_overload():
     outage = {"kind": "partition", **LAST, "window_s": [1, 6]}
     trial = finish(_try_load(scenario_of(DAG, outage), 100, Lengths(24, 400)))
-    assert trial.has_long_wait
+    assert trial.has_long_wait()
     assert trial.is_carried
+
+
+def test_a_long_wait_that_a_light_load_has_too_is_no_overload():
+    tables = {
+        "seed": 1,
+        "consensus": {"protocol": "mysticeti", "delta_ms": 200},
+        "committee": [{"on": "laboratory", "count": 4}],
+        "network": {"model": "fixed", "delay_ms": 100},
+        "workload": {"transaction_bytes": 1000, "block_max_bytes": 10_000},
+    }
+    lossy = scenario_of(tables, {"kind": "loss", "rate": 0.3, "target": "replica/3"})
+    assert finish(_try_load(lossy, 31.8, Lengths(16, 400))).is_carried

@@ -6,6 +6,7 @@ from quorbit import make_scenario, simulate
 from quorbit.bounds.run_setup import setup_of
 from quorbit.consensus.protocols.mysticeti import Mysticeti
 from quorbit.network.arrays import NEVER_NS
+from quorbit.node.downtimes import takers_in
 from quorbit.report.run_tables import is_overloaded
 from quorbit.world.build import build_world
 from quorbit.world.load_takers import LoadTakers
@@ -65,10 +66,24 @@ def test_a_replica_takes_no_load_while_it_is_away(fault):
         {"kind": "byzantine", "behaviour": "silent", "target": "replica/3"},
         {"kind": "crash", "target": "all", "window_s": [1, 5]},
     ],
-    ids=["no side has a quorum", "some loss", "connected through others", "attacker", "all are down"],
+    ids=["no side has a quorum", "some loss", "one link", "attacker", "all are down"],
 )
 def test_other_faults_move_no_load(fault):
     assert left_out(fault) == [([], None)]
+
+
+@pytest.mark.parametrize(("dissemination", "absent"), [("unicast", [3]), ("gossip", [])])
+def test_a_replica_that_reaches_a_quorum_only_through_others_needs_gossip(dissemination, absent):
+    loss = {"kind": "loss", "rate": 1, "target": ["link/lab/0~lab/3", "link/lab/1~lab/3"]}
+    assert left_out(loss, network=LABORATORY["network"] | {"dissemination": dissemination}) == [(absent, None)]
+
+
+def test_takers_do_not_depend_on_the_times_that_were_asked_for_before():
+    faults = partition([3], 1, 4), crash(0, 2, 3), partition([2], 5, 6)
+    setup = setup_of(build_world(scenario(*faults), warn=False), Mysticeti)
+    periods = LoadTakers(setup).list_all()
+    for now_ns in range(0, 8 * 10**9, 5 * 10**8):
+        assert LoadTakers(setup).at(now_ns).replicas == takers_in(periods, now_ns).replicas
 
 
 def test_the_quorum_is_one_of_stake():
@@ -110,11 +125,16 @@ def test_a_station_takes_no_load_in_its_gaps_of_coverage():
 
 
 @pytest.mark.validate
-def test_a_run_of_a_few_blocks_looks_at_no_later_routes(monkeypatch):
-    looked_ns, find = [], LoadTakers._find_from
-    monkeypatch.setattr(LoadTakers, "_find_from", lambda self, at_ns: looked_ns.append(at_ns) or find(self, at_ns))
+def test_a_run_looks_only_at_the_routes_that_its_load_needs(monkeypatch):
+    looked_ns, find = [], LoadTakers._find_connected
+    monkeypatch.setattr(LoadTakers, "_find_connected", lambda self, at: looked_ns.append(at) or find(self, at))
     result = simulate(scenario(**IRIDIUM | {"duration_s": 600, "duration_blocks": 10}))
     assert 0 <= max(looked_ns) <= result.engine.virtual_s * 1e9 < 60e9
+    looked_ns.clear()
+    paced = {"protocol": "jolteon", "parameters": {"block_interval_ms": 300_000}}
+    sparse = {"transactions_per_s": 0.003, "batches": {"max_delay_ms": 2000}}
+    result = simulate(scenario(**IRIDIUM | {"duration_s": 1800}, consensus=paced, workload=sparse))
+    assert 0 < len(looked_ns) <= result.workload.submitted + 2
 
 
 @pytest.mark.validate

@@ -81,6 +81,16 @@ def test_satellites_and_links_are_drawn_apart_and_only_once(among):
     assert world_for(world.scenario, world).faults == world_for(scenario, world).faults == world.faults
 
 
+@pytest.mark.parametrize("other", [SLOW | {"share": 1.0}, CRASH | {"count": 7}, {"kind": "crash", "target": "all"}])
+def test_a_fault_on_replicas_does_not_shield_their_satellites(other):
+    outage = {"kind": "outage", "target": "shell/s1", "among": "satellites", "share": 0.5}
+    alone, beside = (
+        build_world(make_scenario(ORBIT | {"fault": faults}), warn=False) for faults in ([outage], [outage, other])
+    )
+    assert alone.target(alone.faults[0].targets).replicas
+    assert beside.faults[0] == alone.faults[0]
+
+
 @pytest.mark.parametrize(("kind", "target"), [("outage", "shell/s1"), ("blackhole", ["plane/s1/0", "plane/s1/1"])])
 def test_a_share_of_satellites_must_say_what_it_draws(kind, target):
     tables = ORBIT | {"committee": [{"on": "orbit", "count": 12, "select": "first"}]}

@@ -44,7 +44,9 @@ def allows(places: Places, feature: Feature) -> bool:
 
 def causes_in(places: Places) -> dict[Feature | Trait, Cause]:
     """Return the features and traits of a scenario. Those whose keys are invalid are left out."""
-    causes: dict[Feature | Trait, Cause] = {use.feature: _cause_of(use) for use in features_of(places.draft).uses}
+    # Only the geometry shows whether a fault's target is a laser, so building the world checks those.
+    uses = (use for use in features_of(places.draft).uses if use.key[-1] != "target")
+    causes: dict[Feature | Trait, Cause] = {use.feature: _cause_of(use) for use in uses}
     for traits in (_protocol_traits, _committee_traits, _station_traits, _fault_traits):
         with suppress(UnreadableError):
             causes.update(traits(places))

@@ -76,14 +76,13 @@ class Trial:
     def longest_latency_s(self) -> float:
         return self.row.numbers.get(LONGEST_LATENCY, 0.0) / 1e3
 
-    @property
-    def has_long_wait(self) -> bool:
-        """True if the run is too short to show a steady state of the slowest queue."""
-        return self.row.numbers.get("engine.virtual_s", 0.0) < STEADY_LATENCIES * self.longest_latency_s
+    def has_long_wait(self, usual_s: float = 0.0) -> bool:
+        """Return True if the run is too short to show a steady state of the longest wait beyond `usual_s`."""
+        return self.row.numbers.get("engine.virtual_s", 0.0) < STEADY_LATENCIES * (self.longest_latency_s - usual_s)
 
     def waits_longer_than(self, shorter: Trial) -> bool:
         """Return True if the longest wait has grown with the run's length, as it does in an overloaded queue."""
-        return self.has_long_wait and 0 < SLOWDOWN * shorter.longest_latency_s < self.longest_latency_s
+        return self.has_long_wait() and 0 < SLOWDOWN * shorter.longest_latency_s < self.longest_latency_s
 
     @property
     def is_carried(self) -> bool:

@@ -174,7 +174,7 @@ def _try_load(scenario: Scenario, rate: float, lengths: Lengths) -> Search[Trial
     if trial.is_doubtful:
         scenario, duration_s = _stretched(scenario, trial.duration_s, _LONGER)
         trial = yield from _run_trial(scenario, rate, min(lengths.longest_s, duration_s), shorter=trial)
-    if trial.is_carried and trial.has_long_wait and _has_own_queues(scenario):
+    if trial.is_carried and trial.has_long_wait() and _has_own_queues(scenario):
         grows = yield from _slowest_queue_grows(scenario, trial, lengths)
         return replace(trial, has_growing_queue=grows)
     return trial
@@ -197,13 +197,22 @@ def _has_own_queues(scenario: Scenario) -> bool:
 def _slowest_queue_grows(scenario: Scenario, trial: Trial, lengths: Lengths) -> Search[bool]:
     """Compare the trial's longest wait with that of a longer run, or of a shorter one if it may not be longer.
 
-    The total backlog and the mean latency hide one replica's queue among the others.
+    The total backlog and the mean latency hide one replica's queue among the others. Random waits also have a higher
+    maximum in a longer run, so what a light load waits does not count.
     """
     may_be_longer = 2 * trial.row.numbers["engine.virtual_s"] <= lengths.longest_s
-    scenario, duration_s = _stretched(scenario, trial.duration_s, _LONGER if may_be_longer else 1 / _LONGER)
-    duration_s = min(lengths.longest_s, duration_s)
-    other = Trial(trial.rate, duration_s, (yield with_load(scenario, trial.rate, duration_s)))
-    return other.waits_longer_than(trial) if may_be_longer else trial.waits_longer_than(other)
+    stretched, duration_s = _stretched(scenario, trial.duration_s, _LONGER if may_be_longer else 1 / _LONGER)
+    other = yield from _run_once(stretched, trial.rate, min(lengths.longest_s, duration_s))
+    shorter, longer = (trial, other) if may_be_longer else (other, trial)
+    if not longer.waits_longer_than(shorter):
+        return False
+    light_rate = round_rate(trial.rate / WIDE_STEP)
+    light = yield from _run_once(stretched if may_be_longer else scenario, light_rate, longer.duration_s)
+    return longer.has_long_wait(light.longest_latency_s)
+
+
+def _run_once(scenario: Scenario, rate: float, duration_s: float) -> Search[Trial]:
+    return Trial(rate, duration_s, (yield with_load(scenario, rate, duration_s)))
 
 
 def _run_trial(scenario: Scenario, rate: float, duration_s: float, shorter: Trial | None = None) -> Search[Trial]:
