@@ -254,6 +254,11 @@ class DelayMap(ABC):
     def constant(self) -> bool:
         """True if the delays never change."""
 
+    @property
+    def keeps_routes(self) -> bool:
+        """True if it is certain that the same pairs have a route at all times."""
+        return self.constant
+
     @abstractmethod
     def at(self, now_ns: int) -> Snapshot:
         """Return the delays in effect at `now_ns`. The same object is returned until the delays are next updated."""
@@ -508,6 +513,10 @@ class Among(DelayMap):
     @property
     def constant(self) -> bool:
         return self._delays.constant
+
+    @property
+    def keeps_routes(self) -> bool:
+        return self._delays.keeps_routes
 
     def at(self, now_ns: int) -> Snapshot:
         """Return the delays at `now_ns` between the replicas only, without the clients."""

@@ -386,8 +386,8 @@ class Handover:
     def _choose(self, at_ns: int, existing: IntArray) -> Lasers:
         down = self._down(at_ns)
         self._choices_made += 1
-        if down is None and self._choices_made > CHECK_CONSTANT_FROM and self._constant_isls is not None:
-            return Lasers(self._constant_isls, self._constant_isls)
+        if down is None and self._choices_made > CHECK_CONSTANT_FROM and self.constant_isls is not None:
+            return Lasers(self.constant_isls, self.constant_isls)
         pairs = self._topology.isl_at(at_ns / SECOND_NS, down, existing)
         absent = self._topology.permanent[~pairs_in(self._topology.permanent, pairs)]
         held = unique_pairs(np.concatenate((pairs, absent))) if len(absent) else pairs
@@ -396,7 +396,7 @@ class Handover:
         return Lasers(pairs, held)
 
     @cached_property
-    def _constant_isls(self) -> IntArray | None:
+    def constant_isls(self) -> IntArray | None:
         return self._topology.constant_isls()
 
     def _down(self, at_ns: int) -> BoolArray | None:

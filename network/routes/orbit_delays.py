@@ -150,6 +150,11 @@ class OrbitDelays(DelayMap):
         moves = self._update_interval_ns is not None or self.handover.choices.interval_ns is not None
         return not moves and not self.outages
 
+    @property
+    def keeps_routes(self) -> bool:
+        has_only_lasers = not (self.outages or self.topology.stations)
+        return self.constant or (has_only_lasers and self.handover.constant_isls is not None)
+
     def at(self, now_ns: int) -> Snapshot:
         """Return the delays at `now_ns`. The same object is returned until delays are next updated."""
         latest = self._latest

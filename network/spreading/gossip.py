@@ -62,8 +62,7 @@ class GossipRules:
     replace_ns: Annotated[OptionalTimeNs, "Peer replacement time"] = None
     """Time in ms after which a replica replaces a peer that is down or unreachable, until that peer is back; 0 never
     does. Peers that connect tell each other their tips. The peers of a peers_file reconnect, but are not replaced.
-    When left out, it is 30,000 over TCP or QUIC. It is 0 without a transport, with a peers_file, and under
-    model = "latency" without faults."""
+    When left out, it is 30,000 over TCP or QUIC. It is 0 without a transport, and with a peers_file."""
 
     def announced_bytes(self, size_bytes: int) -> int:
         """Return the size of the announcement of a message of `size_bytes`."""

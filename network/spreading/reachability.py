@@ -42,7 +42,7 @@ class Reachability:
         fault_edges_ns = (edge_ns for fault in self._faults for edge_ns in fault.edges_ns)
         self.fault_edges_ns: list[int] = sorted({0, NEVER_NS, *self._downtimes[1:].ravel().tolist(), *fault_edges_ns})
         """The times at which a crash, or a fault that drops everything, begins or ends."""
-        self.routes_change = delays is not None and not delays.constant
+        self.routes_change = delays is not None and not delays.keeps_routes
 
     @property
     def always_whole(self) -> bool:

@@ -95,8 +95,10 @@ def _leaders_interval_s(world: World, finality_blocks: float) -> float | None:
     A block is then final within half of the shortest pass, so that no reply misses its pass. Without any interval,
     hours of blocks would take too long to simulate.
     """
-    pass_s = median_pass_s(world)
-    if not pass_s or longest_wait_s(world) != 1:  # 1 s is only what is added for the route
+    pass_s, origin = median_pass_s(world), world.scenario._origin
+    if (
+        not pass_s or (origin and origin.one_block_per_pass) or longest_wait_s(world) != 1
+    ):  # 1 s is only what is added for the route
         return pass_s
     finality_s = min(list_passes_ns(world)) / SECOND_NS / 2
     finality_s = min(max(finality_s, pass_s / MOST_FINALITIES), pass_s / FEWEST_FINALITIES)

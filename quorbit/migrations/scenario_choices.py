@@ -10,7 +10,7 @@ from typing import Any
 from quorbit.consensus.execution_on_arrival import can_execute_on_arrival
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.scenario.merge.layers import table_at, tables_at, value_at
-from quorbit.scenario.merge.origin import PEERS, TABLE
+from quorbit.scenario.merge.origin import DISH_PHASE, PEERS, TABLE
 from quorbit.scenario.merge.stored_layer import inherited_by_copy
 from quorbit.scenario.mistakes import key_text
 
@@ -41,3 +41,14 @@ def record_inherited_peers(tables: dict[str, Any]) -> None:
     """Let a preset's gossip peers follow a later change of its size. One that was resized already keeps them."""
     if PEERS in inherited_by_copy(tables):
         table_at(tables, TABLE).setdefault("inherited", {})[key_text(PEERS)] = value_at(tables, PEERS)
+
+
+def keep_pace(tables: dict[str, Any]) -> None:
+    """Keep one block per pass. A run's scenario has the derived interval, but those of a study do not."""
+    if table_at(tables, "network").get("store_and_forward"):
+        table_at(tables, TABLE)["one_block_per_pass"] = True
+
+
+def keep_dish_phase(tables: dict[str, Any]) -> None:
+    if any(station.get("dish") for station in tables_at(tables, "ground_station")) and not value_at(tables, DISH_PHASE):
+        table_at(tables, TABLE)["stated_zeros"] = [key_text(DISH_PHASE)]

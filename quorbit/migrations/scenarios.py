@@ -11,7 +11,13 @@ from typing import Any, Final
 from quorbit.consensus.key_roles import list_parameters
 from quorbit.migrations.data_files import convert_data_files
 from quorbit.migrations.faults import keep_victims
-from quorbit.migrations.scenario_choices import drop_idle_execution, drop_idle_replacement, record_inherited_peers
+from quorbit.migrations.scenario_choices import (
+    drop_idle_execution,
+    drop_idle_replacement,
+    keep_dish_phase,
+    keep_pace,
+    record_inherited_peers,
+)
 from quorbit.migrations.scenario_defaults import ADDED_KEYS, PARAMETERS
 from quorbit.migrations.scenario_origins import guess_origin
 from quorbit.node.protocol_registry import load_protocol
@@ -63,6 +69,8 @@ def _from_first_format(tables: dict[str, Any]) -> dict[str, Any]:
     record_inherited_peers(tables)
     _record_network(tables)
     _fix_default_times(tables)
+    keep_pace(tables)
+    keep_dish_phase(tables)
     keep_victims(tables)
     _drop_unused_range(tables)
     _keep_draws(tables)

@@ -297,7 +297,8 @@ def _adapt(layers: Layers, protocol: type[Replica] | None, stored: Origin) -> Or
     origin = record_origin(layers, swapped=swapped, extends={name: base} if base and base != name else {})
     is_drawn = FIRST_LEADER not in layers.overrides and layers.get(FIRST_LEADER) == stored.drawn_leader
     drawn_leader = stored.drawn_leader if is_drawn else None
-    return msgspec.structs.replace(origin, drawn_leader=drawn_leader, independent_draws=stored.independent_draws)
+    migrated = {"independent_draws": stored.independent_draws, "one_block_per_pass": stored.one_block_per_pass}
+    return msgspec.structs.replace(origin, drawn_leader=drawn_leader, **migrated)
 
 
 def _filled_in(scenario: Scenario, layers: Layers, origin: Origin) -> dict[KeyPath, object]:
@@ -403,6 +404,12 @@ def with_derived(scenario: Scenario, values: Mapping[KeyPath, object]) -> Scenar
     copy = scenario.model_copy()
     copy._origin = None if scenario._origin is None else scenario._origin.with_derived(values)
     return copy
+
+
+def is_derived_parameter(scenario: Scenario, name: str) -> bool:
+    """Return True if Quorbit, and not the user or a preset, has chosen this value of `consensus.parameters`."""
+    chosen = (scenario._origin or Origin()).derived.get(f"consensus.parameters.{name}")
+    return chosen is not None and chosen == scenario.consensus.parameters.get(name)
 
 
 def has_written_leader(scenario: Scenario) -> bool:

@@ -4,6 +4,8 @@ The replicas are on fibre, and only their client, a satellite, waits for passes.
 a confirmation should take as long as the transaction's wait for the next pass.
 """
 
+import tomllib
+
 import numpy as np
 import pytest
 
@@ -81,6 +83,26 @@ def test_a_reply_does_not_miss_a_short_pass(protocol, faults):
 
 def test_replicas_that_wait_for_passes_make_one_block_per_pass():
     result = simulate(load_scenario("five_satellites", ["duration_s=1000"]))
+    assert result.scenario.consensus.parameters["block_interval_ms"] == 1e3 * median_pass_s(result.sky)
+
+
+def test_a_client_on_fibre_is_told_of_the_pace_and_does_not_wait_without_it():
+    tables = SHORT | {
+        "consensus": {"protocol": "pbft"},
+        "workload": {},
+        "client": [{"at": "gs/london", "transactions_per_s": 0.1}],
+    }
+    paced, advised = (
+        simulate(make_scenario(tables, each)) for each in ([], ["consensus.parameters.block_interval_ms=0"])
+    )
+    assert [[each.kind for each in run.caveats].count("derived_pace") for run in (paced, advised)] == [1, 0]
+    assert advised.workload.confirmation_ms.p50 < 2000 < paced.workload.confirmation_ms.p50
+
+
+def test_a_scenario_in_the_first_format_derives_one_block_per_pass():
+    tables = tomllib.loads(make_scenario(SHORT).toml())
+    del tables["schema"]
+    result = simulate(make_scenario(tables, seed=2))
     assert result.scenario.consensus.parameters["block_interval_ms"] == 1e3 * median_pass_s(result.sky)
 
 

@@ -5,8 +5,10 @@ import tomllib
 import pytest
 
 from quorbit import make_scenario, simulate
-from quorbit.scenario.assumptions.network import access_delay, starlink_model
+from quorbit.scenario.assumptions.alternatives import has_access_delay
+from quorbit.scenario.assumptions.network import access_delay, antennas, starlink_model
 from quorbit.scenario.constellations import CONSTELLATIONS
+from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.unused.keys import unused_keys
 
 CITIES = {"ground_stations": ["London", "Paris", "Frankfurt", "Madrid"], "committee": [{"on": "ground"}]}
@@ -33,6 +35,7 @@ def stored(tables):
         (NAMED, ["network.access_preset=starlink_2024"], (1.33, 4.5)),
         (NAMED | {"network": {"access_delay_ms": 5}}, ["constellation=iridium"], (5, 0)),
         (NAMED | {"network": {"access_preset": "starlink_2025"}}, ["network.access_delay_ms=0"], (0, 2.5)),
+        (NAMED | {"network": {"access_delay_ms": 0}}, ["constellation=iridium"], (0, 0)),
         (WRITTEN, [], (0, 0)),
         (WRITTEN, ["constellation=iridium"], STARLINK),
     ],
@@ -55,3 +58,17 @@ def test_sensitivity_tries_none_and_varies_the_satellites_alone():
         scenario = make_scenario(tables)
         (flown,) = starlink_model(scenario).alternatives
         assert access_of(make_scenario(tables, flown.settings)) == access_of(scenario)
+
+
+def test_sensitivity_takes_the_delay_from_dishes_too_and_leaves_the_flown_model_its_antennas():
+    dishes = ["ground_station.0.dish=starlink", "constellation=starlink_2026"]
+    scenario = make_scenario(NAMED | {"ground_station": [{"name": "Rome"}]}, dishes)
+    (none,) = access_delay(scenario).alternatives
+    assert not has_access_delay(changed_scenario(scenario, none.settings))
+    assert not antennas(scenario).alternatives
+
+
+@pytest.mark.parametrize(("constellation", "kind"), [("starlink_2026", "udp"), ("starlink", "none")])
+def test_multicast_shares_the_rate_of_a_dish_that_takes_the_best_route(constellation, kind):
+    tables = NAMED | {"ground_station": [{"name": "Rome", "dish": "starlink"}], "constellation": constellation}
+    assert make_scenario(tables, ["network.dissemination=multicast"]).network.transport.kind == kind

@@ -4,12 +4,15 @@ import numpy as np
 import pytest
 
 from quorbit import simulate
+from quorbit.bounds.run_setup import setup_of
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.network.delivery.faults import FaultSpec, Strike
 from quorbit.network.spreading.gossip import regular_peers
 from quorbit.network.spreading.peer_mesh import PeerMesh, adjacency, components
 from quorbit.network.spreading.reachability import Reachability
 from quorbit.report.figures.block_times import block_times
+from quorbit.world.build import build_world
+from quorbit.world.changing_peers import peer_mesh_of
 from tests.ideal import make_scenario
 from tests.laboratory import ZERO_LOAD
 
@@ -118,6 +121,19 @@ def test_by_default_only_connections_replace_their_peers(network, is_mended):
     result = run(MOST_DOWN, {0: [60]}, network, replace_ms=None)
     assert np.isfinite(block_times(result).held_ms[0, :5]).all() == is_mended
     assert ("split_gossip" in {each.kind for each in result.caveats}) != is_mended
+
+
+@pytest.mark.parametrize(("on", "may_change"), [("orbit", False), ("ground", True)])
+def test_without_faults_peers_change_only_where_routes_may_be_lost(on, may_change):
+    tables = {
+        "constellation": "starlink_shell1",
+        "committee": [{"on": on, "count": 8}],
+        "consensus": {"protocol": "longest_chain"},
+        "network": {"model": "latency", "dissemination": "gossip", "transport": {"kind": "tcp"}},
+    }
+    scenario = make_scenario(tables | ({"ground_stations": "cities"} if on == "ground" else {}))
+    setup = setup_of(build_world(scenario, warn=False), LongestChain)
+    assert (peer_mesh_of(setup, 10**9) is not None) == may_change
 
 
 def test_a_partition_that_leaves_both_sides_connected_is_no_split_of_the_graph():

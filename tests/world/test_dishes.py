@@ -214,7 +214,16 @@ def test_repetitions_draw_the_phase_of_a_dish():
 @pytest.mark.parametrize("offset_s", [0, 4])
 def test_repetitions_keep_a_written_phase(offset_s):
     scenario = with_dish(**{"network.reconfiguration_offset_s": offset_s})
-    assert repeated(scenario, 1).fault == scenario.fault
+    for each in (scenario, make_scenario(tomllib.loads(scenario.toml()))):
+        assert repeated(each, 1).fault == scenario.fault
+
+
+def test_a_stored_scenario_has_its_phase_drawn_unless_it_is_in_the_first_format():
+    scenario = with_dish()
+    tables = tomllib.loads(scenario.toml())
+    assert repeated(make_scenario(tables), 1).fault == repeated(scenario, 1).fault != scenario.fault
+    del tables["schema"]
+    assert repeated(make_scenario(tables, seed=2), 1).fault == scenario.fault
 
 
 @pytest.mark.parametrize("interval_s", [15, 2, inf])

@@ -186,7 +186,8 @@ def antennas(scenario: Scenario) -> Assumption | None:
     others = []
     if network.gsl_policy != "all":
         others = [Alternative("unlimited antennas", ["network.gsl_policy=all"], "A gateway with many dishes.")]
-    elif unlimited and network.bookings is None:
+    elif unlimited and network.bookings is None and not is_flown(shell.model_dump() for shell in scenario.shell):
+        # Measurements reject the flown model with one antenna.
         each = [f"ground_station.{index}.antennas=1" for index in unlimited]
         others = [ONE_ANTENNA._replace(settings=each) if network.store_and_forward else ONE_ANTENNA]
     key = "ground_station.antennas" if network.gsl_policy == "all" else "network.gsl_policy"
@@ -198,12 +199,21 @@ def access_delay(scenario: Scenario) -> Assumption | None:
     if not uses_ground_links(scenario) or network.store_and_forward:  # the wait for a pass is far longer
         return None
     if has_access_delay(scenario):
-        none = Alternative("no access delay", _NO_ACCESS, "The least possible. Only Starlink has published its own.")
-        others = [none] if network.access_delay_ms or network.access_jitter_ms else []
-        return Assumption("Ground links add an access delay to their propagation delay.", key, others)
+        source = "The least possible. Only Starlink has published its own."
+        none = Alternative("no access delay", list(_without_access(scenario)), source)
+        return Assumption("Ground links add an access delay to their propagation delay.", key, [none])
     source = 'The median round trip of 25.7 ms in "Starlink network update", July 2025.'
     starlink = Alternative("Starlink's access delay", [f"{key}=starlink_2025"], source)
     return Assumption("A ground link has only its propagation delay.", key, [starlink])
+
+
+def _without_access(scenario: Scenario) -> Iterator[str]:
+    stations = {at: station for at, station in enumerate(scenario.ground_station) if station.has_antenna}
+    for key in STARLINK_ACCESS:
+        own = {at: getattr(station, key) for at, station in stations.items()}
+        yield from (f"ground_station.{at}.{key}=0" for at, time_ms in own.items() if time_ms)
+        if None in own.values():
+            yield f"network.{key}=0"
 
 
 def dishes(scenario: Scenario) -> Assumption | None:

@@ -19,6 +19,7 @@ from quorbit.network.spreading.dissemination import Dissemination, Unicast
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.node.protocol_registry import needs_import
 from quorbit.scenario.checks.protocol import facts_of, reverts
+from quorbit.scenario.constellations import is_flown
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.conflicts import PROTOCOL
 from quorbit.scenario.merge.layers import Layers, table_at, tables_at, value_at
@@ -84,7 +85,7 @@ def _choose_transport(tables: Tables) -> dict[str, Any]:
     if network.get("store_and_forward") is True or model.name == "contacts":
         return {"kind": "none"}
     if _dissemination_of(network).datagrams:
-        return {"kind": "udp" if _has_host_rates(tables) else "none"}
+        return {"kind": "udp" if _has_host_rates(tables) or _has_steered_dish(tables) else "none"}
     is_measured = model.measured and network.keys().isdisjoint(model.ideal_keys)
     if is_measured or network["transport"]:
         return {"kind": "tcp"}
@@ -92,6 +93,12 @@ def _choose_transport(tables: Tables) -> dict[str, Any]:
         # The user has asked for a sending time alone. Slow start would multiply a delay of seconds by ten.
         return {"kind": "tcp", "restart_after_idle": False}
     return {"kind": "none"}
+
+
+def _has_steered_dish(tables: Tables) -> bool:
+    """Return True if a dish will take the best route. Its links to several satellites then share its rate."""
+    dishes = (each for each in tables_at(tables, "ground_station") if each.get("dish"))
+    return is_flown(tables_at(tables, "shell")) and any("antennas" not in each for each in dishes)
 
 
 def _has_host_rates(tables: Tables) -> bool:
@@ -190,10 +197,7 @@ def replacement_ns(scenario: Scenario) -> int:
     gossip = network.rules(GossipRules)
     if gossip.replace_ns is not None:
         return gossip.replace_ns
-    if network.transport.rules is None or gossip.peers_file is not None:
-        return 0
-    # The faster engine for miners, which takes neither queues nor faults, needs fixed peers on moving satellites.
-    return 0 if network.model == _WITHOUT_QUEUES and not scenario.active_faults else USUAL_REPLACEMENT_NS
+    return 0 if network.transport.rules is None or gossip.peers_file is not None else USUAL_REPLACEMENT_NS
 
 
 def with_model_of_preset(scenario: Scenario) -> Scenario:

@@ -31,6 +31,9 @@ SIZE_SCOPE: Final = ("workload", "block_bytes_of")
 SHARING: Final = ("workload", "share_interval_ms")
 ACCESS_PRESET: Final = ("network", "access_preset")
 PEERS: Final = ("network", "gossip", "peers")
+DISH_PHASE: Final = ("network", "reconfiguration_offset_s")
+TELLING_ZEROS: Final = (("network", "access_delay_ms"), ("network", "access_jitter_ms"), DISH_PHASE)
+"""The keys whose default is 0, but for which a written 0 keeps Quorbit from choosing another value."""
 _SINGLE_KEYS: Final = (DURATION, BLOCKS, DELTA, TIMEOUT, LATENESS, VERIFICATION, SIZE_SCOPE, SHARING, ACCESS_PRESET)
 
 
@@ -63,10 +66,14 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
     """True if loading chose that model."""
     stated_leader: bool = False
     """True if `first_leader = 0` was written, and not just stored as the default."""
+    stated_zeros: list[str] = []
+    """The same for those of `TELLING_ZEROS`."""
     drawn_leader: int | None = None
     """The `first_leader` that a study drew for a window."""
     independent_draws: bool = False
     """True if host groups and faults draw without regard to each other. Only a migration sets it."""
+    one_block_per_pass: bool = False
+    """True if that pace is derived even for replicas that are always connected. Only a migration sets it."""
 
     def with_derived(self, values: Mapping[KeyPath, object]) -> Origin:
         return replace(self, derived=self.derived | {key_text(path): value for path, value in values.items()})
@@ -116,6 +123,7 @@ def record_origin(layers: Layers, *, swapped: bool, extends: Mapping[str, str]) 
         duration_blocks=layers.get(BLOCKS),
         duration_limit_s=None if layers.get(BLOCKS) is None else layers.get(DURATION),
         stated_leader=layers.get(FIRST_LEADER) == 0,
+        stated_zeros=[key_text(path) for path in TELLING_ZEROS if layers.is_given(path) and layers.get(path) == 0],
         swapped=swapped,
         extends=dict(extends),
         inherited={key_text(path): layers.get(path) for path in chosen if path in layers.inherited},

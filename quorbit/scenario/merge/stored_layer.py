@@ -28,6 +28,7 @@ from quorbit.scenario.merge.origin import (
 from quorbit.scenario.merge.scaled_peers import has_size_of_preset
 from quorbit.scenario.merge.stored_defaults import FillIn, StoredDefault, Tables, set_aside, set_aside_defaults
 from quorbit.scenario.merge.unsigned_times import restore_published
+from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Consensus, Mqtt
 from quorbit.scenario.network_keys import GroundStationTable, Network
 from quorbit.scenario.overrides import Setting
@@ -52,7 +53,7 @@ def reopen(tables: Tables, protocol: type[Replica] | None, fill_in: FillIn, sett
     defaults = []
     if is_stored:
         defaults += restore_network(tables, origin or Origin(), is_changed=bool(settings))
-        defaults += _set_aside_filled_in(tables, protocol, fill_in)
+        defaults += _set_aside_filled_in(tables, protocol, fill_in, origin or Origin())
         # An override of one stored station or endpoint needs them as they are.
         if not any(key.startswith(("ground_station.", "ground_station[")) or ".select." in key for key in keys):
             _restore_cities(tables, resized=any(key.startswith("committee") and key.endswith(".count") for key in keys))
@@ -92,7 +93,9 @@ def open_times(tables: Tables, origin: Origin) -> list[KeyPath]:
     return [path for path, default in defaults.items() if path in derived and value_at(tables, path) == default]
 
 
-def _set_aside_filled_in(tables: Tables, protocol: type[Replica] | None, fill_in: FillIn) -> list[StoredDefault]:
+def _set_aside_filled_in(
+    tables: Tables, protocol: type[Replica] | None, fill_in: FillIn, origin: Origin
+) -> list[StoredDefault]:
     # One table of each array is enough to decide the defaults of the other tables.
     context = {key: value[:1] if isinstance(value, list) else value for key, value in tables.items()}
     context.pop("fault", None)
@@ -101,6 +104,9 @@ def _set_aside_filled_in(tables: Tables, protocol: type[Replica] | None, fill_in
     defaults = []
     for key, model in (("compute", Compute), ("workload", Workload), ("network", Network)):
         defaults += set_aside_defaults(context, (key,), model, fill_in)
+    for each in [each for each in defaults if key_text(("network", each.key)) in origin.stated_zeros]:
+        each.table[each.key] = each.value
+        defaults.remove(each)
     defaults += set_aside_defaults(context, ("network", "compact"), CompactTable, fill_in)
     if protocol is None and verification is not None:  # its default depends on the protocol
         tables["compute"]["verification"] = verification
