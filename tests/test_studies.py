@@ -140,5 +140,5 @@ def test_the_table_of_chains_keeps_each_world_in_its_column(tmp_path, monkeypatc
     assert filed < flown < 1000
     _, _, row = findings.chains_relayed().splitlines()
     changes = [float(cell.split()[0]) for cell in row.split("|")[2:-1]]
-    assert len(changes) == 4
+    assert len(changes) == 3
     assert all(-95 < change < -60 for change in changes)  # three phases of 50 to 400 ms

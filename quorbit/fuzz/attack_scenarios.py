@@ -39,6 +39,8 @@ def draw_attack(rng: random.Random, name: str, attack: str) -> Tables:
     tables["committee"][0]["count"] += not is_within_fault_bound(tables, facts)
     n = tables["committee"][0]["count"]
     if behaviour == "drip":
+        if "fetch_on_restart" in load_protocol(name).Parameters.__struct_fields__:  # it would ask honest replicas first
+            tables["consensus"]["parameters"] = {"fetch_on_restart": False}
         return tables | (_drip_alone(begin_s) if attackers == 1 else _lure_and_drip(rng, n, begin_s))
     if behaviour == "ask_for_everything":
         return tables | _bulk_requests(rng, name, n, attackers, begin_s)

@@ -28,7 +28,7 @@ PICK = """block => {
 @pytest.fixture(scope="module")
 def run() -> Result:
     """Messages get lost, and some blocks take much longer than others."""
-    return simulate(load_scenario("smoke", ["network.model=latency", "network.loss=0.03"]))
+    return simulate(load_scenario("smoke", ["network.model=latency", "network.loss=0.03", "committee.0.select=spread"]))
 
 
 @pytest.fixture(scope="module")

@@ -103,7 +103,11 @@ def test_an_outage_is_not_blamed_for_what_is_lost_without_it(target, window_s):
     [
         {"fault.0": {"kind": "slow", "target": "mine", "delay_ms": 1000, "window_s": [1]}},
         {"fault.0": {"kind": "crash", "target": "mine", "window_s": [1]}},
-        {"committee.1.parameters.build_ms": 5000, "committee.1.compute.execute_us": 400_000},
+        {
+            "committee.1.parameters.build_ms": 5000,
+            "committee.1.compute.execute_us": 400_000,
+            "compute.execute": "on_commit",
+        },
     ],
     ids=str,
 )

@@ -292,7 +292,8 @@ def test_commands_take_a_stored_study(study, as_user, play):
     sweep = f"quorbit sweep {study.parents[2].name}/{name}.toml --workers 1"
     heading = headings.get(name, "finality, ms")
     check(f"{sweep} --out anew", [("exit", "0"), ("out", heading)], play)
-    assert {*parquet.read_schema(f"{folder}/runs.parquet").names} <= {*parquet.read_schema("anew/runs.parquet").names}
+    stored, anew = ({*parquet.read_schema(f"{each}/runs.parquet").names} for each in (folder, "anew"))
+    assert stored - anew <= {"layout"}, "the changelog names only that column as gone"
     check(f"{sweep} --out {folder}", [("exit", "0"), ("out", heading)], play)
 
 

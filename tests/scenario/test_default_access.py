@@ -8,6 +8,7 @@ from quorbit import make_scenario, simulate
 from quorbit.scenario.assumptions.alternatives import has_access_delay
 from quorbit.scenario.assumptions.network import access_delay, antennas, starlink_model
 from quorbit.scenario.constellations import CONSTELLATIONS
+from quorbit.scenario.features import Feature, features_of
 from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.unused.keys import unused_keys
 
@@ -47,6 +48,7 @@ def test_the_access_delay_is_the_same_for_a_file_and_its_stored_form(tables, set
 def test_hosts_in_orbit_do_not_notice_it():
     tables = {"constellation": "iridium", "committee": [{"on": "orbit", "count": 4}], "duration_s": 0.5}
     assert not unused_keys(make_scenario(stored(tables)))
+    assert Feature.ACCESS_JITTER not in features_of(make_scenario(tables)), "that would rule out faster engines"
     with_access, without = (simulate(make_scenario(tables, each)) for each in ([], ["network.access_delay_ms=0"]))
     assert with_access.digest == without.digest
 

@@ -123,7 +123,8 @@ def test_the_changes_from_the_preset_are_those_of_the_hosts(tmp_path, chain):
     world = world_of(tmp_path, "lat,lon,stake\n1,2,4\n3,4,3\n5,6,3\n7,8,3", chain, duration_s=0.01)
     count, *others = simulate(world.scenario).preset_changes
     assert count == "committee.producers.count = 4"
-    assert others == ['own stakes of "producers"', 'other locations of "producers"']
+    peers = ["network.gossip.peers = 3"] * (chain in ("cardano", "cosmos_hub"))
+    assert others == ['own stakes of "producers"', 'other locations of "producers"', *peers]
     for settings, moved in ((SIX, True), ({"committee.0.count": 6}, False)):
         changes = simulate(load_scenario(chain, ["duration_s=0.01"], set=settings)).preset_changes
         assert [each for each in changes if "locations" in each] == ['other locations of "producers"'] * moved

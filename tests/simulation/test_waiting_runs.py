@@ -148,12 +148,12 @@ def test_a_quorum_of_stakes_is_waited_for_like_one_of_replicas() -> None:
 
 @pytest.mark.validate
 def test_the_first_view_outlasts_the_pause_before_a_block_also_where_nobody_waits() -> None:
-    """Two stations linked by fibre have blocks in milliseconds, and make one a pass."""
+    """Two stations linked by fibre have blocks in milliseconds, and make 24 in a pass of 480 s."""
     grounded = {"committee": [{"on": "ground", "select": "all"}], "network": {"hybrid": True}}
     result = run(**grounded, consensus={"parameters": {}})
-    assert result.scenario.consensus.timeout_ms == 481_000
+    assert result.scenario.consensus.timeout_ms == 21_000
     assert result.consensus.view_changes == 0
-    assert result.consensus.committed_blocks == 86_400 // 480 - 1  # the last would come at the end
+    assert result.consensus.committed_blocks == 86_400 // 20 - 1  # the last would come at the end
 
 
 def test_a_satellite_that_votes_alone_never_gives_up_a_view() -> None:

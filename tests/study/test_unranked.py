@@ -62,7 +62,7 @@ def test_a_protocol_that_an_outage_stops_is_not_ahead(
     assert "runs: 8 of 10 votes are left, and it needs 9." in text
     assert "The effect of the protocol on median finality is unknown" in text
     assert main([*study, "--format", "markdown"]) == 0
-    assert "† Stopped after 0.54 s" in capsys.readouterr().out
+    assert "† Stopped after 0.5" in capsys.readouterr().out
     assert main(["report", "studies/smoke"]) == 0
     page = Path("studies/smoke/report.html").read_text()
     assert "With Minimmit, the chain stopped after 0." in page

@@ -10,6 +10,7 @@ from tests.laws.key_trials.scenarios import (
     LAB,
     ORBIT,
     PASSES,
+    SHORT_RANGE,
     STATIONS,
     TCP,
     slowed,
@@ -56,7 +57,7 @@ LINKS = [
             "network.update_interval_s": 0.1,
             "network.isl_rate_gbps": 0.01,
             "network.isl_busy": 0.5,
-            "network.isl_max_range_km": 8000,
+            "network.isl_max_range_km": 5016,
             "network.isl_grazing_altitude_km": 1200,
             "network.isl_terminals": 3,
             "network.isl_delay_us": 1000,
@@ -71,6 +72,7 @@ LINKS = [
             "network.reconfiguration_offset_s": 70,
             "network.isl_acquisition_s": 0,
         },
+        given=SHORT_RANGE,
     ),
     *trials(
         GROUND,
@@ -92,7 +94,7 @@ LINKS = [
     *trials(GROUND | BIG_BLOCKS, {"network.mtu_bytes": 20_000, "network.gsl_buffer_mb": 0.06}, given=QUEUES),
     *trials(ORBIT | BIG_BLOCKS, {"network.isl_buffer_mb": 0.06}, given=QUEUES),
     *trials(GROUND | BIG_BLOCKS, {"network.mtu_bytes": 500}, given={"network.model": "full"}),
-    *trials(ORBIT, {"network.vanished_links": "reroute"}, given=QUEUES | {"fault": [OUTAGE]}),
+    *trials(ORBIT, {"network.vanished_links": "reroute"}, given=QUEUES | SHORT_RANGE | {"fault": [OUTAGE]}),
     *trials(FIBRE, {"network.terrestrial": "round_trips.csv", "network.terrestrial_rate_gbps": 0.001}),
     *trials(
         FIBRE | BIG_BLOCKS,

@@ -21,6 +21,8 @@ MINING = LAB | {"duration_s": 1, "consensus": {"protocol": "longest_chain", "par
 SHELL = {"name": "a", "planes": 6, "satellites_per_plane": 11, "altitude_km": 1400, "inclination_deg": 55}
 OTHER_SHELL = SHELL | {"name": "b", "altitude_km": 1200, "first_raan_deg": 30}
 ORBIT = LAB | {"duration_s": 0.3, "shell": [SHELL], "committee": [{"on": "orbit", "count": 4}], "network": {}}
+SHORT_RANGE = {"network.isl_max_range_km": 5016}
+"""With this range, links between planes come and go."""
 
 CITIES = ["London", "Paris", "Chicago", "Tokyo"]
 STATIONS = [{"name": name, "elevation_mask_deg": 5} for name in CITIES]
