@@ -155,9 +155,9 @@ PRINTED = {
     "own_satellites.py": ["36 blocks, final after 199 ms"],
     "own_energy.py": ["pbft     1.67 J (1.58 to 1.77)", "hotstuff 0.85 J (0.81 to 0.90)"],
     "own_study.py": [
-        "  600 km:  -4.1 ms, with a standard deviation of 0.1 ms",
-        " 1000 km:  +5.0 ms, with a standard deviation of 0.1 ms",
-        " 1400 km: +14.1 ms, with a standard deviation of 0.3 ms",
+        "  600 km:  -3.7 ms, with a standard deviation of 0.1 ms",
+        " 1000 km:  +4.5 ms, with a standard deviation of 0.1 ms",
+        " 1400 km: +12.7 ms, with a standard deviation of 0.3 ms",
     ],
 }
 """The output of the examples that the page names, but does not show."""

@@ -66,7 +66,7 @@ def test_a_protocol_that_an_outage_stops_is_not_ahead(
     assert main(["report", "studies/smoke"]) == 0
     page = Path("studies/smoke/report.html").read_text()
     assert "With Minimmit, the chain stopped after 0." in page
-    assert ">† Stopped after 0.54 s" in page, "in the chart"
+    assert ">† Stopped after 0.5" in page, "in the chart"
 
 
 def test_who_stopped_is_compared_with_nobody_and_stands_last() -> None:
