@@ -52,7 +52,7 @@ from quorbit.scenario.merge.default_network import (
     with_model_of_preset,
 )
 from quorbit.scenario.merge.default_placement import fill_in_placement
-from quorbit.scenario.merge.layers import Input, Layers, name_shells, tables_at, value_at
+from quorbit.scenario.merge.layers import Input, Layers, list_groups, name_shells, tables_at, value_at
 from quorbit.scenario.merge.moved_hosts import keep_host_values
 from quorbit.scenario.merge.origin import (
     DELTA,
@@ -308,8 +308,9 @@ def _filled_in(scenario: Scenario, layers: Layers, origin: Origin) -> dict[KeyPa
         LATENESS: scenario.mqtt.lateness_budget_ms,
         VERIFICATION: scenario.compute.verification,
     }
-    for array, groups in (("committee", scenario.committee), ("follower", scenario.follower)):
-        values |= {(array, at, "select"): each.select for at, each in enumerate(groups) if isinstance(each.select, str)}
+    for path, _ in list_groups(layers.tables):
+        if isinstance(select := layers.get((*path, "select")), str):
+            values[(*path, "select")] = select
     values = {path: value for path, value in values.items() if not layers.is_given(path)}
     return values if origin.duration_blocks is None else values | {DURATION: scenario.duration_s}
 

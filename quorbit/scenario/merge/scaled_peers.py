@@ -32,7 +32,7 @@ def has_too_few_hosts(scenario: Scenario) -> bool:
     if real is None or real.preset not in chain_names() or network.dissemination != Gossip.name:
         return False
     preset, hosts = Example(real.preset).tables, Places(scenario).replicas
-    if real.nodes != preset["real_chain"]["nodes"] or network.rules(GossipRules).peers_file is not None:
+    if real.nodes != value_at(preset, ("real_chain", "nodes")) or network.rules(GossipRules).peers_file is not None:
         return False
     return 2 * hosts <= sum(_counts(preset)) and _peers_for_same_hops(preset, hosts) < FEWEST_PEERS
 
