@@ -14,6 +14,7 @@ import pytest
 
 from quorbit.fuzz.combine import _draw_value, _resolve_reference, _schema
 from quorbit.scenario import ScenarioError
+from quorbit.scenario.unused.missing_load import refuse_missing_load
 from quorbit.virtual import assemble
 from quorbit.virtual.batched_mining import engine as mining
 from quorbit.virtual.batched_mining import fixed_point
@@ -47,7 +48,11 @@ GOSSIP = {
     },
 }
 PUSHED = {
-    "network": {"dissemination": "gossip", "gossip": {"peers": 4, "push": 2}, "transport": {"kind": "tcp"}},
+    "network": {
+        "dissemination": "gossip",
+        "gossip": {"peers": 4, "push": 2, "replace_ms": 0},
+        "transport": {"kind": "tcp"},
+    },
     "workload": {"block_bytes": 30_000},
 }
 VOTES = {
@@ -97,7 +102,9 @@ def fast_engines_for_small_runs(monkeypatch):
 
 def valid(tables, changes):
     try:
-        return build_world(make_scenario(tables, set=changes))
+        scenario = make_scenario(tables, set=changes)
+        refuse_missing_load(scenario)
+        return build_world(scenario)
     except ScenarioError:
         return None
 
