@@ -153,9 +153,8 @@ def _in_outage(network: NetworkModel, at_ns: int) -> set[str]:
     return {name for outage in outages if outage.active(at_ns) for name in outage.endpoints}
 
 
-def in_blocks(finished: Iterable[Finished], mask: BoolArray | None) -> list[Finished]:
-    """Return the transactions of the blocks in `mask`, or all without a mask."""
-    return [each for each in finished if mask is None or mask[each.row]]
+def in_blocks(finished: Iterable[Finished], mask: BoolArray) -> list[Finished]:
+    return [each for each in finished if mask[each.row]]
 
 
 def times_taken_ns(finished: Iterable[Finished]) -> IntArray:
