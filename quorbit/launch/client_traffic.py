@@ -82,6 +82,7 @@ def client_traffic(
             if isinstance(record, TransactionRecord):
                 if record.client < lanes.n:  # from outside the scenario
                     lanes.submit(record.submitted_ns)
+                    lanes.from_outside_ns.append(record.submitted_ns)
                 else:
                     recorded[replica, record.client, record.submitted_ns] += 1
                     lanes.clients[record.client].arrived += 1

@@ -16,7 +16,8 @@ from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.reversals import revenue
 from quorbit.measure.running_chain import measure_running_chain, warm_up_s_of
 from quorbit.measure.statistics import wilson
-from quorbit.result.columns import messages_table, transactions_table, values_table
+from quorbit.measure.transaction_times import TransactionTimes
+from quorbit.result.columns import latency_windows_table, messages_table, transactions_table, values_table
 from quorbit.result.outcome import STOPPED, beside_main_chain, decide_outcome
 from quorbit.result.stored_run import LazyTable
 from quorbit.stored_format import Migration, StoredFormat, unchanged
@@ -238,6 +239,12 @@ def _without_stranded_overload(found: dict[str, Any]) -> dict[str, Any]:
     return {**found, "workload": found["workload"] | {"stable": None}}
 
 
+def _with_latency_windows(found: dict[str, Any]) -> dict[str, Any]:
+    """Rename the table of windows of a result in format 16 or earlier, which stored no single transactions."""
+    none = transactions_table(TransactionTimes.blank(0))
+    return {**found, "latency_windows": found["transactions"], "transactions": none}
+
+
 _MIGRATIONS: Final[Mapping[int, Migration]] = {
     1: _from_first_format,
     2: _with_protocol,
@@ -249,11 +256,12 @@ _MIGRATIONS: Final[Mapping[int, Migration]] = {
     8: _with_stale_blocks,
     9: lambda found: _with_most_utilised_link(found) | {"values": values_table({})},
     10: unchanged,
-    11: lambda found: _with_estimates(found) | {"transactions": transactions_table([])},
+    11: lambda found: _with_estimates(found) | {"transactions": latency_windows_table([])},
     12: unchanged,
     13: unchanged,
     14: unchanged,
     15: _without_stranded_overload,
+    16: _with_latency_windows,
 }
-RESULT: Final = StoredFormat("result", 16, _MIGRATIONS)
+RESULT: Final = StoredFormat("result", 17, _MIGRATIONS)
 """The format of a run's folder."""

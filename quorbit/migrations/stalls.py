@@ -28,7 +28,7 @@ def read_windows(result: Result) -> list[LatencyWindow] | None:
     """Return the windows in which transactions were submitted; None unless leaders wait for transactions."""
     if not waits_for_transactions(result.scenario):
         return None
-    return [LatencyWindow(**each) for each in result.transactions.to_pylist()]
+    return [LatencyWindow(**each) for each in result.latency_windows.to_pylist()]
 
 
 def is_idle(windows: Sequence[LatencyWindow] | None, pause: Period) -> bool:

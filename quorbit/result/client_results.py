@@ -16,6 +16,7 @@ from quorbit.measure.confirmation import (
     without_waits,
 )
 from quorbit.measure.statistics import MS, summary
+from quorbit.measure.transaction_times import list_transactions
 from quorbit.scenario.quantities import seconds
 
 if TYPE_CHECKING:
@@ -33,11 +34,13 @@ class ClientResults:
     def __init__(self, setup: Setup, metrics: BlockMetrics, lanes: Lanes) -> None:
         self._setup, self._metrics, self._lanes = setup, metrics, lanes
         scenario, network = setup.scenario, setup.world.network
-        self.confirmed = list(confirmed_transactions(metrics.whole, lanes, network, setup.committee))
-        """The transactions that were confirmed to their clients, also those of a lead-in."""
         has_customer = any(station.customer for station in scenario.ground_station)
         self._summarises_replies = has_customer or scenario.consensus.epochs is not None or network.contacts is not None
         """True if the run's summaries end with the replies, and not with the commit."""
+        confirmed = confirmed_transactions(metrics.whole, lanes, network, setup.committee)
+        # With many clients, this list takes several times the memory of the table.
+        self._confirmed = list(confirmed) if self._summarises_replies else []
+        self.transactions = list_transactions(metrics.whole, lanes, self._confirmed or confirmed)
 
     def add_to_workload(self, workload: WorkloadMetrics, counted: BoolArray) -> WorkloadMetrics:
         """Add how long clients waited for confirmations, and the parts of their median wait.
@@ -47,16 +50,15 @@ class ClientResults:
         if not workload.submitted:
             return workload
         metrics, lanes, network = self._metrics, self._lanes, self._setup.world.network
-        confirmed = in_blocks(self.confirmed, counted)
-        taken_ns = times_taken_ns(confirmed)
+        confirmed = in_blocks(self._confirmed, counted)
+        taken_ns = self.transactions.until_confirmed_ns(counted)
         workload = replace(workload, confirmation_ms=summary(taken_ns / MS, digits=3))
         if self._summarises_replies:
             workload = replace(workload, confirmed_share=len(taken_ns) / workload.submitted)
         if self._setup.scenario.consensus.epochs is not None:
             taken_ns = times_taken_ns(without_waits(each, metrics, lanes, network) for each in confirmed)
             workload = replace(workload, confirmation_without_wait_ms=summary(taken_ns / MS, digits=3))
-        is_confirmed = self._summarises_replies and confirmed
-        finished = confirmed if is_confirmed else in_blocks(final_transactions(metrics, lanes), counted)
+        finished = confirmed or in_blocks(final_transactions(metrics, lanes), counted)
         return replace(workload, median_parts_ms=split_median(finished, metrics, lanes, network))
 
     def add_to_running(
@@ -70,8 +72,7 @@ class ClientResults:
             workload = self.add_to_workload(workload, counted)
         endpoints = {number: client.at for number, client in enumerate(setup.scenario.client, start=setup.hosts)}
         final = in_blocks(final_transactions(metrics, lanes), counted)
-        confirmed = in_blocks(self.confirmed, counted) if self._summarises_replies else []
-        clients = measure_clients(metrics, lanes, endpoints, final, confirmed, since_ns)
+        clients = measure_clients(metrics, lanes, endpoints, final, in_blocks(self._confirmed, counted), since_ns)
         return replace(
             running,
             confirmation_ms=workload.confirmation_ms if self._summarises_replies else None,

@@ -17,6 +17,7 @@ from quorbit.measure.latency_windows import LatencyWindow
 from quorbit.measure.message_recorder import Disturbance
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.protocol_values import ValueSeries
+from quorbit.measure.transaction_times import TransactionTimes
 from quorbit.network.arrays import IntArray
 from quorbit.network.routes.handover import ReconfigurationCounts
 from quorbit.network.traffic_statistics import NetworkUsage
@@ -108,6 +109,17 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
         "value": "The number.",
     },
     "transactions": {
+        "client": "Number of the `[[client]]` table that sent it, from 0; null if a served chain got it from outside.",
+        "submitted_ns": "When the client sent it.",
+        "replica": "Replica whose mempool it entered; null if it was lost, refused or still on its way at the end.",
+        "entered_ns": "When it entered that mempool.",
+        "block": "Row, in the table `blocks`, of its block on the final chain; null if it is in none.",
+        "proposed_ns": "When that block was proposed.",
+        "final_ns": "When the median replica committed that block; null if that replica never did.",
+        "confirmed_ns": "When the client had f + 1 replies, as in `workload.confirmation_ms`; null if it never had, "
+        "and in a served chain without a `[[client]]`.",
+    },
+    "latency_windows": {
         "begin_ns": "Start of the window. A run has 25 to 200; those in which nothing was submitted have no row.",
         "end_ns": "End of the window.",
         "submitted": "Number of transactions that were submitted in the window.",
@@ -173,11 +185,17 @@ def arrivals_table(metrics: BlockMetrics) -> Table:
     )
 
 
-def transactions_table(windows: Sequence[LatencyWindow]) -> Table:
+def transactions_table(times: TransactionTimes) -> Table:
     import pyarrow as pa
 
-    columns = ([getattr(each, name) for each in windows] for name in COLUMNS["transactions"])
-    return _table("transactions", *(pa.array(column, pa.int64()) for column in columns))
+    return _table("transactions", *(pa.array(column, mask=column == NOT_YET) for column in times))
+
+
+def latency_windows_table(windows: Sequence[LatencyWindow]) -> Table:
+    import pyarrow as pa
+
+    columns = ([getattr(each, name) for each in windows] for name in COLUMNS["latency_windows"])
+    return _table("latency_windows", *(pa.array(column, pa.int64()) for column in columns))
 
 
 def links_table(carried: NetworkUsage) -> Table:

@@ -33,7 +33,8 @@ _NEVER_NULL: Final[Mapping[str, tuple[str, ...]]] = {
         *("final", "recorded", "stale"),
     ),
     "arrivals": ("row", "replica"),
-    "transactions": ("begin_ns", "end_ns", "submitted", "final"),
+    "transactions": ("submitted_ns",),
+    "latency_windows": ("begin_ns", "end_ns", "submitted", "final"),
     "links": ("from", "to", "messages", "bytes"),
     "loads": ("link", "begin_ns", "end_ns", "messages", "bytes"),
     "replicas": ("replica", "endpoint", "weight", "honest", "final_blocks"),
@@ -49,6 +50,7 @@ _REFERS_TO: Final[Mapping[str, Mapping[str, str]]] = {
     "messages": {"block": "blocks"},
     "events": {"replica": "replicas"},
     "values": {"replica": "replicas"},
+    "transactions": {"replica": "replicas", "block": "blocks"},
 }
 """For each column that holds row numbers of another table, the name of that table."""
 

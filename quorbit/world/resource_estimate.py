@@ -74,6 +74,8 @@ _SAMPLE_BYTES, _SAMPLED_SATELLITE_BYTES, _SAMPLE_S = 120, 16, 5e-5
 _CRASH_BYTES, _CRASH_S = 1_000, 1e-4
 _TRANSACTION_BYTES, _TRANSACTION_S, _SUBMISSION_S = 8, 3.5e-8, 2e-6
 """Memory and time for a transaction of the workload, and time for one that a client submits."""
+_ROW_BYTES = 70
+"""Memory for a client's transaction in the table `transactions`."""
 _APPLIED_BYTES, _APPLIED_S = 200, 5e-6
 """Memory and time at one replica for a transaction that an application executes, without the application's own."""
 _BLOCK_BYTES, _HOLDER_BYTES = 600, 16
@@ -372,8 +374,8 @@ def _load_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
     for path, rate in rates.items():
         count = (rate or 0.0) * _least_run_s(scenario)
         what, extreme = f"{_format_count(count)} transactions", (rate or 0.0) > _EXTREME_RATE_PER_S
-        cpu_s = count * (_TRANSACTION_S if path == ("workload",) else submission_s)
-        yield Need((*path, "transactions_per_s"), rate, what, count * each_bytes, cpu_s, extreme)
+        each_s, row_bytes = (_TRANSACTION_S, 0) if path == ("workload",) else (submission_s, _ROW_BYTES)
+        yield Need((*path, "transactions_per_s"), rate, what, count * (each_bytes + row_bytes), count * each_s, extreme)
 
 
 def _batch_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:

@@ -419,6 +419,7 @@ def test_a_run_prints_a_table_and_leaves_its_artefacts(capsys, tiny, tmp_path, m
         "arrivals.parquet",
         "blocks.parquet",
         "events.parquet",
+        "latency_windows.parquet",
         "links.parquet",
         "loads.parquet",
         "messages.parquet",

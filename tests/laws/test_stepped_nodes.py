@@ -84,6 +84,7 @@ def assert_same_on_nodes(world, virtual, without=()):
     found["warnings"] = [each for each in found["warnings"] if "SIGKILL" not in each]
     assert found | {"engine": None} == expected | {"engine": None}
     assert stepped.blocks.equals(virtual.blocks)
+    assert stepped.transactions.equals(virtual.transactions)
     assert stepped.engine.node_events > len(world.hosts)
     return stepped
 

@@ -47,7 +47,7 @@ def shade_of(panel):
 
 def test_the_windows_add_up_to_the_runs_transactions():
     result = run()
-    windows = result.transactions.to_pydict()
+    windows = result.latency_windows.to_pydict()
     assert sum(windows["submitted"]) == result.workload.submitted
     assert sum(windows["final"]) == result.workload.final
     assert all(final <= submitted for final, submitted in zip(windows["final"], windows["submitted"], strict=True))
@@ -77,7 +77,7 @@ def test_transactions_that_never_became_final_fill_the_panel():
 def test_a_run_without_submission_times_has_only_the_panel_of_blocks(unpacked):
     stored = Result.read(unpacked("1.5.0/stored/run_in_blocks"))
     for result in (stored, run(duration_s=1, workload={"block_bytes": 1000})):
-        assert len(result.transactions) == 0
+        assert len(result.latency_windows) == 0
         assert len(result.plot.blocks().axes) == 1
 
 

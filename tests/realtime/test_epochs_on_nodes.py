@@ -8,6 +8,7 @@ from quorbit import simulate
 from quorbit.launch.nodes_result import replay_result
 from quorbit.measure.digest import Digest
 from tests.ideal import make_scenario
+from tests.measure.transaction_sums import assert_transactions_add_up
 from tests.realtime.nodes import run_in_time, run_on_nodes
 
 pytestmark = [pytest.mark.validate, pytest.mark.realtime]
@@ -62,5 +63,6 @@ def test_real_nodes_hand_over_transactions_and_state_although_a_voter_is_killed(
     assert real.epochs.handovers == ideal.epochs.handovers == 2
     assert real.epochs.schedule[1].handover.by_kind["transaction_handover"] > 10 * 250
     assert real.workload.final == ideal.workload.final >= 32
+    assert_transactions_add_up(real)
     assert real.application.state_root == ideal.application.state_root
     assert real.followers.received_share > 0.7

@@ -4,6 +4,7 @@ import pytest
 
 from quorbit import simulate
 from tests.ideal import make_scenario
+from tests.measure.transaction_sums import assert_transactions_add_up
 from tests.realtime.nodes import run_in_time, starlink
 from tests.simulation.client_runs import trace
 
@@ -19,4 +20,5 @@ def test_both_engines_reach_the_same_state_root(tmp_path):
     assert real.ok, real.safety.violations
     assert real.engine.node_deaths == 1
     assert real.application.succeeded == 600
+    assert_transactions_add_up(real)
     assert real.application.state_root == ideal.application.state_root

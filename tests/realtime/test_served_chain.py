@@ -26,6 +26,7 @@ from quorbit.application import account_key, address_of, sign_transfer
 from quorbit.cli import main
 from quorbit.node.process.replica_runner import RESEND_WINDOW_NS
 from quorbit.result.model import Result
+from tests.measure.transaction_sums import assert_transactions_add_up
 from tests.realtime.nodes import LAUNCHED, descendants, processes, until
 
 pytestmark = [pytest.mark.realtime, pytest.mark.validate]
@@ -75,6 +76,8 @@ def test_the_readme_example_ends_with_an_ordinary_result(tmp_path, capsys):
     assert chain.process.returncode == (0 if result.invalid is None else 3)
     assert 0 < result.scenario.duration_s == result.engine.virtual_s < 150
     assert result.blocks["transactions"].to_numpy()[result.blocks["final"].to_numpy()].sum() == 1
+    assert result.transactions.select(["client", "replica"]).to_pylist() == [{"client": None, "replica": 0}]
+    assert_transactions_add_up(result)
     assert not left_over(started)
 
 

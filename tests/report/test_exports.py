@@ -215,11 +215,12 @@ def sheets_of(file: Path) -> dict[str, list[list[object]]]:
     }
 
 
-def test_a_workbook_has_every_number_with_its_meaning_and_every_table(run: Result, tmp_path: Path) -> None:
+def test_a_workbook_has_every_number_with_its_meaning_and_the_tables(run: Result, tmp_path: Path) -> None:
     export_run(run, tmp_path / "run.xlsx")
     sheets = sheets_of(tmp_path / "run.xlsx")
-    assert list(sheets) == ["result", *CSV_TABLES]
-    for name in CSV_TABLES:
+    tables = [name for name in CSV_TABLES if name != "transactions"]
+    assert list(sheets) == ["result", *tables]
+    for name in tables:
         table = getattr(run, name)
         rows = [[cell for cell in row.values() if cell not in (None, "")] for row in table.to_pylist()]
         assert sheets[name] == [table.column_names, *rows]

@@ -109,7 +109,8 @@ def _timeline(result: Result, name: str) -> bytes:
 def _workbook(result: Result, name: str) -> bytes:
     from quorbit.report.exports.workbook import workbook_of
 
-    return workbook_of(result, CSV_TABLES)
+    # A row for each transaction would make most of the workbook's time and size.
+    return workbook_of(result, [name for name in CSV_TABLES if name != "transactions"])
 
 
 EXPORTS: Final[Mapping[str, Export]] = {

@@ -108,7 +108,7 @@ def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
     if result.engine.lead_in_s:
         axes.axvspan(0, result.engine.lead_in_s / clock.s, color=DIM, alpha=0.14, lw=0, label="lead-in")
     since = f" since {flown_s:,.10g} s of flight" if (flown_s := result.scenario.flown_s) else ""
-    panels = [axes, _add_transactions(axes, result)] if len(result.transactions) else [axes]
+    panels = [axes, _add_transactions(axes, result)] if len(result.latency_windows) else [axes]
     panels[-1].set_xlabel(f"Time{since} ({clock.name})")
     _legend(*panels)
     return figure
@@ -117,7 +117,7 @@ def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
 def _add_transactions(above: Axes, result: Result) -> Axes:
     """Add the panel of transaction latency below that of the blocks, with the same faults and lead-in."""
     axes, clock = add_axes_below(above, LATENCY_PANEL_IN), clock_unit(result.engine.virtual_s)
-    draw_transaction_latency(axes, result.transactions, clock)
+    draw_transaction_latency(axes, result.latency_windows, clock)
     edges_s = np.array(fault_spans_s(result.faults, result.engine.virtual_s)).ravel()
     axes.vlines(edges_s / clock.s, 0, 1, color=LOST, alpha=0.4, lw=0.7, transform=axes.get_xaxis_transform())
     if result.engine.lead_in_s:

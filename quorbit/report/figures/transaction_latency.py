@@ -70,14 +70,14 @@ def _is_overdue(windows: Table, unfinished_share: FloatArray) -> bool:
 
 
 def _column(windows: Table, name: str) -> FloatArray:
-    """Return a column of the table `transactions`, with NaN for null."""
+    """Return a column of the table `latency_windows`, with NaN for null."""
     values: FloatArray = windows[name].to_numpy().astype(np.float64)
     return values
 
 
 def transaction_latency_summary(result: Result) -> str:
     """Describe the panel in a sentence; "" for a run without it."""
-    windows = result.transactions
+    windows = result.latency_windows
     if not len(windows):
         return ""
     submitted, final = (int(_column(windows, name).sum()) for name in ("submitted", "final"))

@@ -65,6 +65,6 @@ def _list_settled_windows(result: Result, last_final_s: float) -> list[LatencyWi
     """Return the windows after the warm-up of the steady throughput, whose transactions have had enough time."""
     engine = result.engine
     warm_up_s = max(engine.lead_in_s or 0.0, 0.0 if engine.counted_blocks else engine.virtual_s / 3)
-    windows = [LatencyWindow(**each) for each in result.transactions.to_pylist()]
+    windows = [LatencyWindow(**each) for each in result.latency_windows.to_pylist()]
     due_ns = seconds(last_final_s) - max((each.longest_ns or 0 for each in windows), default=0)
     return [each for each in windows if seconds(warm_up_s) <= each.begin_ns and each.end_ns <= due_ns]

@@ -11,7 +11,7 @@ for run in (fresh, Result.read("1.6.0/stored/run_with_clients")):
     steady, traced = run.running.by_client.values()
     assert (traced.at, traced.submitted, traced.unserved) == ("lab/3", 3, False)
     assert run.running.slowest_client in (steady, traced)
-    assert sum(run.transactions["submitted"].to_pylist()) == steady.submitted + traced.submitted
+    assert sum(run.latency_windows["submitted"].to_pylist()) == steady.submitted + traced.submitted
     assert [list(gap) for gap in run.consensus.downtime.quorum_gaps_s] == [[1, 2]]
 
 
