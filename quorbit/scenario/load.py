@@ -284,7 +284,7 @@ def _build(given: Input) -> Scenario:
 
 def _resolve_names(tables: dict[str, object]) -> None:
     _add_named_cities(tables)
-    _normalise_station_names(tables)
+    _normalise_endpoints(tables)
     _complete_targets(tables)
 
 
@@ -499,8 +499,8 @@ def _is_list(value: object) -> TypeGuard[Sequence[object]]:
     return isinstance(value, list | tuple)
 
 
-def _normalise_station_names(tables: dict[str, object]) -> None:
-    """Rewrite references such as gs/new-york to the spelling that the station's own table uses."""
+def _normalise_endpoints(tables: dict[str, object]) -> None:
+    """Rewrite references such as gs/new-york and sat/s1/2/7 to the spellings of their endpoints."""
     names = PlaceNames(str(table.get("name")) for table in tables_at(tables, "ground_station"))
 
     def each(value: object) -> object:

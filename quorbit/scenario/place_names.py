@@ -11,6 +11,8 @@ SUMMARY_LABELS: Final = frozenset({"total", "grand-total", "sum", "average", "av
 _FORMER_NAMES: Final = {"bangalore": "bengaluru", "bombay": "mumbai", "kiev": "kyiv", "peking": "beijing"}
 _STATION: Final = re.compile(r"(?:(?<=^)|(?<=^link/)|(?<=~))(gs|net)/([^~]+)")
 """Matches gs/NAME or net/NAME within the name of an endpoint or a link."""
+_SATELLITE: Final = re.compile(r"(?<![^/~])sat/[^/~]+/\d+/\d+(?=$|~)")
+"""Matches sat/SHELL/PLANE/INDEX, also within the name of a link."""
 
 
 def place_key(name: str) -> str:
@@ -26,6 +28,11 @@ def city_key(name: str) -> str:
     """
     key = "".join(letter for letter in normalize("NFD", place_key(name)) if not combining(letter))
     return _FORMER_NAMES.get(key, key)
+
+
+def pad_satellite(name: str) -> str:
+    """Return sat/s1/02/07 for sat/s1/2/7, and 02/07 for its short name 2/7."""
+    return re.sub(r"(?<![^/])(\d{1,9})/(\d{1,9})$", lambda found: f"{int(found[1]):02d}/{int(found[2]):02d}", name)
 
 
 def without_number(name: str) -> str:
@@ -62,7 +69,8 @@ class PlaceNames:
         return name if name in self._names else self._alike.get(place_key(name))
 
     def spell(self, endpoint: str) -> str:
-        """Return an endpoint or link name with each station name replaced by its declared spelling."""
+        """Return an endpoint or link name with each station's declared spelling, and each satellite's zeros."""
+        endpoint = _SATELLITE.sub(lambda found: pad_satellite(found[0]), endpoint)
         return _STATION.sub(lambda found: f"{found[1]}/{self.find(found[2]) or self._find_city(found[2])}", endpoint)
 
     def _find_city(self, name: str) -> str:

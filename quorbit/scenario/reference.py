@@ -18,6 +18,9 @@ def scenario_schema() -> JsonSchema:
     schema: JsonSchema = _simplify_schema(Scenario.model_json_schema())
     schema["properties"]["schema"] = {"type": "string", "description": _FORMAT}
     schema["properties"][TABLE] = {"type": "object", "description": _ORIGIN}
+    for table in ("Network", "GroundStationTable"):  # loading expands the number before the models see it
+        rates = schema["$defs"][table]["properties"]["gsl_rate_mbps"]
+        rates["anyOf"] = [{"$ref": rates.pop("$ref")}, {"type": "number", "exclusiveMinimum": 0}]
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **schema}
 
 

@@ -18,7 +18,7 @@ from quorbit.scenario.files.booking_files import BookingRow, booking_mistake, re
 from quorbit.scenario.files.time_windows import check_overlaps, format_timestamp, unix_ns
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.network_keys import Walker
-from quorbit.scenario.place_names import place_key
+from quorbit.scenario.place_names import pad_satellite, place_key
 from quorbit.scenario.quantities import in_short, seconds, unknown_name_message
 
 if TYPE_CHECKING:
@@ -134,7 +134,7 @@ def _key(name: str) -> str:
         name = name.rpartition("/")[2]
     for prefix in ("gs/", *_STK_CLASSES):
         name = name.removeprefix(prefix)
-    return place_key(name.lstrip("0") if name.isdecimal() else name)
+    return place_key(name.lstrip("0") if name.isdecimal() else pad_satellite(name))
 
 
 def _station_indices(scenario: Scenario, stations: Sequence[str]) -> dict[str, int]:

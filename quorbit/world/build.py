@@ -37,7 +37,7 @@ from quorbit.scenario.merge.run_length import joins_flight
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import LEADER
 from quorbit.scenario.name_lookup import Places
-from quorbit.scenario.place_names import PlaceNames, city_key
+from quorbit.scenario.place_names import PlaceNames, city_key, pad_satellite
 from quorbit.scenario.quantities import did_you_mean, unknown_name_message
 from quorbit.scenario.unused.keys import unused_key_warnings
 from quorbit.world.bookings import booking_warnings
@@ -236,9 +236,8 @@ class World:
         if (node := Places(self.scenario).contact_endpoint(name)) is not None:
             return node
         # Search the satellites only for names that end in a digit, because there may be a million of them.
-        alike = [
-            place for place in chain(satellites if name[-1:].isdigit() else (), known) if place.endswith(f"/{name}")
-        ]
+        endings = f"/{name}", f"/{pad_satellite(name)}"
+        alike = [place for place in chain(satellites if name[-1:].isdigit() else (), known) if place.endswith(endings)]
         if len(alike) > 1:
             raise ValueError(f'"{name}" may be {" or ".join(alike[:3])}: write it out')
         return alike[0] if alike else self._terrestrial_endpoint(name)

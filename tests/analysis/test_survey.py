@@ -139,7 +139,6 @@ def test_places_have_short_names_if_no_other_has_the_same() -> None:
         ("tokio", 'no place is called "tokio", did you mean "tokyo"?'),
         ("gs/tokio", 'no ground station is called "tokio", did you mean "tokyo"?'),
         ("07", '"07" may be sat/s1/00/07 or sat/s1/01/07 or sat/s1/02/07: write it out'),
-        ("sat/s1/0/7", '"sat/s1/0/7" must be written sat/s1/00/07'),
         ("replica/3", 'no place is called "replica/3"; there is sat/s1/00/00, quito, tokyo'),
     ],
 )

@@ -236,7 +236,7 @@ BREAKABLE: Final = {
             ('name = "s1"', 'name = "s 1"', "17 shell[0].name"),
             ('name = "s1"', 'pattern = "walker_dleta"', "17 shell[0].pattern"),
             ('isl = "plus_grid"', "isl_rate_gbps = 0", "23 shell[0].isl_rate_gbps"),
-            ("longitude_deg = 20.22", "longitude_deg = 20.22\ngsl_rate_mbps = 20", "29 ground_station[0].gsl_rate_mbps"),
+            ("longitude_deg = 20.22", "longitude_deg = 20.22\ngsl_rate_mbps = 0", "29 ground_station[0].gsl_rate_mbps"),
             (
                 "longitude_deg = 20.22",
                 "longitude_deg = 20.22\ngsl_rate_mbps = { up = -1 }",
@@ -305,7 +305,7 @@ BREAKABLE: Final = {
             ("[20, 40]", "20", "38 fault[0].window_s"),
             ("replica/3", "replica/4", "36 fault[0].target"),
             ('"replica/3"', '["all", "sat/s1/04/00"]', "36 fault[0].target[1]"),
-            ('"replica/3"', '["all", "sat/s1/1/2"]', "36 fault[0].target[1]"),
+            ('"replica/3"', '["all", "sat/s1/1/200"]', "36 fault[0].target[1]"),
             ('"replica/3"', '["all", "sat/s1/x"]', "36 fault[0].target[1]"),
             ('"replica/3"', '["all", "sat/s2/00/00"]', "36 fault[0].target[1]"),
             ('"replica/3"', '["all", "shell/s2"]', "36 fault[0].target[1]"),

@@ -30,7 +30,7 @@ def told(tables, overrides=()):
         ("consensus", "algorithm", 'protocol = "pbft"'),
         ("consensus", "block_time", "block_interval_ms"),
         ("network", "packet_loss", "loss = 0.01"),
-        ("network", "bandwidth_mbps", "gsl_rate_mbps.up = 20"),
+        ("network", "speed", "gsl_rate_mbps.up = 20"),
         ("network", "topology", 'dissemination = "gossip"'),
         ("workload", "block_size_bytes", "block_bytes = 1000000"),
         ("workload", "tps", "transactions_per_s = 50"),

@@ -71,6 +71,7 @@ class Layers:
         `unchanged` are the keys that the file itself has inherited, because it is a copy or was stored.
         """
         layers = cls(tables, sources.base)
+        _expand_ground_rates(tables)
         # Names come before the other overrides, which may then refer to `shell.s1`.
         layers._expand_names(dict(sources.lines), [each for each in settings if each.key in _EXPANSIONS], unchanged)
         name_shells(tables)
@@ -204,6 +205,7 @@ class Layers:
     def _override(self, setting: Setting) -> None:
         if (path := self._apply(self.tables, setting)) is None:
             return
+        _expand_ground_rates(self.tables)
         rank = len(self.consensus_by_rank)
         self.consensus_by_rank.append(deepcopy(table_at(self.tables, "consensus")))
         self._list_by_rank[rank] = setting.list_number
@@ -223,6 +225,14 @@ class Layers:
             return None
         self.overrides[path] = setting.said
         return path
+
+
+def _expand_ground_rates(tables: Mapping[str, Any]) -> None:
+    """Give both directions the number of a `gsl_rate_mbps`, so that a later layer can change one of them."""
+    for table in (table_at(tables, "network"), *tables_at(tables, "ground_station")):
+        rate = table.get("gsl_rate_mbps")
+        if isinstance(rate, int | float) and not isinstance(rate, bool) and rate > 0:  # validation reports any other
+            table["gsl_rate_mbps"] = {"up": rate, "down": rate}
 
 
 def _without_table(by_key: Mapping[KeyPath, Any], index: int) -> dict[KeyPath, Any]:

@@ -11,6 +11,7 @@ from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.labels import unit_of_name, usual_of, without_unit
 from quorbit.scenario.models import CommitteeTable, Consensus, Fault, Scenario
 from quorbit.scenario.network_keys import pattern_of
+from quorbit.scenario.validation.network_hints import hint_for_network
 from quorbit.scenario.validation.table_types import SHELL_KINDS, inner_tables, key_types, single_table, table_in_array
 from quorbit.scenario.validation.usual_keys import possible_keys, table_header
 from quorbit.scenario.workload import Client
@@ -28,9 +29,9 @@ class Hint(NamedTuple):
     is_question: bool = False
 
 
-def hint_for_key(key: str, model: type[Table], keys: Mapping[str, object]) -> Hint:
-    """Return the hint for an unknown `key` among the `keys` of a table."""
-    if text := _parameter_hint(key, model, keys):
+def hint_for_key(key: str, model: type[Table], keys: Mapping[str, object], tables: Mapping[str, object]) -> Hint:
+    """Return the hint for an unknown `key` among the `keys` of one of the scenario's `tables`."""
+    if text := _parameter_hint(key, model, keys) or hint_for_network(key, model, tables):
         return Hint(text, suffices=True)
     if meant := find_meant_key(key, model, keys):
         return Hint(f', did you mean "{meant}"?', suffices=True, is_question=True)

@@ -17,7 +17,7 @@ from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.labels import Usual, usual_of
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import Scenario
-from quorbit.scenario.network_keys import PATTERNS, WalkerDelta, pattern_of
+from quorbit.scenario.network_keys import PATTERNS, GslRate, StationGslRate, WalkerDelta, pattern_of
 from quorbit.scenario.quantities import MISTAKE, Verbatim, did_you_mean, invalid_value_reason
 from quorbit.scenario.validation.key_hints import (
     find_meant_key,
@@ -136,6 +136,8 @@ class Reader:
         return draft
 
     def _table_or_mistake(self, model: type[Table], value: object, path: KeyPath) -> object:
+        if model in (GslRate, StationGslRate) and not isinstance(value, Mapping):
+            return self._fail(path, "must be more than 0 Mbit/s, or a table such as { up = 20, down = 200 }", value)
         if not isinstance(value, Mapping):
             heading, usual = list_usual_keys(model, {})
             return self._fail(path, f"must be a table; {heading}", value, usual)
@@ -147,7 +149,7 @@ class Reader:
                 self._unknown_key(str(key), model, keys, path)
 
     def _unknown_key(self, key: str, model: type[Table], keys: Mapping[str, object], path: KeyPath) -> None:
-        hint = hint_for_key(key, model, keys)
+        hint = hint_for_key(key, model, keys, self._tables)
         if any(each[: len(path) + 1] == (*path, key) for each in self.overridden):
             hint = hint_for_override(key, model, path, self._tables) or hint
         text = f"unknown key{hint.text}"

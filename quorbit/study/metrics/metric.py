@@ -6,7 +6,6 @@ import math
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from difflib import get_close_matches
 from fnmatch import fnmatchcase
 from functools import cache, cached_property
 from typing import Final, get_args, get_origin
@@ -19,6 +18,7 @@ from quorbit.result.schema import Definition, all_keys, definitions
 from quorbit.scenario.formulas import Formula
 from quorbit.scenario.labels import PERCENT, Label, label_from_name
 from quorbit.study.metrics.direction import Term, derive_direction, split_direction
+from quorbit.study.metrics.hints import hint_for_metric
 from quorbit.study.metrics.labels import label_measured, label_metric
 
 PREDICTED: Final = {
@@ -30,8 +30,6 @@ PREDICTED: Final = {
     "consensus.byzantine_revenue_total.value": "consensus.byzantine_revenue_total.predicted",
 }
 """For each metric with a theoretical value, the result key that holds that value."""
-USUAL: Final = (".p50", ".value")
-"""Suffixes of the statistics that are suggested first when a user names a metric without a statistic."""
 SUCCESS: Final = "success_rate"
 """The share of repetitions that stayed safe and made progress. A single run has 1 or 0."""
 _OF_THE_STOP: Final = (
@@ -68,7 +66,6 @@ class Metric:
     def __post_init__(self) -> None:
         """Raise ValueError with a suggestion if the key is not a metric, so that a study fails before it runs."""
         object.__setattr__(self, "key", split_direction(self.text)[0])
-        known = list(_metric_definitions())
         if self.key.startswith("measured.") and not re.search(_MEASURED, self.key):
             statistics = ", ".join(ValueStatistics.__struct_fields__)
             raise ValueError(f"{self.key}: is not a metric; write measured.NAME and then a dot and one of {statistics}")
@@ -76,10 +73,7 @@ class Metric:
             if any(part.is_success for part in self._formula[1].values()):
                 raise ValueError(f"{self.key}: {SUCCESS} cannot be in a formula, which is computed for each run")
         elif not (_is_declared(self.key) or is_function(self.key)):
-            near = sorted((each for each in known if self.key in each), key=lambda each: not each.endswith(USUAL))
-            near = near or get_close_matches(self.key, known, 1)
-            hint = f"did you mean {near[0]}?" if near else "quorbit schema result lists them"
-            raise ValueError(f"{self.key}: is not a metric; {hint}")
+            raise ValueError(f"{self.key}: is not a metric; {hint_for_metric(self.key, _metric_definitions())}")
 
     @cached_property
     def _formula(self) -> tuple[Formula, dict[str, Metric]]:
