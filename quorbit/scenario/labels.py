@@ -172,11 +172,11 @@ def label_of_key(key: Key) -> Label:
 def declared_labels(table: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, Label | None]]:
     """Yield (dotted key, display label or None) for each key of a scenario table, including those of nested tables."""
     for name, key in table.model_fields.items():
-        if inner := list(tables_in(key.annotation)):
-            for each in inner:
-                yield from declared_labels(each, f"{prefix}{name}.")
-        else:
-            label = next((each for each in key.metadata if isinstance(each, Label)), None)
+        inner = list(tables_in(key.annotation))
+        for each in inner:
+            yield from declared_labels(each, f"{prefix}{name}.")
+        label = next((each for each in key.metadata if isinstance(each, Label)), None)
+        if label is not None or not inner:  # a table has one only if a number can stand for it
             yield f"{prefix}{name}", label and replace(label, unit=label.unit or unit_of_name(name))
 
 

@@ -165,7 +165,7 @@ def test_a_key_names_the_satellites_of_aws(write):
         for minute, (name, status) in enumerate((("a-1", "SCHEDULED"), ("b-2", "COMPLETED"), ("a-1", "AVAILABLE")))
     ]
     file = write({"contactList": contacts})
-    windows, warnings = matched(booked(file, satellite_names={ARN + "a-1": "00/01", "b-2": "00/00", "c": "00/00"}))
+    windows, warnings = matched(booked(file, satellite_names={ARN + "a-1": "0/1", "b-2": "00/00", "c": "00/00"}))
     assert windows == [(0, 1), (60, 0)]
     assert warnings.endswith("has no booking of c")
     with pytest.raises(ScenarioError, match=r"add the name to network\.satellite_names"):

@@ -4,7 +4,8 @@ import re
 
 import pytest
 
-from quorbit import ScenarioError, make_scenario
+from quorbit import Scenario, ScenarioError, make_scenario
+from quorbit.scenario.labels import find_label
 from quorbit.scenario.reference import scenario_schema
 from quorbit.study.metrics.metric import Metric
 from quorbit.world.build import build_world
@@ -55,6 +56,7 @@ def test_one_number_is_the_rate_of_both_directions():
         for rates in ({"gsl_rate_mbps": 5}, {"gsl_rate_mbps": {"up": 5, "down": 5}})
     )
     assert number.resolved() == table.resolved()
+    assert find_label(Scenario, "network.gsl_rate_mbps").text == "Ground link rate"
     assert number._sources.written == table._sources.written
     assert {"type": "number", "exclusiveMinimum": 0} in (
         scenario_schema()["$defs"]["Network"]["properties"]["gsl_rate_mbps"]["anyOf"]
