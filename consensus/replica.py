@@ -17,7 +17,7 @@ from typing import Any, ClassVar, Literal, NamedTuple, Protocol
 import msgspec
 
 from quorbit.consensus.certificate_rules import CertificateRule
-from quorbit.consensus.effects import Effect, Reason, Rejected
+from quorbit.consensus.effects import Effect, Finished, Reason, Rejected
 from quorbit.consensus.forecast import NO_FORECAST, Forecast
 from quorbit.consensus.messages import AnyPayload, Block, Message
 from quorbit.consensus.recent_voters import Elect
@@ -321,6 +321,9 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
     """True if each turn's leader is drawn with `Committee.coin`, in proportion to its votes, instead of in rotation."""
     leaderless: bool = False
     """True if any replica may propose a block at any time."""
+    chainless: bool = False
+    """True if the algorithm commits no blocks. Its results are its `Measured` values, and the time by which its
+    replicas have called `finish`. It must be the same in `facts` and `facts_with`."""
     ordinary_forks: bool = False
     """True if honest replicas build on a head that may change, which they report with `Adopted`."""
     reversible_commits: bool = False
@@ -336,7 +339,7 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def has_leaders(self) -> bool:
         """True if only a view's leader may propose, or the replicas of a DAG in their rounds."""
-        return not (self.leaderless or isinstance(self.shape, Lottery))
+        return not (self.leaderless or self.chainless or isinstance(self.shape, Lottery))
 
     @property
     def forks(self) -> bool:
@@ -542,6 +545,16 @@ class Replica(ABC):
     def reject(self, sender: ReplicaId, reason: Reason) -> None:
         """Record that a message from `sender` was ignored, and why."""
         self._outbox.append(Rejected(sender, reason))
+
+    def finish(self) -> None:
+        """Report that this replica is done. Only its first call counts, also across restarts.
+
+        It still gets messages and timers, until all honest replicas have finished or are down for good, which ends the
+        run. Raises TypeError unless the protocol's facts have `chainless`.
+        """
+        if not self.facts.chainless:
+            raise TypeError("finish() is for algorithms without a chain; declare ProtocolFacts(chainless=True)")
+        self._outbox.append(Finished())
 
     def handle_later(self, sender: ReplicaId, message: Message) -> None:
         """Queue `message` for `on_message` right after the current handler. Use it for a message that arrived too

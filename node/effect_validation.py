@@ -19,6 +19,7 @@ from quorbit.consensus.effects import (
     CancelTimer,
     Committed,
     Entered,
+    Finished,
     Held,
     Measured,
     Persist,
@@ -63,7 +64,7 @@ class EffectValidator:
                 return _fault_in_block(effect.block)
             case CancelTimer() | Rejected():
                 return _fault_in_fields(effect)
-            case Measured():  # its constructor has checked it
+            case Measured() | Finished():  # a value's constructor has checked it
                 return None
             case _:
                 return "which is not an effect"

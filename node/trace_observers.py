@@ -108,6 +108,9 @@ class Observer:
     def measured(self, now_ns: int, replica: ReplicaId, name: str, value: float) -> None:
         """Observe `replica` reporting a number of its protocol's own."""
 
+    def finished(self, now_ns: int, replica: ReplicaId) -> None:
+        """Observe `replica` calling `finish`, in an algorithm without a chain. It may do so more than once."""
+
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
         """Observe a crash of the node of `replica`."""
 
@@ -134,6 +137,7 @@ class Trace(Observer):
         self._settled = _overriding(Observer.settled, observers)
         self._rejected = _overriding(Observer.rejected, observers)
         self._measured = _overriding(Observer.measured, observers)
+        self._finished = _overriding(Observer.finished, observers)
         self._stopped = _overriding(Observer.stopped, observers)
         self._restarted = _overriding(Observer.restarted, observers)
         self.observes_received = bool(self._received)
@@ -195,6 +199,10 @@ class Trace(Observer):
     def measured(self, now_ns: int, replica: ReplicaId, name: str, value: float) -> None:
         for observe in self._measured:
             observe(now_ns, replica, name, value)
+
+    def finished(self, now_ns: int, replica: ReplicaId) -> None:
+        for observe in self._finished:
+            observe(now_ns, replica)
 
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
         for observe in self._stopped:

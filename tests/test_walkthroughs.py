@@ -36,12 +36,15 @@ PAGES = {
     "fault_bound": ROOT / "docs/recipes.md",
     "commit_wait": ROOT / "docs/recipes.md",
     "execution": ROOT / "docs/recipes.md",
+    "chainless": ROOT / "docs/recipes.md",
     "study_chart": ROOT / "docs/study-metrics.md",
     "leader_crash": ROOT / "docs/faults.md",
     "redial": ROOT / "docs/reconnecting.md",
     "etcd_knee": ROOT / "docs/saturation.md",
 }
 """The page of each walkthrough."""
+EXAMPLES = {"chainless": ROOT / "examples/snowflake"}
+"""The walkthroughs that start in the folder of an example, instead of an empty one."""
 SHOWS_ALL_WARNINGS = {"first_hour"}
 """A newcomer cannot tell which warnings matter, so these get only those that the page explains."""
 REWRITE = bool(os.environ.get("QUORBIT_REWRITE"))
@@ -131,9 +134,11 @@ def test_after_each_change_of_the_first_hour_the_scenario_loads(tmp_path: Path) 
 @pytest.mark.validate
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("name", PAGES)
-@pytest.mark.ci_cases("first_hour", "own_scenario", "leader_crash")
+@pytest.mark.ci_cases("first_hour", "own_scenario", "leader_crash", "chainless")
 def test_the_commands_print_what_is_shown(name: str, tmp_path: Path, run: Run) -> None:
     walkthrough = read_walkthrough(name)
+    if name in EXAMPLES:
+        shutil.copytree(EXAMPLES[name], tmp_path, dirs_exist_ok=True)
     expected, warnings = follow(walkthrough, tmp_path, run)
     pictures = [tmp_path / file for file in PICTURE.findall(walkthrough)]
     assert all(picture.stat().st_size > 1000 for picture in pictures)

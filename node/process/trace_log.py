@@ -159,6 +159,11 @@ class MeasuredRecord(TraceRecord, frozen=True, array_like=True, tag=12):
         trace.measured(self.now_ns, replica, self.name, self.value)
 
 
+class FinishedRecord(TraceRecord, frozen=True, array_like=True, tag=13):
+    def replay(self, trace: Trace, replica: ReplicaId) -> None:
+        trace.finished(self.now_ns, replica)
+
+
 class RestartedRecord(TraceRecord, frozen=True, array_like=True, tag=7):
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
         trace.restarted(self.now_ns, replica)
@@ -273,6 +278,7 @@ def record_decoder(
         | SettledRecord
         | RejectedRecord
         | MeasuredRecord
+        | FinishedRecord
         | RestartedRecord
         | DeliveredRecord
         | CarriedRecord
@@ -352,6 +358,9 @@ class TraceLog(BlockLog):
 
     def measured(self, now_ns: int, replica: ReplicaId, name: str, value: float) -> None:
         self.write(MeasuredRecord(now_ns, name, value))
+
+    def finished(self, now_ns: int, replica: ReplicaId) -> None:
+        self.write(FinishedRecord(now_ns))
 
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
         self.write(RestartedRecord(now_ns))

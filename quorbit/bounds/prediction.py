@@ -29,6 +29,7 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import numpy_random
+from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.quantities import seconds
 from quorbit.world.run_settings import Setup, committee_of, epoch_length_ns, protocol_parameters
 from quorbit.world.stakes import replicas_within
@@ -159,6 +160,9 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
     from quorbit.world.build import build_world
 
     protocol = load_protocol(scenario.consensus.protocol)
+    if protocol.facts.chainless:
+        text = "has no chain, and so no lower bound of finality; quorbit sky shows the delays of its routes"
+        raise scenario.error([Mistake(("consensus", "protocol"), text, scenario.consensus.protocol)])
     setup = setup_of(build_world(scenario), protocol)
     world, scenario, lead = setup.world, setup.scenario, sampled_leaders(setup)
     parameters = protocol_parameters(scenario, protocol)

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from quorbit.checks.checkpoint_rules import checkpoint_checks
+from quorbit.checks.finishing import FinishLog
 from quorbit.checks.group_forks import GroupForks
 from quorbit.checks.invariants import (
     Agreement,
@@ -75,10 +76,16 @@ class Watch:
     head_votes: HeadVotes | None = None
     signatures: Signatures | None = None
     undeclared: UndeclaredParts | None = None
+    finishes: FinishLog | None = None
+    """None unless the algorithm has no chain."""
+
+    @property
+    def has_finished(self) -> bool:
+        return self.finishes is not None and self.finishes.end_ns is not None
 
     def observers(self) -> list[Observer]:
         """Return the observers in the order in which they must receive events."""
-        first = [self.digest, self.values, *filter(None, [self.executions, self.undeclared])]
+        first = [self.digest, self.values, *filter(None, [self.executions, self.undeclared, self.finishes])]
         signatures = [] if self.signatures is None else [self.signatures.vote_log, self.signatures]
         if self.router is not None:
             from quorbit.checks.chain_of_epochs import InEachEpoch
@@ -124,7 +131,8 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         executions=ExecutionCounter(honest) if setup.scenario.application else None,
         head_votes=HeadVotes(n, _voting_validators(setup)) if facts.forks_until_final else None,
         signatures=_signatures(setup, block_log, notary),
-        undeclared=watch_own_messages(setup.protocol.messages, honest),
+        undeclared=None if facts.chainless else watch_own_messages(setup.protocol.messages, honest),
+        finishes=FinishLog(setup) if facts.chainless else None,
     )
     membership, rules = setup.config.membership, setup.config.sync
     make_checks = partial(_protocol_checks, setup, block_log, watch.group_forks)

@@ -235,6 +235,9 @@ def _load_fuzzable(protocol: str) -> type[Replica]:
     except TypeError as error:
         why = f"{protocol}: every parameter needs a default to be fuzzed with ({error})"
         raise typer.BadParameter(why, param_hint="PROTOCOL") from None
+    if replica.facts.chainless:
+        why = f"{protocol} has no chain, whose commits the fuzzer compares; try its faults with quorbit sweep instead"
+        raise typer.BadParameter(why, param_hint="PROTOCOL")
     return replica
 
 

@@ -13,6 +13,7 @@ CONFIRMATION: Final = "running.confirmation_ms.p50"
 TRANSACTION_LATENCY: Final = "running.transaction_latency_ms.p50"
 PROPAGATION_TO_50: Final = "propagation.t50_ms.p50"
 PROPAGATION_TO_90: Final = "propagation.t90_ms.p50"
+DONE: Final = "outcome.done_ms"
 MEDIANS: Final = {
     FINALITY: "median finality",
     CONFIRMATION: "median confirmation time",

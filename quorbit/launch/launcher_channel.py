@@ -68,6 +68,8 @@ class NodeStatus:
     pid: int | None = None
     """The node's process, if the launcher started it."""
     restarts: int = 0
+    finished_ns: int | None = None
+    """The time at which its replica first called `finish`."""
 
     @property
     def alive(self) -> bool:
@@ -235,6 +237,7 @@ class LauncherChannel:
         self.blocks[replica] += heartbeat.blocks
         if self._served:
             self.blocks[replica] = _latest_records(self.blocks[replica])
+        finished_ns = self.nodes[replica].finished_ns  # a restarted node has forgotten it
         self.nodes[replica] = replace(
             self.nodes[replica],
             ready=True,
@@ -244,6 +247,7 @@ class LauncherChannel:
             deliveries=heartbeat.deliveries,
             lateness_ms=heartbeat.lateness_us / 1e3,
             heard_s=time.monotonic(),
+            finished_ns=heartbeat.finished_ns if finished_ns is None else finished_ns,
         )
 
 

@@ -109,6 +109,9 @@ class Digest(Observer):
     def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
         self._parts.append(_EVENT(b"r", now_ns, replica) + reason.encode())
 
+    def finished(self, now_ns: int, replica: ReplicaId) -> None:
+        self._parts.append(_EVENT(b"f", now_ns, replica))
+
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
         self._parts.append(_EVENT(b"x", now_ns, replica))
 

@@ -202,10 +202,11 @@ def _with_scope(rows: Mapping[str, Summary | None], reference: Summary | None) -
 def facts_table(result: Result) -> Table:
     """Build the table of all measurements other than latencies, with a label and a short text in each row."""
     table = Table(show_header=False, box=None)
-    for name, text in (*real_chain_rows(result), *lead_in_rows(result), *_finality_rows(result)):
-        table.add_row(name, Text(text))
-    _add_blocks(table, result)
-    _add_bound(table, result)
+    if not result.outcome.is_chainless:
+        for name, text in (*real_chain_rows(result), *lead_in_rows(result), *_finality_rows(result)):
+            table.add_row(name, Text(text))
+        _add_blocks(table, result)
+        _add_bound(table, result)
     _add_network(table, result)
     if any(value for _, value in result.compute.work_ms.reported()):
         table.add_row("CPU", _cpu(result.compute))
@@ -277,12 +278,13 @@ def _attackers(result: Result) -> str:
         blocks += " on the public chain"
     rejected = result.network.rejected
     reasons = f" ({_reasons(rejected)})" if rejected else ""
-    return f"{blocks}; {counted(sum(rejected.values()), 'message')} rejected in the run{reasons}"
+    messages = f"{counted(sum(rejected.values()), 'message')} rejected in the run{reasons}"
+    return messages if result.outcome.is_chainless else f"{blocks}; {messages}"
 
 
 def _downtime(found: Downtime, result: Result) -> str:
     at_once = f"at most {found.at_once:,} at once"
-    needed_no_quorum = found.quorum_gaps_s and not list_blocking_gaps(result)
+    needed_no_quorum = result.outcome.is_chainless or (found.quorum_gaps_s and not list_blocking_gaps(result))
     if needed_no_quorum or not found.without_quorum_s:
         return at_once
     return f"{at_once}; no quorum for {format_seconds(found.without_quorum_s)}"
@@ -444,7 +446,7 @@ def _add_network(table: Table, result: Result) -> None:
         where, longest = max(network.storage.items(), key=lambda item: item[1].longest_ms)
         most = f"at most {time_text(longest.longest_ms)}, at {where}"
         table.add_row("Waits for a contact", f"{number(stays)}, {time_text(mean_ms)} on average, {most}")
-    if result.network.storage is not None:
+    if result.network.storage is not None and not result.outcome.is_chainless:
         table.add_row("Settings", _settings(result.scenario.consensus))
     _add_load(table, network)
     for what, counts in (("Dropped messages", network.drops), ("Rejected messages", network.rejected)):

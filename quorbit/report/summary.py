@@ -77,7 +77,10 @@ def summary_table(result: Result) -> Table:
     For a run on real processes, the table also shows how far message deliveries fell behind schedule.
     """
     table = Table(show_header=False, box=None)
-    if result.consensus.committed_blocks:
+    if result.outcome.is_chainless:
+        table.add_row("Traffic", describe_traffic(result))
+        add_transport(table, result.network)
+    elif result.consensus.committed_blocks:
         for name, text in _measurements(result):
             table.add_row(name, text)
         add_transport(table, result.network)

@@ -9,7 +9,7 @@ import numpy as np
 
 from quorbit.diagnosis.stop_causes import Stop
 from quorbit.measure.metrics import is_stale
-from quorbit.measure.result_structs import NEITHER, ReportPart, Unit
+from quorbit.measure.result_structs import LESS, NEITHER, ReportPart, Unit
 from quorbit.measure.stale_shares import BlockCounts, find_losers
 from quorbit.scenario.quantities import in_short
 
@@ -26,20 +26,28 @@ STOPPED: Final = "stopped"
 UNDECIDED: Final = "undecided"
 UNEVEN: Final = "uneven"
 HEALTHY: Final = "healthy"
+FINISHED: Final = "finished"
+PARTLY_FINISHED: Final = "partly_finished"
+UNFINISHED: Final = "unfinished"
+WITHOUT_CHAIN: Final = (FINISHED, PARTLY_FINISHED, UNFINISHED)
 
 
 class Outcome(ReportPart, frozen=True, kw_only=True):
-    """What happened to the chain, whatever the scenario expects."""
+    """What happened to the chain, or to an algorithm without one, whatever the scenario expects."""
 
     kind: str
     """The first that applies of: unsafe (a safety check failed), split (each side of a lasting cut builds a chain),
     stopped (the quorum is lost for good, or timeouts cannot explain the last pause), undecided (an unusual last pause
-    may still end), uneven (some honest replicas lose far more blocks than the others) and healthy."""
+    may still end), uneven (some honest replicas lose far more blocks than the others) and healthy. An algorithm
+    without a chain has finished (all honest replicas have, or are down for good), partly_finished or unfinished (none
+    has)."""
     at_s: Annotated[float | None, Unit("s")] = None
-    """Time of the first violation, of the split, or of the last commit before the pause. Only if one of these
-    happened."""
+    """Time of the first violation, of the split, or of the last commit before the pause. Without a chain, that of the
+    last message of a run that did not finish. Only if one of these happened."""
+    done_ms: Annotated[float | None, Unit("ms"), LESS] = None
+    """Time at which the last honest replica called `finish`. Only if an algorithm without a chain has finished."""
     replicas: Sequence[int] = ()
-    """The replicas that disagree, that form the smaller side of a split, or that bear the loss."""
+    """The replicas that disagree, that form the smaller side of a split, that bear the loss, or that did not finish."""
     detail: str = ""
     """The violation, the cause of the split or stop, or the losses, as a clause; empty if the run shows no cause."""
     remedy: str = ""
@@ -53,6 +61,10 @@ class Outcome(ReportPart, frozen=True, kw_only=True):
     """The timeout that follows from the settings which a warning advises. Only if the blocks outlasted theirs."""
     cut: str | None = None
     """What keeps the votes apart, such as "a partition". Only if that stopped the chain."""
+
+    @property
+    def is_chainless(self) -> bool:
+        return self.kind in WITHOUT_CHAIN
 
     @property
     def ends_in_pause(self) -> bool:

@@ -101,6 +101,7 @@ def examples(place):
         Trait.NO_VIEWS: mining,
         Trait.CHANGING_HEAD: {"consensus.protocol": "gasper"},
         Trait.PLANE_QUORUMS: {"consensus.protocol": "orbitbft"},
+        Trait.CHAINLESS: {"consensus.protocol": "tests.simulation.chainless:Chatty"},
         Trait.REPLICA_PROGRAM: {"consensus.protocol": None, "consensus.command": [sys.executable, "-IS", "small.py"]},
         Trait.STAKES: {"committee": [place | {"count": 3, "select": "first"}, place | {"count": 1, "weight": 1.2}]},
         Trait.FIBRE_ONLY: {

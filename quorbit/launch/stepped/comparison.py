@@ -83,6 +83,9 @@ class ActionObserver(Observer):
     def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
         self._note(now_ns, replica, f"rejects a message of replica {sender} ({reason})")
 
+    def finished(self, now_ns: int, replica: ReplicaId) -> None:
+        self._note(now_ns, replica, "finishes")
+
 
 def _name(block: Block) -> str:
     return f"block {block.id[:4].hex()} of height {block.height}"

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from quorbit.checks.finishing import PROGRESS
 from quorbit.diagnosis.caveats import DIFFERS_FROM_SIMULATION, as_notes
 from quorbit.diagnosis.forked_groups import FORKED_GROUP
 from quorbit.diagnosis.setup_warnings import PROGRAMS_DID_NOT_RUN
@@ -19,6 +20,7 @@ from quorbit.report.answer.chain_sentences import (
     describe_stale_blocks,
     leads_with_estimate,
 )
+from quorbit.report.answer.chainless_sentences import describe_finish, describe_last_values
 from quorbit.report.answer.fault_sentences import describe_costs, describe_other_faults
 from quorbit.report.answer.head_sentences import describe_heads
 from quorbit.report.answer.limit_sentences import describe_full_processor, describe_limit, named_limits
@@ -89,6 +91,9 @@ class Answer(NamedTuple):
 
 
 def answer(result: Result) -> Answer:
+    if result.outcome.is_chainless:
+        first, *facts = _describe_chainless_run(result)
+        return Answer(first, (*facts, *_describe_simulation(result)))
     first, *facts = _describe_run(result)
     if not answers_invalid(result):
         facts = _with_faults(result, first, facts)
@@ -141,6 +146,19 @@ def _describe_run(result: Result) -> Iterator[Line]:
     else:
         yield from _describe_reversals(result)
         yield from _describe_stop(result) if _has_known_stop(result) else _describe_progress(result)
+
+
+def _describe_chainless_run(result: Result) -> Iterator[Line]:
+    violation = result.safety.first_violation
+    if violation is not None and violation.check != PROGRESS:  # the outcome's line tells that one
+        yield _describe_violation(violation)
+    if answers_invalid(result):
+        yield Line("This run is ", "invalid", f": {result.invalid}.")
+        return
+    yield from describe_finish(result)
+    yield from describe_last_values(result)
+    yield from _describe_programs(result)
+    yield from _describe_relaying(result)
 
 
 def _describe_short_run(result: Result) -> Iterator[Line]:

@@ -237,7 +237,8 @@ def client_wait_parts(result: Result) -> list[tuple[str, str, float]]:
 
 def describe_length(result: Result) -> str:
     """Format the time that the metrics cover. It is rounded if the run, and not the user, has chosen it."""
-    return format_duration(result.counted_s, digits=None if result.engine.counted_blocks is None else 3)
+    is_chosen = result.engine.counted_blocks is not None or result.outcome.done_ms is not None
+    return format_duration(result.counted_s, digits=3 if is_chosen else None)
 
 
 def describe_depth(result: Result) -> str:

@@ -52,7 +52,7 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
         "Each pass is a bar in the rows of its satellite and its station. A line follows a block from its proposer to "
         "each replica that received it by the earliest route. The top row spans each block from proposal to finality.",
         timeline,
-        lambda result: result.network.storage is not None,
+        lambda result: result.network.storage is not None and not result.outcome.is_chainless,
         timeline_summary,
         is_informative=lambda result: result.engine.virtual_s > SHORT_RUN_NS / 1e9,
     ),

@@ -73,6 +73,7 @@ def render_scene_page(scene: Scene, *, live: bool = False) -> str:
         script=Markup("\n".join([shaders, units, *map(_file, (*SCRIPTS, "live.js") if live else SCRIPTS)])),
         live=live,
         alone=scene.manifest["alone"],
+        has_blocks=live or bool(scene.manifest["columns"]["height"]["shape"][0]),
         waits="contacts_ms" in scene.manifest["columns"],
     )
 

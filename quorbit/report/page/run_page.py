@@ -32,8 +32,8 @@ from quorbit.report.races import Races
 from quorbit.report.run_tables import cells, facts_table, head, times_table
 from quorbit.report.stored_report_parts import failure_excerpt
 from quorbit.report.summary import count_checks, describe_setup, run_name, shown_propagation, untold_invalidity
-from quorbit.result.outcome import SPLIT, UNEVEN
-from quorbit.scenario import Scenario, ScenarioError
+from quorbit.result.outcome import FINISHED, SPLIT, UNEVEN
+from quorbit.scenario import ScenarioError
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.assumptions.alternatives import Assumption
 
@@ -73,7 +73,7 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
         time_text=time_text,
         answer=answer(result),
         option_label=OPTION_LABEL,
-        assumptions=_list_assumptions(result.scenario),
+        assumptions=_list_assumptions(result),
         glossary=Glossary(),
         races=_list_races(result),
         lacking=list(lacking),
@@ -134,17 +134,19 @@ def report_style() -> str:
     return "".join((_HERE / name).read_text(encoding="utf-8") for name in _STYLES)
 
 
-def _list_assumptions(scenario: Scenario) -> list[Assumption]:
+def _list_assumptions(result: Result) -> list[Assumption]:
     """Return a run's assumptions. A user's protocol counts as unknown, so that a page is the same without its code."""
+    scenario = result.scenario
     if scenario.consensus.protocol not in BUILT_IN:
         scenario = scenario.model_copy(update={"consensus": scenario.consensus.model_copy(update={"protocol": ""})})
-    return list_assumptions(scenario)
+    return list_assumptions(scenario, chainless=result.outcome.is_chainless)
 
 
 def _header_context(result: Result) -> dict[str, Any]:
     """Return the template variables for the top of the page: title, question, verdict and warnings."""
     scenario, safety = result.scenario, result.safety
-    no_blocks = [] if len(result.blocks) else ["No block was proposed in this run, so there are no figures of blocks."]
+    lacks_blocks = not len(result.blocks) and not result.outcome.is_chainless
+    no_blocks = ["No block was proposed in this run, so there are no figures of blocks."] if lacks_blocks else []
     loses_transactions = any(describe_lost_transactions(result))
     is_troubled = has_stalled(result) or has_reversals(result) or loses_transactions
     return {
@@ -174,6 +176,8 @@ def _verdict(result: Result) -> str:
         return "INVALID"
     if result.safety.violations:
         return "As expected"
+    if result.outcome.is_chainless:  # no check knows what safety means for it
+        return "Finished" if result.outcome.kind == FINISHED else "No check failed"
     if result.outcome.kind == SPLIT:
         return "The replicas disagree"
     if has_reversals(result):

@@ -13,7 +13,7 @@ from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, Timeout, Vote
 from quorbit.consensus.replica import NUMBERED, ViewNames
 from quorbit.report.number_format import NAMED, names
-from quorbit.report.trace.transcript import CRASHED, RESTARTED, Occurrence
+from quorbit.report.trace.transcript import CRASHED, FINISHED, RESTARTED, Occurrence
 
 DIGITS: Final = 8
 """Number of leading hexadecimal digits of a block's hash in its short name, here and in the messages of checks."""
@@ -54,7 +54,7 @@ def phrase(what: Occurrence, name_of: ViewNames = NUMBERED) -> Phrase:
             return Phrase("measure", f"{name} = {value:.10g}")
         case Message():
             return _describe_message(what, name_of)
-    return {CRASHED: Phrase("crash"), RESTARTED: Phrase("restart")}[what]
+    return {CRASHED: Phrase("crash"), RESTARTED: Phrase("restart"), FINISHED: Phrase("finish")}[what]
 
 
 def short_block_name(block_id: bytes) -> str:

@@ -25,8 +25,9 @@ if TYPE_CHECKING:
 _TURNS: Final = 4
 CRASHED: Final = "crashed"
 RESTARTED: Final = "restarted"
+FINISHED: Final = "finished"
 Occurrence = Message | Proposed | Entered | Held | Adopted | Committed | Rejected | Measured | str
-"""The content of an event: a message sent, a replica's action, or its node's `CRASHED` or `RESTARTED`."""
+"""The content of an event: a message sent, a replica's action, `FINISHED`, `CRASHED` or `RESTARTED`."""
 
 
 @dataclass(eq=False, slots=True)
@@ -233,6 +234,9 @@ class Transcript(Observer):
     def measured(self, now_ns: int, replica: ReplicaId, name: str, value: float) -> None:
         if not self._latest:  # a replica's last events explain a failure, in which a value has no part
             self._keep(ReplicaEvent(now_ns, replica, Measured(name, value)))
+
+    def finished(self, now_ns: int, replica: ReplicaId) -> None:
+        self._keep(ReplicaEvent(now_ns, replica, FINISHED))
 
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
         self._down.add(replica)

@@ -11,9 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from quorbit.scenario.assumptions import broadcasts, network, protocol, real_chains, replicas
-from quorbit.scenario.assumptions.alternatives import (
-    Assumption,
-)
+from quorbit.scenario.assumptions.alternatives import Assumption, loaded_protocol
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.name_lookup import TERRESTRIAL
 
@@ -50,11 +48,18 @@ TOPICS: Final[Mapping[str, Callable[[Scenario], Assumption | None]]] = {
     "Building": protocol.building,
     "Timeouts": protocol.timeouts,
 }
+_OF_CHAINS: Final = frozenset({"Compact blocks", "Block checks", "Block size", "Pacing", "Building", "Timeouts"})
 
 
-def list_assumptions(scenario: Scenario) -> list[Assumption]:
-    """Return the assumptions that apply to a scenario."""
+def list_assumptions(scenario: Scenario, *, chainless: bool = False) -> list[Assumption]:
+    """Return the assumptions that apply to a scenario. Set `chainless` for a run that had no chain.
+
+    Only a protocol that is already loaded can say that itself.
+    """
+    protocol = loaded_protocol(scenario)
+    chainless = chainless or (protocol is not None and protocol.facts.chainless)
     on_fibre = bool(scenario.committee) and all(each.on == TERRESTRIAL for each in scenario.committee)
     if on_fibre and not scenario.network.hybrid:
         scenario = scenario.model_copy(update={"shell": ()})  # no message of the replicas reaches a satellite
-    return [found._replace(topic=topic) for topic, declare in TOPICS.items() if (found := declare(scenario))]
+    topics = (topic for topic in TOPICS if not (chainless and topic in _OF_CHAINS))
+    return [found._replace(topic=topic) for topic in topics if (found := TOPICS[topic](scenario))]

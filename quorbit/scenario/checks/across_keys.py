@@ -28,7 +28,13 @@ from quorbit.scenario.checks.exclusions import check_exclusions
 from quorbit.scenario.checks.faults import check_fault
 from quorbit.scenario.checks.fibre import check_customers, check_fibre, check_gateways
 from quorbit.scenario.checks.programs import check_program
-from quorbit.scenario.checks.protocol import check_leaders, check_protocol, check_quorum, check_reversals
+from quorbit.scenario.checks.protocol import (
+    check_leaders,
+    check_protocol,
+    check_quorum,
+    check_recovery,
+    check_reversals,
+)
 from quorbit.scenario.checks.timeline import check_timeline
 from quorbit.scenario.compute import VERIFICATION_KEYS
 from quorbit.scenario.dishes import SLOT_S
@@ -68,6 +74,7 @@ def check_across_keys(draft: Scenario) -> Iterator[Mistake]:
         check_quorum,
         check_leaders,
         check_reversals,
+        check_recovery,
         check_matrix_size,
         check_verification,
         check_mqtt,

@@ -75,6 +75,7 @@ def _protocol_traits(places: Places) -> Iterator[tuple[Trait, Cause]]:
             Trait.LONGEST_CHAIN: facts.reverts,
             Trait.CHANGING_HEAD: facts.forks_until_final,
             Trait.PLANE_QUORUMS: facts.by_plane,
+            Trait.CHAINLESS: facts.chainless,
             Trait.NO_VIEWS: facts.timeout_deltas is None,
         }
         cause = Cause(("consensus", "protocol"), consensus.protocol, consensus.protocol)

@@ -184,7 +184,8 @@ def _why_no_leader(places: Places, fault: Fault) -> str | None:
     facts = facts_of(protocol)
     if facts is not None and (not facts.has_leaders or isinstance(facts.shape, Dag | LaneCuts)):
         remedy = 'name a replica, or draw one with target = "all" and count = 1'
-        return f"does not apply to {protocol}, in which any replica may propose a block at any time; {remedy}"
+        why = "which has no chain" if facts.chainless else "in which any replica may propose a block at any time"
+        return f"does not apply to {protocol}, {why}; {remedy}"
     for key in ("every_s", "during", "crashes_per_day"):
         if getattr(fault, key) is not None:
             remedy = "write one [[fault]] for each time, or name replicas"

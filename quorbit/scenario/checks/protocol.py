@@ -266,6 +266,20 @@ def check_reversals(places: Places) -> Iterator[Mistake]:
         yield Mistake(("expect", "reversals_at_most"), f"is for longest chains; {name} may never reverse a block", most)
 
 
+def check_recovery(places: Places) -> Iterator[Mistake]:
+    """Check that `expect.progress_after_s` is set only for a protocol that commits blocks."""
+    name, after_s = places.draft.consensus.protocol, places.draft.expect.progress_after_s
+    if after_s is not None and is_chainless(name):
+        text = f"needs a chain, and {name} has none; remove it, because the check of progress covers all replicas"
+        yield Mistake(("expect", "progress_after_s"), text, after_s)
+
+
+def is_chainless(name: str) -> bool:
+    """Return True if the named protocol commits no blocks."""
+    facts = facts_of(name)
+    return facts is not None and facts.chainless
+
+
 def is_lottery(name: str) -> bool:
     """Return True if the named protocol mines its blocks."""
     facts = facts_of(name)

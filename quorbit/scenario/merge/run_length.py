@@ -33,10 +33,9 @@ def convert_duration(tables: dict[str, object], protocol: type[Replica] | None) 
         return
     if table_at(tables, "consensus").keys().isdisjoint({"protocol", "command"}):
         protocol = load_protocol(Consensus.model_construct().protocol)
-    pace = None if protocol is None else read_shared_pace(tables, protocol)
-    if pace is None:
+    if protocol is None or (pace := read_shared_pace(tables, protocol)) is None:
         return
-    if not pace.interval_s:
+    if not pace.interval_s or protocol.facts.chainless:  # without a chain, a check refuses the key
         tables.setdefault("duration_s", default_limit_s(blocks, table_at(tables, "consensus")))
         return
     duration_s = _length_s(blocks, pace.interval_s)

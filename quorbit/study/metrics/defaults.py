@@ -6,8 +6,9 @@ from collections.abc import Collection
 from enum import Enum, auto
 from typing import Final
 
+from quorbit.diagnosis.compared_times import DONE
 from quorbit.scenario import Scenario
-from quorbit.scenario.checks.protocol import clock_sets_finality, reverts
+from quorbit.scenario.checks.protocol import clock_sets_finality, is_chainless, reverts
 
 PROPAGATION: Final = "propagation.pooled_ms.p50"
 FINALITY: Final = "consensus.finality_ms.p50"
@@ -30,6 +31,8 @@ class Question(Enum):
 
 def choose_metrics(scenarios: Collection[Scenario], question: Question = Question.RANKING) -> tuple[str, ...]:
     """Return the metrics that answer `question`, the deciding one first. This may import the protocols."""
+    if all(is_chainless(scenario.consensus.protocol) for scenario in scenarios):
+        return (DONE,)
     first = next(iter(scenarios))
     mined = all(reverts(scenario.consensus.protocol) for scenario in scenarios)
     has_slots = any(map(clock_sets_finality, scenarios))
@@ -48,8 +51,10 @@ def choose_metrics(scenarios: Collection[Scenario], question: Question = Questio
     return (metric_of_runs(mined=mined, warms_up=has_slots),)
 
 
-def metric_of_runs(*, mined: bool, warms_up: bool) -> str:
+def metric_of_runs(*, mined: bool, warms_up: bool, chainless: bool = False) -> str:
     """Return the metric that ranks runs of which only this is known, such as stored ones."""
+    if chainless:
+        return DONE
     if mined:
         return COUNTED_STALE
     return RUNNING_FINALITY if warms_up else FINALITY

@@ -33,6 +33,7 @@ _NAMES: Final = {
     "outcome.needed_blocks": "number of blocks that the run should count",
     "engine.counted_blocks": "counted blocks",
     "outcome.needed_s": "duration that would decide the run",
+    "outcome.done_ms": "time to finish",
     "outcome.at_s": "time of the stop or violation",
     "timers.wait_ms": "wait for timers",
     "compute.utilisation": "CPU utilisation",

@@ -11,6 +11,7 @@ from fnmatch import fnmatchcase
 from functools import cache, cached_property
 from typing import Final, get_args, get_origin
 
+from quorbit.diagnosis.compared_times import DONE
 from quorbit.measure.protocol_values import ValueStatistics
 from quorbit.measure.result_structs import LESS, MORE, AtMost, OutOf
 from quorbit.measure.statistics import Rate, Summary
@@ -183,9 +184,9 @@ class Metric:
 
     @property
     def is_latency(self) -> bool:
-        """True for a time that blocks or transactions take, of which less makes a variant "faster"."""
+        """True for a time that blocks, transactions or an algorithm take, of which less makes a variant "faster"."""
         is_time = self.label.unit == "ms" and self.better == LESS.which and not self.is_own
-        return is_time and bool(self.among or self.key.startswith("propagation."))
+        return is_time and bool(self.among or self.key.startswith("propagation.") or self.key == DONE)
 
     @property
     def includes_backlog(self) -> bool:

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from quorbit.measure.statistics import wilson
 from quorbit.result.model import Result
-from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
+from quorbit.result.outcome import PARTLY_FINISHED, SPLIT, STOPPED, UNDECIDED, UNFINISHED
 from quorbit.study.metrics.ranking import Contender, Estimate, are_few
 
 
@@ -15,11 +15,12 @@ def judge_success(result: Result) -> float | None:
     """Return 1 if a run stayed safe and made progress to its end, 0 if not, and None if the run cannot tell.
 
     `expect.safety` and `expect.progress` do not matter: an attack that works as expected is no success of the protocol.
+    An algorithm without a chain succeeds if it finishes.
     """
     failed = {check.kind for check in result.safety.checks if not check.ok and check.name != "progress"}
     if result.partial or result.invalid:
         return None
-    if result.outcome.kind in (SPLIT, STOPPED) or failed & {"safety", "liveness"}:
+    if result.outcome.kind in (SPLIT, STOPPED, PARTLY_FINISHED, UNFINISHED) or failed & {"safety", "liveness"}:
         return 0.0
     return None if "model" in failed or result.outcome.kind == UNDECIDED else 1.0
 

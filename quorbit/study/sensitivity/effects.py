@@ -11,7 +11,7 @@ import msgspec
 
 from quorbit.measure.lead_in import counted_s
 from quorbit.report.number_format import counted
-from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
+from quorbit.result.outcome import FINISHED, SPLIT, STOPPED, UNDECIDED, UNSAFE
 from quorbit.study.design.factors import MOST_NAMED, PROTOCOL, join_words
 from quorbit.study.design.names import as_line
 from quorbit.study.findings import (
@@ -155,7 +155,8 @@ class _Analyst:
             yield Caveat("timeouts", late, "views time out", _TIMEOUTS, comparable=True)
         lengths = {counted_s(row.numbers) for row in self.comparison.rows if row.numbers}
         metric = self.comparison.metric
-        if len(lengths) > 1 and not (metric.is_steady or metric.key.endswith(".predicted")):
+        have_finished = any(row.outcome == FINISHED for row in self.comparison.rows)  # nobody chose their lengths
+        if len(lengths) > 1 and not (metric.is_steady or metric.key.endswith(".predicted") or have_finished):
             yield Caveat("model", [], "", _LENGTHS, marked=False)
         yield from (Caveat("refused", [], each.refused, describe_refusal(each)) for each in self.refused)
 

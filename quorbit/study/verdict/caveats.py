@@ -15,12 +15,13 @@ from statistics import mean, median
 from typing import Final
 
 from quorbit.diagnosis.caveats import UNDELIVERED, UNREACHABLE_REPLICA, RunCaveat
+from quorbit.diagnosis.compared_times import DONE
 from quorbit.diagnosis.run_length import advise_length
 from quorbit.diagnosis.silent_connections import SILENT_CONNECTIONS
 from quorbit.measure.lead_in import counted_s
 from quorbit.measure.result_structs import OutOf
 from quorbit.report.number_format import counted, named_replicas
-from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
+from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNFINISHED, WITHOUT_CHAIN
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import unknown_name_message
 from quorbit.study.design.factors import Design, drop_shared_words, list_levels
@@ -390,6 +391,9 @@ def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
 
 def _explain_failure(row: Row, metric: Metric) -> str:
     lacks_blocks = not row.numbers.get("consensus.committed_blocks") and not (row.ok and metric.is_reported)
+    lacks_blocks &= row.outcome not in WITHOUT_CHAIN
+    if row.outcome == UNFINISHED and metric.key == DONE:
+        return "no replica finished"
     if lacks_blocks and row.outcome == STOPPED and row.outcome_detail:
         return row.outcome_detail
     if row.error:
@@ -398,12 +402,12 @@ def _explain_failure(row: Row, metric: Metric) -> str:
         return NOTHING_COMMITTED
     if metric.measured_name is not None and f"measured.{metric.measured_name}.count" in row.numbers:
         return "no value was reported, or held, in the time that this statistic covers"
-    if metric.measured_name is not None and (names := _measured_names(row)):
+    if metric.measured_name is not None and (names := measured_names(row)):
         return unknown_name_message(metric.measured_name, "measured value", names)
     return _describe_lack(metric)
 
 
-def _measured_names(row: Row) -> list[str]:
+def measured_names(row: Row) -> list[str]:
     counts = (key for key in row.numbers if key.startswith("measured.") and key.endswith(".count"))
     return [key.removeprefix("measured.").removesuffix(".count") for key in counts]
 

@@ -10,7 +10,7 @@ from typing import Final
 from quorbit.consensus.replica import Dag
 from quorbit.diagnosis.compared_times import format_factor
 from quorbit.scenario import Scenario
-from quorbit.scenario.checks.protocol import load_scenario_protocol
+from quorbit.scenario.checks.protocol import is_chainless, load_scenario_protocol
 from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.scenario.models import label_of
@@ -97,7 +97,8 @@ def note_loads(scenarios: Mapping[str, Scenario], design: Design, rows: Sequence
 def note_empty_blocks(variants: Mapping[str, Scenario], rows: Sequence[Row]) -> list[Caveat]:
     """Return a note if no variant gives a load. An attacker, or a user's protocol, can fill its blocks without one."""
     has_carried = any(row.numbers.get(_CARRIED) for row in rows if row.variant in variants)
-    if has_carried or not all(map(gives_no_load, variants.values())):
+    has_chain = not all(is_chainless(each.consensus.protocol) for each in variants.values())
+    if has_carried or not has_chain or not all(map(gives_no_load, variants.values())):
         return []
     return [Caveat(EMPTY_BLOCKS, [], "the blocks were empty", BLOCKS_WERE_EMPTY, marked=False)]
 

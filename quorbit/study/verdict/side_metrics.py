@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
+from quorbit.result.outcome import WITHOUT_CHAIN
 from quorbit.study.design.factors import PROTOCOL, Design
 from quorbit.study.findings import Contrast
 from quorbit.study.metrics.defaults import COUNTED_STALE, PAUSE, STALL, WRONG_VOTES
@@ -153,6 +154,8 @@ def loss_metrics(rows: Sequence[Row], metric: str) -> list[str]:
 
     A latency covers only the blocks that were made, so a chain that stands still for half of a run may not move it.
     """
+    if all(row.outcome in WITHOUT_CHAIN for row in rows if row.outcome):
+        return []
     pause = [PAUSE] if any(PAUSE in row.numbers and has_faults(row) for row in rows) else []
     if Metric(metric).label.unit != "ms":
         return pause if Metric(metric).key.startswith("consensus.stale_rate.") else []

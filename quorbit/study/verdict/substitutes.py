@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 
+from quorbit.diagnosis.compared_times import DONE
 from quorbit.measure.stale_shares import contradicts_estimate
+from quorbit.result.outcome import UNFINISHED
 from quorbit.scenario import Scenario
 from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.study.design.factors import Design
@@ -15,9 +17,12 @@ from quorbit.study.metrics.defaults import COUNTED_STALE, FINALITY, PAUSE, PROPA
 from quorbit.study.metrics.estimates import count_copies
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.runs.row import Row
+from quorbit.study.verdict.caveats import measured_names
 from quorbit.study.verdict.side_metrics import losses_beside
 from quorbit.world.host_strata import FEWEST_BLOCKS
 
+_MOST_VALUES: Final = 3
+"""Number of a protocol's own values that a table shows unasked."""
 _LATENCIES: Final = {
     FINALITY: "consensus.transaction_latency_ms.p50",
     RUNNING_FINALITY: "running.transaction_latency_ms.p50",
@@ -85,10 +90,24 @@ def choose_substitutes(
         chosen.substitutes[key] = SUBSTITUTES[key]
         if is_count and key == metric:
             chosen.beside.append(PROPAGATION)
+    if metric == DONE and not columns:
+        _add_own_values(chosen, rows)
     # A pause that the user has named is no loss, and stays. Stored rows may have no stalls.
     if PAUSE in losses and all(STALL in row.numbers for row in rows if PAUSE in row.numbers):
         chosen.substitutes[PAUSE] = STALL
     return chosen
+
+
+def _add_own_values(chosen: Substitution, rows: Sequence[Row]) -> None:
+    """Show the last values of an algorithm without a chain. If no run of it finishes, judge the first of them."""
+    names = list(dict.fromkeys(name for row in rows for name in measured_names(row)))
+    keys = [f"measured.{name}.last" for name in names[:_MOST_VALUES]]
+    chosen.beside.extend(keys)
+    if keys and all(row.outcome == UNFINISHED for row in rows):
+        chosen.substitutes[DONE] = keys[0]
+        clause = f"no replica finished, so the study compares the last value of {names[0]}"
+        text = f"N{clause[1:]}; --metric chooses another."
+        chosen.notes.append(Caveat(UNFINISHED, [], clause, text, marked=False, per_metric=True))
 
 
 def _has_substitute(key: str, rows: Sequence[Row], *, wants_latency: bool) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNEVEN, UNSAFE
+from quorbit.result.outcome import PARTLY_FINISHED, SPLIT, STOPPED, UNDECIDED, UNEVEN, UNFINISHED, UNSAFE
 from quorbit.study.findings import Word
 
 # Findings. `a` and `b` are values of the varied `key`, and `span` leads from `b` to `a`.
@@ -63,6 +63,8 @@ OUTCOMES: Final = {
     STOPPED: "the chain stopped{after} in {runs}",
     UNDECIDED: "{runs} ended too early to tell whether the chain goes on",
     UNEVEN: "some replicas lost far more blocks than others in {runs}",
+    PARTLY_FINISHED: "only some replicas finished in {runs}",
+    UNFINISHED: "no replica finished in {runs}",
 }
 NEVER_STARTED: Final = "the chain never started in {runs}"
 AS_EXPECTED: Final = "no block became final in {runs}, as the scenario expects"

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import permutations
 from typing import Final
 
-from quorbit.result.outcome import HEALTHY, SPLIT, STOPPED, UNDECIDED, UNEVEN
+from quorbit.result.outcome import FINISHED, HEALTHY, SPLIT, STOPPED, UNDECIDED, UNEVEN, UNFINISHED
 from quorbit.study.design.names import as_line
 from quorbit.study.findings import FAILED, Caveat
 from quorbit.study.runs.row import Row
@@ -64,12 +64,14 @@ def _fails_otherwise(comparison: Comparison, name: str) -> bool:
     """Return True if a variant lacks a value in some repetition, and the outcome of that run does not explain it."""
     rows = comparison.runs[name]
     lacking = (row for row in rows if row.value_of(comparison.metric) is None)
-    return len(rows) < comparison.repetitions or any(row.outcome in ("", HEALTHY, UNEVEN) for row in lacking)
+    return len(rows) < comparison.repetitions or any(row.outcome in ("", HEALTHY, UNEVEN, FINISHED) for row in lacking)
 
 
 def describe_outcomes(comparison: Comparison, rows: Sequence[Row]) -> list[str]:
     """Return the lines on those of the `rows` that were not healthy, the most serious first."""
     alike: dict[tuple[object, ...], list[Row]] = {}
+    if all(row.outcome == UNFINISHED for row in comparison.rows) and comparison.metric.is_reported:
+        return []  # the algorithm may have no end
     for kind in templates.OUTCOMES:
         for row in (row for row in rows if row.outcome == kind):
             # A cut is one cause, however it divides the votes.

@@ -34,6 +34,8 @@ def with_cross_check(result: Result, *, forced: bool) -> Result:
 
 
 def _with_causes(result: Result, *, forced: bool) -> Result:
+    if result.outcome.is_chainless:  # both searches compare the figures of blocks
+        return result
     if (limit := search_limit(result, forced=forced)) is not None:
         result = replace(result, limit=limit)
     costs = measure_fault_costs(result, forced=forced)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from quorbit.diagnosis.caveats import DIFFERS_FROM_SIMULATION, RunCaveat
-from quorbit.diagnosis.compared_times import CONFIRMATION, MEDIANS, TRANSACTION_LATENCY
+from quorbit.diagnosis.compared_times import CONFIRMATION, DONE, MEDIANS, TRANSACTION_LATENCY
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.result.build_result import build_result
 from quorbit.scenario.merge.default_network import with_queues
@@ -64,10 +64,11 @@ def find_difference(real: Result, simulated: Result) -> RunCaveat | None:
     if metric is None:
         return None
     own_ms, simulated_ms = own[metric], other.get(metric)
+    name = "the time to finish" if metric == DONE else MEDIANS[metric]
     if simulated_ms is None:
-        detail = f"{MEDIANS[metric]} is {_format_ms(own_ms)} here, but nothing got that far in the simulation"
+        detail = f"{name} is {_format_ms(own_ms)} here, but nothing got that far in the simulation"
     elif abs(own_ms - simulated_ms) > NOTABLE_DIFFERENCE * simulated_ms:
-        detail = f"{MEDIANS[metric]} is {_format_ms(own_ms)} here, and {_format_ms(simulated_ms)} in the simulation"
+        detail = f"{name} is {_format_ms(own_ms)} here, and {_format_ms(simulated_ms)} in the simulation"
     else:
         return None
     return RunCaveat(
@@ -82,7 +83,7 @@ def _list_headline_times(scenario: Scenario) -> list[str]:
     """Return the keys of the times that an answer can begin with, in the order in which it prefers them."""
     has_waits = scenario.client or waits_for_transactions(scenario)
     waits = [CONFIRMATION, TRANSACTION_LATENCY] if has_waits else []
-    return [*waits, block_metric_of(scenario)]
+    return [DONE, *waits, block_metric_of(scenario)]
 
 
 def _format_ms(time_ms: float) -> str:
