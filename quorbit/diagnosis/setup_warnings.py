@@ -24,9 +24,7 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
     if setup.scenario.program:
         yield PROGRAMS_DID_NOT_RUN
     yield from shared_endpoint_warnings(setup.world)
-    if (
-        not setup.facts.chainless
-    ):  # only its author knows what it tolerates, and whether it reads weights
+    if not setup.facts.chainless:  # only its author knows what it tolerates, and whether it reads weights
         yield from _quorum_warning(setup)
         yield from _weights_warning(setup)
         yield from _first_epoch_with(_too_many_byzantine_warning, setup)
