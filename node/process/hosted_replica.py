@@ -98,6 +98,7 @@ class HostedReplica:
             blocks=tuple(runner.blocks),
             executions=tuple(runner.progress.executions),
             ignored={} if abci is None else abci.ignored,
+            finished_ns=runner.progress.finished_ns,
         )
         runner.blocks.clear()
         runner.progress.executions.clear()

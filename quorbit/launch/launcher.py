@@ -19,6 +19,7 @@ from quorbit.launch import LaunchError
 from quorbit.launch.access import broker_named, by_hand_sentences, check_permissions, node_arguments, open_broker
 from quorbit.launch.brokers import LOOPBACK, Amqtt, Broker
 from quorbit.launch.cleanup import CleanupProcess, tail
+from quorbit.launch.early_end import stop_when_finished
 from quorbit.launch.failures import Failures
 from quorbit.launch.grouping import Grouping, group_replicas
 from quorbit.launch.interruption import Interruption
@@ -222,7 +223,7 @@ class _Run:
         replicas share a process.
         """
         self._began_s = time.perf_counter()
-        self._config = setup.config
+        self._setup, self._config = setup, setup.config
         self._options = options
         self._cluster = cluster = options.cluster
         self._cleanup = cleanup
@@ -419,6 +420,8 @@ class _Run:
                     background.append(group.create_task(_crash_at(at_unix_ns, supervisor, begin_ns)))
         if self.served is not None:
             background.append(group.create_task(self.served.renew_delays(channel)))
+        if self._setup.facts.chainless:
+            background.append(group.create_task(stop_when_finished(self._setup, channel)))
         lasts_s = LEAD_S + self._config.duration_ns * self._time_scale / 1e9
         try:
             ended = await self._until_all(self._reported_or_lost, "send their traces", lasts_s + REPORT_TIMEOUT_S)

@@ -19,6 +19,7 @@ from quorbit.launch.brokers import Amqtt
 from quorbit.launch.client_traffic import client_traffic
 from quorbit.launch.collect import ReportAssembler, cut_trace, downtimes, replay, undelivered, with_stops
 from quorbit.launch.deaths import Death, Pause, death_warnings, pause_warnings
+from quorbit.launch.early_end import find_end_ns
 from quorbit.launch.grouping import Grouping
 from quorbit.launch.time_scale import scale_after_late_run
 from quorbit.launch.worker_report import WorkerReport, worker_warnings
@@ -153,10 +154,12 @@ def fold_nodes(setup: Setup, gathered: Gathered, sample_monitor: SampleMonitor =
         return round((unix_ns - gathered.start_unix_ns) / mqtt.fixed_scale)
 
     traces = _decode_traces(setup, gathered, emulated_ns)
-    deaths = list(_unplanned_deaths(gathered, traces, emulated_ns, config.duration_ns))
-    gathered, traces = _without_gaps(gathered, traces, emulated_ns, config.duration_ns)
-    planned, setup = setup, replace(setup, observed_down=[tuple(downtimes(each)) for each in traces.values()])
     reached_ns = config.duration_ns
+    if (end_ns := find_end_ns(setup, traces)) is not None:  # the nodes went on until they heard of it
+        reached_ns, (gathered, traces) = end_ns, _cut(gathered, traces, end_ns)
+    deaths = list(_unplanned_deaths(gathered, traces, emulated_ns, reached_ns))
+    gathered, traces = _without_gaps(gathered, traces, emulated_ns, reached_ns)
+    planned, setup = setup, replace(setup, observed_down=[tuple(downtimes(each)) for each in traces.values()])
     if gathered.partial:
         reached_ns = min(reached_ns, max((records[-1].now_ns for records in traces.values() if records), default=0))
     clients = client_traffic(setup, traces, reached_ns)
@@ -198,7 +201,7 @@ def fold_nodes(setup: Setup, gathered: Gathered, sample_monitor: SampleMonitor =
                 *pause_warnings(gathered.pauses, emulated_ns),
                 *_late_starts(traces, gathered.windows_down),
                 *simulated_crashes(gathered.grouping),
-                *_slow_handlers(mqtt, counters, len(watch.block_log.blocks)),
+                *_slow_handlers(mqtt, counters, _count_rounds(setup, watch, lateness)),
                 *worker_warnings(gathered.workers, mqtt.lateness_budget_ms * 1e6 * mqtt.fixed_scale),
             ],
             records=list(_kept_records(traces)),
@@ -275,6 +278,12 @@ def _without_gaps(
     end_ns = min(*saved_ns.values(), emulated_ns(min(gathered.unsent.values()) + round(HEARTBEAT_S * 1e9)))
     if end_ns <= 0:
         raise LaunchError(gathered.failure or f"node {min(saved_ns)} sent no trace: there is nothing to report")
+    return _cut(gathered, traces, end_ns)
+
+
+def _cut(
+    gathered: Gathered, traces: dict[ReplicaId, list[TraceRecord]], end_ns: int
+) -> tuple[Gathered, dict[ReplicaId, list[TraceRecord]]]:
     executed_ns = [[at_ns for at_ns in each if at_ns <= end_ns] for each in gathered.executed_ns]
     return replace(gathered, executed_ns=executed_ns), {i: cut_trace(each, end_ns) for i, each in traces.items()}
 
@@ -324,6 +333,11 @@ def _slow_handlers(mqtt: Mqtt, counters: NodeCounters, blocks: int) -> Iterator[
             f"{counters.slow_handlers:,} calls of the protocol's handlers took on average {excess} ms longer than "
             "[compute] allows, and the reported times leave that out: measure it with --clock wall"
         )
+
+
+def _count_rounds(setup: Setup, watch: Watch, lateness: Lateness) -> int:
+    """Return the number of blocks or, without a chain, the mean number of messages that a replica got."""
+    return lateness.count // setup.hosts if setup.facts.chainless else len(watch.block_log.blocks)
 
 
 def _kept_records(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Iterator[tuple[int, bytes]]:
