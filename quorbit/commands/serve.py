@@ -99,7 +99,7 @@ def _load_to_serve(file: Path, settings: tuple[str, ...], location: str | None) 
 
     If `location` names a city, a ground station is added there.
     """
-    from quorbit.launch.supported_on_nodes import in_real_time
+    from quorbit.launch.clock_choice import with_chosen_clock
     from quorbit.scenario import load_scenario
     from quorbit.scenario.load import with_cities
     from quorbit.scenario.mistakes import Mistake
@@ -112,7 +112,7 @@ def _load_to_serve(file: Path, settings: tuple[str, ...], location: str | None) 
     if scenario.client:
         print("the scenario's [[client]] tables are not used: transactions come from you", file=sys.stderr)
         scenario = load_scenario(file, (*settings, "client=[]"))
-    scenario = in_real_time(scenario)
+    scenario = with_chosen_clock(scenario, needs_real_time=True)
     return scenario if location is None or scenario.network.laboratory else with_cities(scenario, [location])
 
 

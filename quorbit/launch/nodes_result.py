@@ -318,7 +318,7 @@ def simulated_crashes(grouping: Grouping) -> Iterator[str]:
 
 def _slow_handlers(mqtt: Mqtt, counters: NodeCounters, blocks: int) -> Iterator[str]:
     """Yield a warning if the model's clock hid slow handlers, and too often for hiccups of the machine."""
-    if mqtt.clock == "model" and counters.slow_handlers >= max(MIN_SLOW_HANDLERS, blocks / 2):
+    if mqtt.clock != "wall" and counters.slow_handlers >= max(MIN_SLOW_HANDLERS, blocks / 2):
         excess = three_digits(counters.slow_handlers_ns / counters.slow_handlers / 1e6)
         yield (
             f"{counters.slow_handlers:,} calls of the protocol's handlers took on average {excess} ms longer than "
@@ -396,7 +396,7 @@ def _engine_report(
     refused = Counter(counters.refused) + Counter(gathered.refused)
     return {
         "broker": gathered.broker,
-        "clock": mqtt.clock,
+        "clock": mqtt.clock or "model",
         "time_scale": mqtt.fixed_scale,
         "lateness_ms": lateness_ms,
         "invalid": invalid,

@@ -37,6 +37,15 @@ def drop_idle_replacement(tables: dict[str, Any]) -> None:
         del gossip["replace_ms"]
 
 
+def drop_idle_node_keys(tables: dict[str, Any]) -> None:
+    """Drop the old default of `mqtt.time_scale`, and that of the clock in an emulation, which has no nodes."""
+    mqtt = table_at(tables, "mqtt")
+    if mqtt.get("time_scale") == 1:
+        del mqtt["time_scale"]
+    if mqtt.get("clock") == "model" and tables.get("program"):
+        del mqtt["clock"]
+
+
 def record_inherited_peers(tables: dict[str, Any]) -> None:
     """Let a preset's gossip peers follow a later change of its size. One that was resized already keeps them."""
     if PEERS in inherited_by_copy(tables):

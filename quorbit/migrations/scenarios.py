@@ -13,6 +13,7 @@ from quorbit.migrations.data_files import convert_data_files
 from quorbit.migrations.faults import keep_victims
 from quorbit.migrations.scenario_choices import (
     drop_idle_execution,
+    drop_idle_node_keys,
     drop_idle_replacement,
     keep_dish_phase,
     keep_pace,
@@ -65,6 +66,7 @@ def _from_first_format(tables: dict[str, Any]) -> dict[str, Any]:
     _add_keys(tables)
     drop_idle_execution(tables)
     drop_idle_replacement(tables)
+    drop_idle_node_keys(tables)
     _add_parameters(tables)
     record_inherited_peers(tables)
     _record_network(tables)

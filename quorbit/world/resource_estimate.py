@@ -207,7 +207,7 @@ def _run_needs(scenario: Scenario, places: Places, hosts: _HostCounts, on_nodes:
     yield from change_needs(scenario, scenario.run_s)
     yield from _load_needs(scenario, places.replicas + hosts.following)
     yield from _batch_needs(scenario, places.replicas)
-    if on_nodes and not isinstance(scale := scenario.mqtt.time_scale, str) and scale > 1:
+    if on_nodes and isinstance(scale := scenario.mqtt.time_scale, int | float) and scale > 1:
         what = f"{scenario.run_s:g} emulated seconds"
         yield Need(("mqtt", "time_scale"), scale, what, cpu_s=scenario.run_s * scale)
     protocol = load_scenario_protocol(scenario)

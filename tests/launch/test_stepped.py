@@ -199,15 +199,13 @@ def test_a_replica_program_runs_in_the_nodes(tmp_path):
 
 
 @pytest.mark.validate
-def test_a_scenario_that_real_time_refuses_runs_stepped_unless_a_clock_is_given(capsys):
+def test_a_scenario_that_real_time_refuses_runs_on_the_default_clock(capsys):
     shreds = ("--set", "network.dissemination=shreds", "duration_s=2")
-    for options in (("--clock", "model"), ("--by-hand", "1")):
+    for options in (("--clock", "model"), ("--time-scale", "1"), ("--by-hand", "1")):
         assert main([*ON_NODES, *options, *shreds]) == 2
         assert "use --clock stepped" in capsys.readouterr().err
     assert main([*ON_NODES, *shreds]) == 0
-    printed = capsys.readouterr()
-    assert "running with --clock stepped, because" in printed.err
-    assert "--clock wall" not in printed.out
+    assert "--clock wall" not in capsys.readouterr().out
     assert Result.read("out").scenario.mqtt.clock == "stepped"
 
 
@@ -223,7 +221,7 @@ def test_a_run_of_over_five_minutes_suggests_stepping(scale, suggested, capsys, 
 
 @pytest.mark.validate
 def test_an_invalid_run_suggests_stepping(capsys):
-    assert main([*ON_NODES, "--set", "duration_s=1", "mqtt.lateness_budget_ms=0.000001"]) != 0
+    assert main([*ON_NODES, "--clock", "model", "--set", "duration_s=1", "mqtt.lateness_budget_ms=0.000001"]) != 0
     printed = capsys.readouterr()
     assert "with --clock stepped, no message is late" in printed.err
     assert (printed.out + printed.err).count("(mqtt.lateness_budget_ms)") == 1

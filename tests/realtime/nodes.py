@@ -127,7 +127,9 @@ def broker_pid(of: int | None = None) -> int:
 
 
 def launch(scenario: Path, folder: Path, *arguments: str, **more: Any) -> subprocess.Popen[str]:
-    """`quorbit run SCENARIO --bus mqtt` in a process of its own."""
+    """`quorbit run SCENARIO --bus mqtt` in a process of its own, in real time unless `arguments` name a clock."""
+    if not any(each.startswith(("--clock", "--time-scale")) for each in arguments):
+        arguments = ("--clock", "model", *arguments)
     command = [*QUORBIT, "run", str(scenario), "--bus", "mqtt", "--out", str(folder / "out"), *arguments]
     launcher = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, **more)
     LAUNCHED.append(launcher)
