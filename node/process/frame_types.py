@@ -109,6 +109,8 @@ class Heartbeat(msgspec.Struct, frozen=True, array_like=True, tag=4):
     """The outcomes of the blocks applied since the last heartbeat; empty unless the chain is served."""
     ignored: dict[str, int] = {}
     """Each kind of answer of an ABCI application that has had no effect, with the height of the first."""
+    crashed_ns: int | None = None
+    """The time of the planned crash at which the replica has stopped. Its records are saved, so it can be killed."""
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True, tag=5):

@@ -98,6 +98,7 @@ class HostedReplica:
             blocks=tuple(runner.blocks),
             executions=tuple(runner.progress.executions),
             ignored={} if abci is None else abci.ignored,
+            crashed_ns=runner.crashed_ns,
         )
         runner.blocks.clear()
         runner.progress.executions.clear()

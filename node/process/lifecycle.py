@@ -13,6 +13,7 @@ import gc
 import os
 import time
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from quorbit.consensus.types import ReplicaId
@@ -179,6 +180,7 @@ class Node:
             each.runner = self._runners[each.number] = ReplicaRunner(
                 each.config.result(), shared, each.store, each.counters, each.signer, each.publish
             )
+            each.runner.on_crash = partial(self._save_and_report, each)
             if common.rpc is not None and each.runner.executor is not None:
                 each.runner.executor.listeners.append(each.report_applied)
         return shared
@@ -218,11 +220,15 @@ class Node:
         await asyncio.sleep(interval_s * (self._first.number % 16) / 16)
         while True:
             for replica in self._replicas:
-                self._save(replica)
-                replica.send_heartbeat()
+                self._save_and_report(replica)
                 if (position := self._status.copied.get(replica.number)) is not None:
                     replica.send_trace_copy(position)
                 await asyncio.sleep(interval_s)
+
+    def _save_and_report(self, replica: HostedReplica) -> None:
+        """Save, and then send a heartbeat. After a planned crash, the launcher answers that by killing the process."""
+        self._save(replica)
+        replica.send_heartbeat()
 
     def _save(self, replica: HostedReplica) -> None:
         """Write a replica's counters and trace to its store. Those of the whole process go with the first replica."""

@@ -57,7 +57,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """With `first_ns_per_byte`, the first link of each route; empty if `Timetable.first_links` is None."""
     first_ns_per_byte: bytes = b""
     simulates_crashes: bool = False
-    """True if the replica's host carries out `windows_down`, because the launcher will not kill a shared process."""
+    """True if the replica restarts within its process, because the launcher will not kill a shared process."""
     wall_clock: bool = False
     """True if the time that the replica really takes counts."""
     external_broker: bool = False
@@ -113,14 +113,13 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
                 return up_ns
         return begin_ns
 
-    def simulated_windows(self, boot_ns: int | None) -> list[tuple[int, int | None]]:
-        """Return the (crash, restart) times of the crashes that this node must simulate, instead of being killed.
+    def windows_after(self, boot_ns: int | None) -> list[tuple[int, int | None]]:
+        """Return the (crash, restart) times that this process carries out, if it starts its replica at `boot_ns`.
 
-        Only crashes after the replica's start time, `boot_ns`, are included. None means that the replica never starts.
+        A process that will be killed only stops at its first crash: the restart is that of another process.
         """
-        if not self.simulates_crashes or boot_ns is None:
-            return []
-        return [window for window in self.windows_down if window[0] > boot_ns]
+        later = [] if boot_ns is None else [window for window in self.windows_down if window[0] > boot_ns]
+        return later if self.simulates_crashes else [(begin_ns, None) for begin_ns, _ in later[:1]]
 
 
 def node_config_for(

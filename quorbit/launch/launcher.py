@@ -291,8 +291,10 @@ class _Run:
         return [] if self.served is None else list(self.served.warnings.values())
 
     def _inspect(self, replica: int, heartbeat: Heartbeat) -> None:
-        if replica in self._supervisors:
-            self._supervisors[replica].failed_starts = 0
+        if (supervisor := self._supervisors.get(replica)) is not None:
+            supervisor.failed_starts = 0
+            if heartbeat.crashed_ns is not None:
+                supervisor.crash(heartbeat.crashed_ns)
         if self.served is not None and (violation := self.served.inspect(replica, heartbeat)) is not None:
             self._channel.halt(violation)
             self._options.tell(
@@ -353,7 +355,7 @@ class _Run:
             partial=partial,
             wall_s=time.perf_counter() - self._began_s,
             collections=channel.collections,
-            deaths_ns=[each.deaths_ns if each else [] for each in supervisors],
+            deaths_ns=[[death.at_ns for death in each.unplanned] if each else [] for each in supervisors],
             executed_ns=[self._executed_crashes_ns(i) for i in range(self._n)],
             windows_down=self._down,
             refused=channel.refused,
@@ -365,17 +367,13 @@ class _Run:
             failure=self.failures.reason,
             unsent=self._unsent,
             served=self.served is not None,
+            kills=sum(each.restarts - len(each.unplanned) for each in self._nodes.values()),
         )
 
     def _executed_crashes_ns(self, replica: int) -> list[int]:
         """Return the planned times of the crashes of `replica` that have been carried out."""
-        planned_ns = [begin_ns for begin_ns, _ in self._down[replica]]
-        if replica in self._grouping.simulated:
-            reached_ns = (self._stopped_unix_ns - self._channel.start_unix_ns) / self._time_scale
-            return [at_ns for at_ns in planned_ns if at_ns <= min(reached_ns, self._config.duration_ns)]
-        # A replica that is down from time 0 is never killed, but counts as crashed.
-        killed_ns = self._supervisors[replica].crashes_ns if replica in self._supervisors else []
-        return [*(at_ns for at_ns in planned_ns if at_ns == 0), *killed_ns]
+        stopped_ns = max(0, (self._stopped_unix_ns - self._channel.start_unix_ns) / self._time_scale)
+        return [at_ns for at_ns, _ in self._down[replica] if at_ns <= min(stopped_ns, self._config.duration_ns)]
 
     async def _until_connected(self) -> bool:
         """Wait for the broker, and subscribe. Returns False if the user interrupts."""
@@ -396,8 +394,7 @@ class _Run:
     async def _until_reported(self, group: asyncio.TaskGroup, background: list[asyncio.Task[None]]) -> bool:
         """Start the run once all nodes are ready, and wait for their reports. Returns False if it was cut short.
 
-        Background tasks, such as scheduled crashes, are started in the task `group` and appended to the list
-        `background`.
+        Background tasks, which watch the nodes, are started in the task `group` and appended to `background`.
         """
         channel = self._channel
         timeout_s = READY_TIMEOUT_S + READY_TIMEOUT_S_PER_NODE * len(self._grouping.groups)
@@ -412,11 +409,6 @@ class _Run:
             background.append(group.create_task(self.failures.watch(replicas, process)))
             if process is not None:
                 background.append(group.create_task(self.failures.note_pauses(replicas, process)))
-        for i, supervisor in self._supervisors.items():
-            for begin_ns, _ in self._down[i]:
-                if begin_ns and i not in self._grouping.simulated:
-                    at_unix_ns = start_unix_ns + round(begin_ns * self._time_scale)
-                    background.append(group.create_task(_crash_at(at_unix_ns, supervisor, begin_ns)))
         if self.served is not None:
             background.append(group.create_task(self.served.renew_delays(channel)))
         lasts_s = LEAD_S + self._config.duration_ns * self._time_scale / 1e9
@@ -513,12 +505,6 @@ class _Run:
             with suppress(OSError):  # a terminal is closed before its SIGHUP arrives
                 self._options.progress(NodesProgress(virtual_s, duration_s, nodes, channel.blocks, self._warnings))
             await asyncio.sleep(PROGRESS_INTERVAL_S)
-
-
-async def _crash_at(unix_ns: int, supervisor: NodeSupervisor, planned_ns: int) -> None:
-    """Wait until the Unix time `unix_ns`, then kill a node for the crash that the scenario plans at `planned_ns`."""
-    await asyncio.sleep(max(0.0, (unix_ns - time.time_ns()) / 1e9))
-    supervisor.crash(planned_ns)
 
 
 def _first_error_message(errors: BaseExceptionGroup[BaseException]) -> str:

@@ -82,7 +82,7 @@ class Gathered:
     wall_s: float
     collections: Sequence[ReportAssembler]
     deaths_ns: Sequence[Sequence[int]]
-    """Unix times at which each node was found dead."""
+    """Unix times at which each node was found dead, although the scenario had not crashed it."""
     executed_ns: Sequence[Sequence[int]]
     """For each node, the planned times of the crashes that were actually carried out, in ns after the start."""
     windows_down: Sequence[Sequence[tuple[int, int | None]]]
@@ -105,6 +105,8 @@ class Gathered:
     unsent: Mapping[int, int] = field(default_factory=dict)
     """For each replica whose report comes from its store or from a copy, the Unix time at which it was last heard."""
     served: bool = False
+    kills: int = 0
+    """The number of processes that were killed for planned crashes."""
 
 
 class _CountTraffic(Observer):
@@ -251,8 +253,7 @@ def _decode_traces(
         except UNDECODABLE as error:
             raise LaunchError(f"the report of node {i} cannot be read: {error}") from None
         stops = [at_ns for death in gathered.deaths_ns[i] if 0 < (at_ns := emulated_ns(death)) < end_ns]
-        stops += [at_ns for at_ns in gathered.executed_ns[i] if at_ns == 0 or i in gathered.grouping.simulated]
-        traces[ReplicaId(i)] = with_stops(records, stops)
+        traces[ReplicaId(i)] = with_stops(records, [*stops, *gathered.executed_ns[i]])
     return traces
 
 
@@ -404,7 +405,7 @@ def _engine_report(
         "frames_refused": dict(sorted(refused.items())),
         "frames_resent": counters.resent,
         "broker_outages_s": [[round(begin_s, 3), round(end_s, 3)] for begin_s, end_s in merge_intervals(outages)],
-        "node_deaths": sum(len(gathered.deaths_ns[group[0]]) for group in gathered.grouping.groups),
+        "node_deaths": gathered.kills + sum(len(gathered.deaths_ns[group[0]]) for group in gathered.grouping.groups),
         "failure": gathered.failure,
         "workers": [worker.metrics() for worker in gathered.workers] or None,
     }

@@ -37,10 +37,8 @@ class NodeSupervisor:
         self.process = process
         self.crashes_ns: list[int] = []
         """The scenario's crashes that killed a process, in ns after the start."""
-        self.deaths_ns: list[int] = []
-        """Unix times at which a process was found dead."""
         self.unplanned: list[Death] = []
-        """Those deaths that the scenario did not cause, with their Unix times."""
+        """The deaths that the scenario did not cause, with the Unix times at which they were found."""
         self.failed_starts = 0
         """Number of unplanned deaths since the launcher last set this to 0, which it does at each heartbeat."""
         self.released = False
@@ -52,8 +50,8 @@ class NodeSupervisor:
         self._crashing = False
 
     def crash(self, planned_ns: int) -> None:
-        """Kill the node's process to carry out the crash that the scenario schedules for `planned_ns`."""
-        if self.process.pid is not None:
+        """Kill the node's process once its replica has stopped at `planned_ns`. A node may report that repeatedly."""
+        if self.process.pid is not None and planned_ns not in self.crashes_ns:
             self.crashes_ns.append(planned_ns)
             self._crashing = True
             self.kill()
@@ -78,7 +76,6 @@ class NodeSupervisor:
             if code > 0:
                 reason = (await self.process.read_log()).rpartition("\n")[2]
                 raise NodeFailedError(f"node {self.number} failed (exit code {code}): {reason}")
-            self.deaths_ns.append(time.time_ns())
             if not self._crashing:
                 self._note_unplanned_death(code)
             self._crashing = False
@@ -86,7 +83,7 @@ class NodeSupervisor:
             self.before_restart()
 
     def _note_unplanned_death(self, code: int) -> None:
-        self.unplanned.append(Death(self.number, self.deaths_ns[-1], code))
+        self.unplanned.append(Death(self.number, time.time_ns(), code))
         self.failed_starts += 1
         if self.failed_starts >= MAX_FAILED_STARTS:
             how = f"{describe_exit(code)} {self.failed_starts} times in a row"

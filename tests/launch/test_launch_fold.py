@@ -106,7 +106,8 @@ def gathered(result: Result, logs: Logs, **changes: Any) -> Gathered:
         wall_s=9.0,
         collections=collections,
         # From its start on a node is down without anybody having to kill it.
-        deaths_ns=[[unix_ns(stop_ns) for stop_ns in stops if stop_ns] for stops in logs.stops_ns],
+        kills=sum(stop_ns > 0 for stops in logs.stops_ns for stop_ns in stops),
+        deaths_ns=[[], [], [], []],
         executed_ns=logs.stops_ns,
         windows_down=WINDOWS_DOWN,
         refused={},
@@ -362,7 +363,7 @@ def test_an_unplanned_death_gets_a_warning(honest: Run, code: int | None, how: s
     virtual, logs = honest
     everything = gathered(virtual, logs, windows_down=[[], [], [], WINDOWS_DOWN[3]])
     if code is None:  # started by hand
-        everything = replace(everything, deaths_ns=[[], [], [], everything.deaths_ns[3]])
+        everything = replace(everything, executed_ns=[[], [], [], everything.executed_ns[3]])
     else:
         deaths = [Death(2, unix_ns(at_ms * MS), each) for at_ms, each in ((-1, -9), (707, code), (800, -9))]
         everything = replace(everything, unplanned=deaths)
@@ -414,7 +415,7 @@ def test_the_same_hand_ins_make_the_same_digest_and_others_another(honest: Run) 
     virtual, logs = honest
     once, again = (folded(logs, gathered(virtual, logs)).digest for _ in range(2))
     assert once == again
-    assert folded(logs, gathered(virtual, logs, deaths_ns=[[], [], [], []])).digest != once
+    assert folded(logs, gathered(virtual, logs, executed_ns=[[], [], [], []])).digest != once
 
 
 @pytest.mark.parametrize(
