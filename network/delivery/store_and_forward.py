@@ -19,7 +19,7 @@ Rules of this file:
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field
 from itertools import takewhile
@@ -156,6 +156,8 @@ class StoreAndForward(Channel):
         """The buffer of each node at which a message has waited."""
         self.late_bytes = [0] * len(rules.plan.members)
         """Bytes for each receiver that are still in flight when the run ends."""
+        self.on_message: Callable[[int, int, int, int], None] | None = None
+        """A function that gets the source, target, size and sending time of each message that enters the network."""
         self._crossed: dict[tuple[int, int, int], list[int]] = {}
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
@@ -173,6 +175,8 @@ class StoreAndForward(Channel):
         """
         if self._rng is not None and self._rng.random() < self._loss:
             return int(Drop.LOSS)
+        if self.on_message is not None:
+            self.on_message(source, target, size_bytes, now_ns)
         due_ns, fragments = 0, [_Journey(self, source, target, size_bytes, now_ns)]
         while fragments:
             arrives_ns = fragments.pop().due_ns(fragments)

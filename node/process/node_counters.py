@@ -32,6 +32,8 @@ class NodeCounters(msgspec.Struct, kw_only=True):
     """Handlers that exceeded their modelled CPU time by more than the lateness budget."""
     slow_handlers_ns: int = 0
     """The sum of those excesses, in emulated time."""
+    lost_in_queue: int = 0
+    """Messages that had arrived, but still waited for the modelled CPU when the replica crashed."""
     resent: int = 0
     """Messages sent again because a receiver had missed them."""
     transport: TransportCounters = msgspec.field(default_factory=TransportCounters)
@@ -92,6 +94,7 @@ def total(several: Iterable[NodeCounters]) -> NodeCounters:
         result.work += counters.work
         result.slow_handlers += counters.slow_handlers
         result.slow_handlers_ns += counters.slow_handlers_ns
+        result.lost_in_queue += counters.lost_in_queue
         result.resent += counters.resent
         result.transport.add(counters.transport)
         result.gossip = GossipCounters(*map(add, astuple(result.gossip), astuple(counters.gossip), strict=True))

@@ -27,6 +27,7 @@ from quorbit.launch.node_configs import node_configs
 from quorbit.launch.node_process import LocalProcess, NodeSpec, show_output
 from quorbit.launch.nodes_result import Gathered, fold_nodes
 from quorbit.launch.serving import ServedRun, Serving
+from quorbit.launch.shared_contacts import refuse_shared_contacts
 from quorbit.launch.silence import Stopwatch
 from quorbit.launch.supervisor import NodeFailedError, NodeSupervisor
 from quorbit.launch.supported_on_nodes import check_for_nodes
@@ -127,6 +128,7 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
     options = replace(options, broker=broker)
     setup = setup_of(find_leaders(world), load_protocol(scenario.consensus.protocol))
     grouping = group_for(setup, options)
+    refuse_shared_contacts(setup)
     if setup.scenario.mqtt.time_scale == "auto":
         scale, reason = _estimate(setup, grouping, options)
         setup = _with_time_scale(setup, scale)

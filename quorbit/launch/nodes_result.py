@@ -20,6 +20,7 @@ from quorbit.launch.client_traffic import client_traffic
 from quorbit.launch.collect import ReportAssembler, cut_trace, downtimes, replay, undelivered, with_stops
 from quorbit.launch.deaths import Death, Pause, death_warnings, pause_warnings
 from quorbit.launch.grouping import Grouping
+from quorbit.launch.shared_contacts import EarlyArrivals
 from quorbit.launch.time_scale import scale_after_late_run
 from quorbit.launch.worker_report import WorkerReport, worker_warnings
 from quorbit.network.arrays import IntArray
@@ -163,7 +164,7 @@ def fold_nodes(setup: Setup, gathered: Gathered, sample_monitor: SampleMonitor =
         reached_ns = min(reached_ns, max((records[-1].now_ns for records in traces.values() if records), default=0))
     clients = client_traffic(setup, traces, reached_ns)
     mempool: Pool = config.mempool(setup.facts, LoadTakers(planned).at) if clients is None else clients.lanes
-    watch, usage = _observe(setup, gathered, mempool, traces if clients is None else traces | clients.traces)
+    watch, usage, early = _observe(setup, gathered, mempool, traces if clients is None else traces | clients.traces)
     accounts = [total(collection.accounts()) for collection in gathered.collections]
     counters = total(accounts if clients is None else [*accounts, clients.counters])
     unsaved_ns = round(UNSAVED_S * 1e9 / mqtt.fixed_scale) if gathered.unsent else 0
@@ -185,14 +186,14 @@ def fold_nodes(setup: Setup, gathered: Gathered, sample_monitor: SampleMonitor =
             deliveries=lateness.count + down + (0 if clients is None else clients.delivered),
             verifications=counters.verifications,
             work=[each.work for each in accounts],
-            receiver_down=down,
+            receiver_down=down + counters.lost_in_queue,
             carried=replace(
                 usage,
                 transport=counters.transport if config.conditions.transport else None,
                 gossip=counters.gossip if Feature.GOSSIP in setup.features else None,
             ),
             effects=fault_effects(setup.world, counters.affected, gathered.executed_ns, reached_ns),
-            more={"name": "nodes", **_engine_report(mqtt, gathered, counters, outages, lateness, missed.missing)},
+            more=_engine_report(mqtt, gathered, counters, outages, lateness, missed.missing, early),
             warnings=[
                 *_failure_warnings(gathered, counters, reached_ns),
                 *gathered.warnings,
@@ -221,21 +222,22 @@ def _outages_s(
 
 def _observe(
     setup: Setup, gathered: Gathered, mempool: Pool, traces: Mapping[ReplicaId, Sequence[TraceRecord]]
-) -> tuple[Watch, NetworkUsage]:
+) -> tuple[Watch, NetworkUsage, EarlyArrivals]:
     """Replay the event logs of a run on real nodes (`traces`) through the usual checks and metrics.
 
-    Return the observers that saw the events, and the network traffic counts.
+    Return the observers that saw the events, the network traffic counts, and the messages that came too early.
     """
     config, network, n = setup.config, setup.world.network, setup.hosts
     scheme: SignatureScheme = Modelled(n, seed_bytes(config.seed, "keys"))
     if config.signatures == "ed25519":
         scheme = Ed25519({}, gathered.members)
     watch = watch_run(setup, mempool, Notary(scheme, domain(gathered.run)))
-    counter = network.counter(channels(config.conditions, network.delays, config.rng).channel)
+    channel = channels(config.conditions, network.delays, config.rng).channel
+    counter, early = network.counter(channel), EarlyArrivals(setup, channel)
     traffic = _CountTraffic(counter, n, len(network.delays.endpoints))
     observers = [*watch.observers(), *([mempool] if isinstance(mempool, Observer) else []), traffic]
     replay(traces, Trace(observers), traffic.count_copies, mempool if isinstance(mempool, Lanes) else None)
-    return watch, traffic.usage()
+    return watch, traffic.usage(), early
 
 
 def _decode_traces(
@@ -383,6 +385,7 @@ def _engine_report(
     outages: Sequence[tuple[float, float]],
     lateness: Lateness,
     missing: int,
+    early: EarlyArrivals,
 ) -> dict[str, object]:
     """Build the result entries that only runs on real nodes have, such as broker outages and delivery delays.
 
@@ -390,12 +393,13 @@ def _engine_report(
     """
     shares = (("p50", 0.5), ("p99", 0.99), ("max", 1.0))
     lateness_ms = {name: lateness.at(share, missing) / 1e3 for name, share in shares}
-    p99_ms, budget_ms, invalid = lateness_ms["p99"], mqtt.lateness_budget_ms, None
-    if p99_ms > budget_ms:
+    p99_ms, budget_ms, invalid = lateness_ms["p99"], mqtt.lateness_budget_ms, early.problem
+    if invalid is None and p99_ms > budget_ms:
         scale = scale_after_late_run(mqtt.fixed_scale, p99_ms, budget_ms, gathered.estimate_scale())
         invalid = too_late(p99_ms, budget_ms, gathered.broker, scale)
     refused = Counter(counters.refused) + Counter(gathered.refused)
     return {
+        "name": "nodes",
         "broker": gathered.broker,
         "clock": mqtt.clock or "model",
         "time_scale": mqtt.fixed_scale,

@@ -30,8 +30,11 @@ RUN = "00112233445566778899aabb"
 class InstantNodes:
     """The node processes of one run, which also serves as their clock and their broker. Needs an event loop."""
 
-    def __init__(self, scenario, groups, lookahead_ns=None):
-        """With `lookahead_ns`, the nodes know the delays only so far ahead, as those of a served chain do."""
+    def __init__(self, scenario, groups, lookahead_ns=None, killed=()):
+        """With `lookahead_ns`, the nodes know the delays only so far ahead, as those of a served chain do.
+
+        The replicas in `killed` have processes of their own, which are replaced when they report a planned crash.
+        """
         self.setup = setup = setup_of(build_world(scenario), load_protocol(scenario.consensus.protocol))
         self.now_ns = self.passed_ns = 0
         self.end_ns = setup.config.duration_ns
@@ -41,7 +44,7 @@ class InstantNodes:
         n = setup.hosts
         self._keys = [SigningKey(bytes([i]) * 32) for i in range(n)]
         self._members = tuple(key.public for key in self._keys)
-        self._grouping = Grouping(tuple(groups), frozenset(i for i in range(n) if setup.down[i]))
+        self._grouping = Grouping(tuple(groups), frozenset(i for i in range(n) if setup.down[i] and i not in killed))
         self._configs = self._configs_for(lookahead_ns and (0, lookahead_ns))
         for group in groups:
             self.start(group)
@@ -49,7 +52,7 @@ class InstantNodes:
             self.at(lookahead_ns // 3, self._renew_delays, lookahead_ns)
 
     def _configs_for(self, period_ns):
-        configs = node_configs(self.setup, self._members, 1.0, range(self.setup.hosts), period_ns=period_ns)
+        configs = node_configs(self.setup, self._members, 1.0, self._grouping.simulated, period_ns=period_ns)
         return [unpack(pack(each)) for each in configs]
 
     def _renew_delays(self, lookahead_ns, now_ns):
@@ -69,6 +72,7 @@ class InstantNodes:
                 self._configs[i], shared, each.store, each.counters, each.signer, each.publish
             )
             self.replicas[i] = each
+            each.runner.on_crash = partial(self.restart, group)
             each.runner.start(self)
         self.dispatchers[group] = Dispatcher(shared, runners, self, self.replicas[group[0]].counters)
 

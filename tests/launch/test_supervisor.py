@@ -58,6 +58,14 @@ async def test_any_other_exit_code_is_a_failure_of_the_node(tmp_path: Path) -> N
         await supervisor(tmp_path, "raise SystemExit('ours')").run()
 
 
+def test_a_crash_that_a_node_reports_again_kills_no_second_process() -> None:
+    signals = []
+    node = NodeSupervisor(2, SimpleNamespace(pid=1, send_signal=signals.append), lambda: False)
+    for planned_ns in (5, 5, 9):
+        node.crash(planned_ns)
+    assert len(signals) == 2
+
+
 async def test_a_node_that_keeps_dying_is_given_up_but_planned_crashes_do_not_count() -> None:
     async def run():
         if node.restarts < 2 * MAX_DEATHS:

@@ -12,6 +12,7 @@ from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.external.programs import needs_node, starter_scenario
 from tests.ideal import make_scenario
+from tests.launch.test_planned_crashes import CRASH_WHILE_BUSY
 from tests.realtime.nodes import run_in_time, run_on_nodes, starlink
 from tests.simulation.runs import crash, partition
 
@@ -38,6 +39,16 @@ def test_crashed_nodes_are_killed_and_come_back_when_the_scenario_says() -> None
     assert abs(next(finality) - next(finality)) < allowed_ms
     assert "fetch" in real["network"]["by_kind"]
     assert abs(real["network"]["drops"]["receiver_down"] - ideal["network"]["drops"]["receiver_down"]) <= 7
+
+
+@pytest.mark.validate
+@pytest.mark.tolerant
+def test_a_busy_node_saves_its_records_at_its_crash_and_is_then_killed() -> None:
+    real, ideal = run_in_time(CRASH_WHILE_BUSY), simulate(make_scenario(CRASH_WHILE_BUSY))
+    assert real.engine.node_deaths == 1
+    assert real.consensus.proposed_blocks == ideal.consensus.proposed_blocks
+    assert [row["at_ns"] for row in real.events.to_pylist() if row["event"] == "crash"] == [1_500_000_000]
+    assert real.network.drops == ideal.network.drops
 
 
 @pytest.mark.validate
