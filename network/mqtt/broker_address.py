@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
+from urllib.parse import quote, unquote, urlsplit
 
 if TYPE_CHECKING:
     import ssl
@@ -56,13 +56,14 @@ class BrokerAddress:
             port = 0
         if port == 0:
             raise ValueError("has a port that is not between 1 and 65535")
-        return cls(parts.hostname, port or PORTS[parts.scheme], parts.scheme == "mqtts", parts.username)
+        user = unquote(parts.username) if parts.username else None
+        return cls(parts.hostname, port or PORTS[parts.scheme], parts.scheme == "mqtts", user)
 
     @property
     def url(self) -> str:
         """The broker's URL, without the password."""
         host = f"[{self.host}]" if ":" in self.host else self.host
-        user = f"{self.user}@" if self.user else ""
+        user = f"{quote(self.user, safe='')}@" if self.user else ""
         return f"{'mqtts' if self.tls else 'mqtt'}://{user}{host}:{self.port}"
 
     def with_credentials(self, environment: Mapping[str, str], password_file: Path | None = None) -> BrokerAddress:

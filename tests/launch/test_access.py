@@ -164,6 +164,17 @@ def test_a_node_is_told_where_its_secrets_are_and_not_what_they_are(tmp_path: Pa
     assert sorted(path.name for path in tmp_path.iterdir()) == ["2.key", "2.password"]
 
 
+@pytest.mark.parametrize("user", ["ada@example.org", "team/ada", "vhost:user", "100%25 ä#?"])
+def test_any_user_name_reaches_a_node(user: str, tmp_path: Path) -> None:
+    address = broker_named("mqtt://127.0.0.1:1883", {"QUORBIT_MQTT_USER": user})
+    arguments = node_arguments(tmp_path, "run", {}, address)
+    assert BrokerAddress.parse(arguments[arguments.index("--broker") + 1]).user == user
+
+
+def test_a_user_name_in_a_url_is_unquoted() -> None:
+    assert broker_named("mqtt://ada%40example.org@127.0.0.1", {}).user == "ada@example.org"
+
+
 def test_a_broker_without_passwords_needs_no_password_file(tmp_path: Path) -> None:
     arguments = node_arguments(tmp_path, RUN, {0: SigningKey(b"k" * 32)}, BrokerAddress("host", 7))
     assert "--password-file" not in arguments
