@@ -17,6 +17,8 @@ def upgraded(tables):
         return tables
     tables = with_keys(with_spread_hosts(tables), ideal_keys(tables))
     tables = with_keys(tables, dict(_network_keys(tables)) | dict(_protocol_keys(tables)))
+    if "program" not in tables:
+        tables = with_keys(tables, {"mqtt.clock": "model"})
     for fault in tables.get("fault", ()):
         _upgrade_fault(fault)
     return tables
