@@ -111,6 +111,8 @@ class Heartbeat(msgspec.Struct, frozen=True, array_like=True, tag=4):
     """Each kind of answer of an ABCI application that has had no effect, with the height of the first."""
     finished_ns: int | None = None
     """The time at which the replica first called `finish` in this process. Its record is already in the store."""
+    crashed_ns: int | None = None
+    """The time of the planned crash at which the replica has stopped. Its records are saved, so it can be killed."""
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True, tag=5):

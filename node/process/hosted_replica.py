@@ -99,6 +99,7 @@ class HostedReplica:
             executions=tuple(runner.progress.executions),
             ignored={} if abci is None else abci.ignored,
             finished_ns=runner.progress.finished_ns,
+            crashed_ns=runner.crashed_ns,
         )
         runner.blocks.clear()
         runner.progress.executions.clear()

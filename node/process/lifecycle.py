@@ -180,6 +180,7 @@ class Node:
             each.runner = self._runners[each.number] = ReplicaRunner(
                 each.config.result(), shared, each.store, each.counters, each.signer, each.publish
             )
+            each.runner.on_crash = partial(self._save_and_report, each)
             # Not at once, because the records and writes of one event are saved together.
             each.runner.progress.on_finished = partial(
                 asyncio.get_running_loop().call_soon, self._save_and_report, each

@@ -21,6 +21,7 @@ from quorbit.launch.collect import ReportAssembler, cut_trace, downtimes, replay
 from quorbit.launch.deaths import Death, Pause, death_warnings, pause_warnings
 from quorbit.launch.early_end import find_end_ns
 from quorbit.launch.grouping import Grouping
+from quorbit.launch.shared_contacts import EarlyArrivals
 from quorbit.launch.time_scale import scale_after_late_run
 from quorbit.launch.worker_report import WorkerReport, worker_warnings
 from quorbit.network.arrays import IntArray
@@ -83,7 +84,7 @@ class Gathered:
     wall_s: float
     collections: Sequence[ReportAssembler]
     deaths_ns: Sequence[Sequence[int]]
-    """Unix times at which each node was found dead."""
+    """Unix times at which each node was found dead, although the scenario had not crashed it."""
     executed_ns: Sequence[Sequence[int]]
     """For each node, the planned times of the crashes that were actually carried out, in ns after the start."""
     windows_down: Sequence[Sequence[tuple[int, int | None]]]
@@ -106,6 +107,8 @@ class Gathered:
     unsent: Mapping[int, int] = field(default_factory=dict)
     """For each replica whose report comes from its store or from a copy, the Unix time at which it was last heard."""
     served: bool = False
+    kills: int = 0
+    """The number of processes that were killed for planned crashes."""
 
 
 class _CountTraffic(Observer):
@@ -164,7 +167,7 @@ def fold_nodes(setup: Setup, gathered: Gathered, sample_monitor: SampleMonitor =
         reached_ns = min(reached_ns, max((records[-1].now_ns for records in traces.values() if records), default=0))
     clients = client_traffic(setup, traces, reached_ns)
     mempool: Pool = config.mempool(setup.facts, LoadTakers(planned).at) if clients is None else clients.lanes
-    watch, usage = _observe(setup, gathered, mempool, traces if clients is None else traces | clients.traces)
+    watch, usage, early = _observe(setup, gathered, mempool, traces if clients is None else traces | clients.traces)
     accounts = [total(collection.accounts()) for collection in gathered.collections]
     counters = total(accounts if clients is None else [*accounts, clients.counters])
     unsaved_ns = round(UNSAVED_S * 1e9 / mqtt.fixed_scale) if gathered.unsent else 0
@@ -186,14 +189,14 @@ def fold_nodes(setup: Setup, gathered: Gathered, sample_monitor: SampleMonitor =
             deliveries=lateness.count + down + (0 if clients is None else clients.delivered),
             verifications=counters.verifications,
             work=[each.work for each in accounts],
-            receiver_down=down,
+            receiver_down=down + counters.lost_in_queue,
             carried=replace(
                 usage,
                 transport=counters.transport if config.conditions.transport else None,
                 gossip=counters.gossip if Feature.GOSSIP in setup.features else None,
             ),
             effects=fault_effects(setup.world, counters.affected, gathered.executed_ns, reached_ns),
-            more={"name": "nodes", **_engine_report(mqtt, gathered, counters, outages, lateness, missed.missing)},
+            more=_engine_report(mqtt, gathered, counters, outages, lateness, missed.missing, early),
             warnings=[
                 *_failure_warnings(gathered, counters, reached_ns),
                 *gathered.warnings,
@@ -222,21 +225,22 @@ def _outages_s(
 
 def _observe(
     setup: Setup, gathered: Gathered, mempool: Pool, traces: Mapping[ReplicaId, Sequence[TraceRecord]]
-) -> tuple[Watch, NetworkUsage]:
+) -> tuple[Watch, NetworkUsage, EarlyArrivals]:
     """Replay the event logs of a run on real nodes (`traces`) through the usual checks and metrics.
 
-    Return the observers that saw the events, and the network traffic counts.
+    Return the observers that saw the events, the network traffic counts, and the messages that came too early.
     """
     config, network, n = setup.config, setup.world.network, setup.hosts
     scheme: SignatureScheme = Modelled(n, seed_bytes(config.seed, "keys"))
     if config.signatures == "ed25519":
         scheme = Ed25519({}, gathered.members)
     watch = watch_run(setup, mempool, Notary(scheme, domain(gathered.run)))
-    counter = network.counter(channels(config.conditions, network.delays, config.rng).channel)
+    channel = channels(config.conditions, network.delays, config.rng).channel
+    counter, early = network.counter(channel), EarlyArrivals(setup, channel)
     traffic = _CountTraffic(counter, n, len(network.delays.endpoints))
     observers = [*watch.observers(), *([mempool] if isinstance(mempool, Observer) else []), traffic]
     replay(traces, Trace(observers), traffic.count_copies, mempool if isinstance(mempool, Lanes) else None)
-    return watch, traffic.usage()
+    return watch, traffic.usage(), early
 
 
 def _decode_traces(
@@ -254,8 +258,7 @@ def _decode_traces(
         except UNDECODABLE as error:
             raise LaunchError(f"the report of node {i} cannot be read: {error}") from None
         stops = [at_ns for death in gathered.deaths_ns[i] if 0 < (at_ns := emulated_ns(death)) < end_ns]
-        stops += [at_ns for at_ns in gathered.executed_ns[i] if at_ns == 0 or i in gathered.grouping.simulated]
-        traces[ReplicaId(i)] = with_stops(records, stops)
+        traces[ReplicaId(i)] = with_stops(records, [*stops, *gathered.executed_ns[i]])
     return traces
 
 
@@ -327,7 +330,7 @@ def simulated_crashes(grouping: Grouping) -> Iterator[str]:
 
 def _slow_handlers(mqtt: Mqtt, counters: NodeCounters, blocks: int) -> Iterator[str]:
     """Yield a warning if the model's clock hid slow handlers, and too often for hiccups of the machine."""
-    if mqtt.clock == "model" and counters.slow_handlers >= max(MIN_SLOW_HANDLERS, blocks / 2):
+    if mqtt.clock != "wall" and counters.slow_handlers >= max(MIN_SLOW_HANDLERS, blocks / 2):
         excess = three_digits(counters.slow_handlers_ns / counters.slow_handlers / 1e6)
         yield (
             f"{counters.slow_handlers:,} calls of the protocol's handlers took on average {excess} ms longer than "
@@ -396,6 +399,7 @@ def _engine_report(
     outages: Sequence[tuple[float, float]],
     lateness: Lateness,
     missing: int,
+    early: EarlyArrivals,
 ) -> dict[str, object]:
     """Build the result entries that only runs on real nodes have, such as broker outages and delivery delays.
 
@@ -403,14 +407,15 @@ def _engine_report(
     """
     shares = (("p50", 0.5), ("p99", 0.99), ("max", 1.0))
     lateness_ms = {name: lateness.at(share, missing) / 1e3 for name, share in shares}
-    p99_ms, budget_ms, invalid = lateness_ms["p99"], mqtt.lateness_budget_ms, None
-    if p99_ms > budget_ms:
+    p99_ms, budget_ms, invalid = lateness_ms["p99"], mqtt.lateness_budget_ms, early.problem
+    if invalid is None and p99_ms > budget_ms:
         scale = scale_after_late_run(mqtt.fixed_scale, p99_ms, budget_ms, gathered.estimate_scale())
         invalid = too_late(p99_ms, budget_ms, gathered.broker, scale)
     refused = Counter(counters.refused) + Counter(gathered.refused)
     return {
+        "name": "nodes",
         "broker": gathered.broker,
-        "clock": mqtt.clock,
+        "clock": mqtt.clock or "model",
         "time_scale": mqtt.fixed_scale,
         "lateness_ms": lateness_ms,
         "invalid": invalid,
@@ -418,7 +423,7 @@ def _engine_report(
         "frames_refused": dict(sorted(refused.items())),
         "frames_resent": counters.resent,
         "broker_outages_s": [[round(begin_s, 3), round(end_s, 3)] for begin_s, end_s in merge_intervals(outages)],
-        "node_deaths": sum(len(gathered.deaths_ns[group[0]]) for group in gathered.grouping.groups),
+        "node_deaths": gathered.kills + sum(len(gathered.deaths_ns[group[0]]) for group in gathered.grouping.groups),
         "failure": gathered.failure,
         "workers": [worker.metrics() for worker in gathered.workers] or None,
     }
