@@ -30,7 +30,7 @@ from quorbit import load_scenario
 from quorbit.cli import main
 from quorbit.launch.dask_client import worker_command
 from quorbit.node.protocol_source import unload_modules
-from quorbit.study.runs.cluster import _next_done, on_cluster
+from quorbit.study.runs.cluster import _wait_until, on_cluster, split_groups
 from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.portable_jobs import pack, run_portable_jobs
 from quorbit.study.runs.row import PROCESS_DIED, read_row
@@ -104,6 +104,68 @@ def test_a_worker_and_the_client_may_die(cluster: LocalCluster, tmp_path: Path) 
     assert {row.key: row.digest for group in groups for row in rows.of(group)} == serial
 
 
+@pytest.mark.parametrize(
+    ("sizes", "workers", "expected"),
+    [
+        ([6], 3, [1] * 6),
+        ([6] * 10, 3, [3] * 20),
+        ([6] * 12, 3, [6] * 12),
+        ([9, 1], 1, [2, 2, 2, 3, 1]),
+        ([6] * 2, 0, [1] * 12),
+        ([6] * 100, 0, [6] * 100),
+    ],
+)
+def test_groups_are_split_until_each_worker_has_several(sizes, workers, expected):
+    jobs = count()
+    parts = split_groups([[next(jobs) for _ in range(size)] for size in sizes], workers)
+    assert list(map(len, parts)) == expected
+    assert [job for part in parts for job in part] == list(range(sum(sizes)))
+
+
+WAITING = """
+import os
+import time
+from quorbit.consensus.protocols.pbft import Pbft
+
+class Waiting(Pbft):
+    def on_start(self, recovered):
+        os.makedirs(f"{folder}/began/{{os.getpid()}}", exist_ok=True)
+        until_s = time.monotonic() + 120
+        while not ({condition}):
+            assert time.monotonic() < until_s
+            time.sleep(0.02)
+        return super().on_start(recovered)
+"""
+
+
+def waiting_variants(folder, condition, number):
+    """Return variants whose runs begin only once `condition` holds."""
+    module = f"waiting_{number}"
+    (folder / f"{module}.py").write_text(WAITING.format(folder=folder, condition=condition))
+    (folder / "waiting.toml").write_text(LABORATORY.replace("late_import:Late", f"{module}:Waiting"))
+    return {str(n): load_scenario(folder / "waiting.toml", [f"network.delay_ms={20 + n}"]) for n in range(number)}
+
+
+@pytest.mark.validate
+def test_the_variants_of_one_repetition_use_all_workers(cluster, tmp_path):
+    jobs = Sweep.of(waiting_variants(tmp_path, f"len(os.listdir('{tmp_path}/began')) == 2", 4)).jobs(1)
+    rows = Rows(tmp_path / "runs.jsonl")
+    list(run_missing_jobs([jobs], rows, partial(on_cluster, address=cluster.scheduler_address)))
+    assert [row.ok for row in rows.of(jobs)] == [True] * 4
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("cluster", [1], indirect=True)
+def test_a_row_is_stored_once_and_before_its_task_ends(cluster, tmp_path, monkeypatch):
+    monkeypatch.setattr("quorbit.study.runs.cluster._TASKS_PER_WORKER", 1)
+    file = tmp_path / "runs.jsonl"
+    waiting = waiting_variants(tmp_path, f"os.path.exists('{file}')", 2)
+    jobs = Sweep.of({"first": load_scenario("smoke", ["duration_s=0.5"]), **waiting}, ["chance"]).jobs(1)
+    list(on_cluster([jobs], file, cluster.scheduler_address))
+    rows = filter(None, (read_row(line, file) for line in file.read_bytes().splitlines()))
+    assert [(row.variant, row.ok) for row in rows] == [("first", True), ("0", True), ("1", True)]
+
+
 FATAL = """
 import os
 import signal
@@ -136,7 +198,8 @@ def test_a_cluster_whose_workers_are_all_restarting_is_waited_for(monkeypatch):
     monkeypatch.setattr("quorbit.study.runs.cluster.RESTART_S", 0)
     with local_cluster(n_workers=0, processes=False) as local, Client(local.scheduler_address) as client:
         waiting = as_completed([client.submit(abs, -7)])
-        assert _next_done(lambda: len(client.nthreads()), waiting, without_workers=lambda: local.scale(1)).result() == 7
+        _wait_until(waiting.has_ready, lambda: len(client.nthreads()), without_workers=lambda: local.scale(1))
+        assert next(waiting).result() == 7
 
 
 @contextmanager

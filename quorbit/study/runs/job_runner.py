@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import nullcontext, suppress
 from pathlib import Path
@@ -49,23 +49,27 @@ _IMPORTED_ONCE: Final[set[frozenset[str]]] = set()
 """The code of the jobs that need a new process. Another attempt here would only write a part of a run's logs."""
 
 
-def run_jobs(jobs: Iterable[Job], file: Path | None = None) -> list[Row]:
+def run_jobs(jobs: Iterable[Job], file: Path | None = None, on_row: Callable[[Row], None] | None = None) -> list[Row]:
     """Run jobs in order and return a summary row for each. Consecutive jobs with the same network build it only once.
 
-    If `file` is given, each row is appended to the file as soon as its run ends. A run that Ctrl-C stops has no row.
+    As soon as a run ends, its row is appended to `file` and passed to `on_row`. A run that Ctrl-C stops has no row.
     """
     runner, rows = _Runner(file), []
     for job in jobs:
         rows.append(runner.run(job))
         if file is not None:
             append_rows(file, rows[-1:])
+        if on_row is not None:
+            on_row(rows[-1])
     return rows
 
 
 @isolating_runs()
-def run_jobs_in_worker(jobs: Iterable[Job], file: Path | None = None) -> list[Row]:
+def run_jobs_in_worker(
+    jobs: Iterable[Job], file: Path | None = None, on_row: Callable[[Row], None] | None = None
+) -> list[Row]:
     """Run jobs as `run_jobs` does, each with its own import of the user's modules."""
-    return run_jobs(jobs, file)
+    return run_jobs(jobs, file, on_row)
 
 
 @isolating_runs()
