@@ -82,7 +82,7 @@ class Gathered:
     wall_s: float
     collections: Sequence[ReportAssembler]
     deaths_ns: Sequence[Sequence[int]]
-    """Unix times at which each node was found dead."""
+    """Unix times at which each node was found dead, although the scenario had not crashed it."""
     executed_ns: Sequence[Sequence[int]]
     """For each node, the planned times of the crashes that were actually carried out, in ns after the start."""
     windows_down: Sequence[Sequence[tuple[int, int | None]]]
@@ -105,6 +105,8 @@ class Gathered:
     unsent: Mapping[int, int] = field(default_factory=dict)
     """For each replica whose report comes from its store or from a copy, the Unix time at which it was last heard."""
     served: bool = False
+    kills: int = 0
+    """The number of processes that were killed for planned crashes."""
 
 
 class _CountTraffic(Observer):
@@ -251,8 +253,7 @@ def _decode_traces(
         except UNDECODABLE as error:
             raise LaunchError(f"the report of node {i} cannot be read: {error}") from None
         stops = [at_ns for death in gathered.deaths_ns[i] if 0 < (at_ns := emulated_ns(death)) < end_ns]
-        stops += [at_ns for at_ns in gathered.executed_ns[i] if at_ns == 0 or i in gathered.grouping.simulated]
-        traces[ReplicaId(i)] = with_stops(records, stops)
+        traces[ReplicaId(i)] = with_stops(records, [*stops, *gathered.executed_ns[i]])
     return traces
 
 
@@ -318,7 +319,7 @@ def simulated_crashes(grouping: Grouping) -> Iterator[str]:
 
 def _slow_handlers(mqtt: Mqtt, counters: NodeCounters, blocks: int) -> Iterator[str]:
     """Yield a warning if the model's clock hid slow handlers, and too often for hiccups of the machine."""
-    if mqtt.clock == "model" and counters.slow_handlers >= max(MIN_SLOW_HANDLERS, blocks / 2):
+    if mqtt.clock != "wall" and counters.slow_handlers >= max(MIN_SLOW_HANDLERS, blocks / 2):
         excess = three_digits(counters.slow_handlers_ns / counters.slow_handlers / 1e6)
         yield (
             f"{counters.slow_handlers:,} calls of the protocol's handlers took on average {excess} ms longer than "
@@ -396,7 +397,7 @@ def _engine_report(
     refused = Counter(counters.refused) + Counter(gathered.refused)
     return {
         "broker": gathered.broker,
-        "clock": mqtt.clock,
+        "clock": mqtt.clock or "model",
         "time_scale": mqtt.fixed_scale,
         "lateness_ms": lateness_ms,
         "invalid": invalid,
@@ -404,7 +405,7 @@ def _engine_report(
         "frames_refused": dict(sorted(refused.items())),
         "frames_resent": counters.resent,
         "broker_outages_s": [[round(begin_s, 3), round(end_s, 3)] for begin_s, end_s in merge_intervals(outages)],
-        "node_deaths": sum(len(gathered.deaths_ns[group[0]]) for group in gathered.grouping.groups),
+        "node_deaths": gathered.kills + sum(len(gathered.deaths_ns[group[0]]) for group in gathered.grouping.groups),
         "failure": gathered.failure,
         "workers": [worker.metrics() for worker in gathered.workers] or None,
     }
