@@ -35,6 +35,7 @@ class StudyRun:
     folder: Path
     row: Row
     stored: StoredTables
+    in_real_time: bool
 
     @property
     def name(self) -> str:
@@ -51,6 +52,8 @@ class StudyRun:
         if result.partial or result.engine.in_real_time:
             why = "it was stopped before its end" if result.partial else "it followed the wall clock"
             print(f"this run's digest is not compared with the study's, because {why}", file=sys.stderr)
+        elif self.in_real_time:
+            warn(["this is NOT the run that the study counted, which ran on nodes in real time; add --bus mqtt"])
         elif result.digest == self.row.digest:
             print(f"this is the study's run: both have the digest {result.digest[:16]}", file=sys.stderr)
         elif not self.row.digest:
@@ -79,7 +82,7 @@ def find_study_run(path: Path, variant: str | None, repetition: int | None, sett
         why = "would make another run; repeat the study's first, and then use this option on that run's scenario.toml"
         raise typer.BadParameter(why, param_hint="--set or --seed")
     row = _find_row(path, study, _choose_variant(path, study, variant), repetition or 1)
-    return StudyRun(path, row, _read_tables(path, study, row))
+    return StudyRun(path, row, _read_tables(path, study, row), study.in_real_time)
 
 
 def _also_names_scenario(folder: Path) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import multiprocessing
 import os
 import select
 import signal
@@ -20,8 +21,8 @@ class Interruption:
         self.requested = self._hung_up = False
 
     def __enter__(self) -> Interruption:
-        # Python lets only the main thread handle signals.
-        main = threading.current_thread() is threading.main_thread()
+        # Python lets only the main thread handle signals. A study's worker must end when its parent terminates it.
+        main = threading.current_thread() is threading.main_thread() and multiprocessing.parent_process() is None
         numbers = [signal.SIGINT, signal.SIGTERM] if main else []
         if main and signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # nohup ignores it
             numbers.append(signal.SIGHUP)

@@ -64,7 +64,7 @@ SHARED_ISL_RATE: Final = Needs(
     outranked=True,
 )
 NODES: Final = Needs(
-    lambda _, used: not used.scenario._without_nodes, "in virtual time; node processes need quorbit run … --bus mqtt"
+    lambda _, used: not used.scenario._without_nodes, "in virtual time; node processes need --bus mqtt"
 )
 REAL_TIME: Final = Needs(
     lambda mqtt, used: mqtt.clock != "stepped" or bool(used.scenario.program),

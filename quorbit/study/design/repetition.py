@@ -19,7 +19,7 @@ from quorbit.scenario.dishes import SLOT_S, list_dish_faults
 from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.load import with_drawn_leader
 from quorbit.scenario.merge.derived_delta import with_open_delta
-from quorbit.scenario.name_lookup import DRAWN, Places
+from quorbit.scenario.name_lookup import DRAWN, LABORATORY, Places
 
 DAY_S: Final = 86_400
 YEAR_DAYS: Final = 365
@@ -112,7 +112,7 @@ def repetition(scenario: Scenario, number: int, start: datetime | None, over: tu
         offset = block.offset
         if block.select in DRAWN and offset is None:
             offset = scenario.seed  # keep the placement under a new seed, unless `over` varies it
-        if "places" in over and block.select in ("spread", *DRAWN):
+        if "places" in over and block.select in ("spread", *DRAWN) and block.on != LABORATORY:
             offset = draw(f"places/{place}", MOST)
         committee.append(block.model_copy(update={"offset": offset}))
     return scenario.model_copy(update={**changes, "committee": tuple(committee)})

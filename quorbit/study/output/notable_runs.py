@@ -33,7 +33,9 @@ def list_notable_runs(findings: Findings, runs: RunsByVariant, folder: Path) -> 
     for group in findings.design.groups():
         for name in group:
             chosen = choose_runs(runs.get(name, ()), metric).items()
-            notable = [NotableRun(role, _value(row, metric, unit), _command(folder, row)) for role, row in chosen]
+            notable = [
+                NotableRun(role, _value(row, metric, unit), _command(findings, folder, row)) for role, row in chosen
+            ]
             notable += _find_longest_stall(findings, runs.get(name, ()), folder)
             listed.append((label_variant(findings.design, name), notable))
     return listed
@@ -48,7 +50,7 @@ def _find_longest_stall(findings: Findings, rows: Sequence[Row], folder: Path) -
             row = max(valued, key=lambda row: row.numbers[metric.key])
             _, unit = measure.display(heading)
             if row.numbers[metric.key]:
-                yield NotableRun(metric.label.noun, _value(row, metric, unit), _command(folder, row))
+                yield NotableRun(metric.label.noun, _value(row, metric, unit), _command(findings, folder, row))
 
 
 def choose_runs(rows: Sequence[Row], metric: Metric) -> dict[str, Row]:
@@ -84,7 +86,7 @@ def _value(row: Row, metric: Metric, unit: DisplayUnit) -> str:
     return f"{three_digits(value / unit.size)}{unit.suffix}"
 
 
-def _command(folder: Path, row: Row) -> str:
+def _command(findings: Findings, folder: Path, row: Row) -> str:
     # A name that begins with a hyphen must not look like an option.
     variant = [f"--variant={row.variant}"] if row.variant.startswith("-") else ["--variant", row.variant]
-    return command_line("quorbit", "run", folder, *variant, "--repetition", row.repetition)
+    return command_line("quorbit", "run", folder, *variant, "--repetition", row.repetition, *findings.bus_options)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from quorbit.launch import LaunchError
 from quorbit.node.contract import ProtocolError
 from quorbit.node.external.process import KilledError, ProgramError, StartError
 from quorbit.node.handler_timeout import is_overdue
@@ -13,9 +14,18 @@ from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import attacks_of
 from quorbit.world.resource_estimate import NoMemoryError
 
-_OF_THE_MACHINE: Final = (MemoryError, NoMemoryError, OSError, ImportError, SystemError, StartError, KilledError)
-"""Errors that depend on what a run's key does not cover: memory, disks, files, libraries and the interpreter. That
-holds also if they arise in a protocol's handler."""
+_OF_THE_MACHINE: Final = (
+    MemoryError,
+    NoMemoryError,
+    OSError,
+    ImportError,
+    SystemError,
+    StartError,
+    KilledError,
+    LaunchError,
+)
+"""Errors that depend on what a run's key does not cover: memory, disks, files, libraries, the interpreter and
+the nodes' processes. That holds also if they arise in a protocol's handler."""
 
 
 def is_outside(error: BaseException, scenario: Scenario) -> bool:

@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from quorbit.launch import LaunchError
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.applications.registry import load_application
@@ -110,9 +111,9 @@ class _Runner:
             if not is_isolating() and (file := code_of(job).find_outdated_import()) is not None:
                 why = f"{short_path(file)} was edited after your module read it; reload that, or use several workers"
                 return error_row(job, why, outside=True)
-            watch = FileWatch(code_of(job))
+            watch = FileWatch(code_of(job), on_nodes=job.on_nodes)
             row = self._simulate(job)
-        except (ScenarioError, ProtocolError, TimeStandsStillError, MemoryError, OSError) as error:
+        except (ScenarioError, ProtocolError, TimeStandsStillError, LaunchError, MemoryError, OSError) as error:
             why = " ".join(str(error).split()) or type(error).__name__
             row = error_row(job, why, outside=is_outside(error, job.scenario))
         if watch is None or (code := code_of(job)).is_empty:
@@ -172,8 +173,13 @@ def _edited_module(job: Job) -> str | None:
 
 
 def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
-    if job.probe is None:
-        result, probed = simulate(job.scenario, sky=world, progress=progress, patience_s=patience_s(os.environ)), {}
+    probed: dict[str, float] = {}
+    if job.on_nodes:
+        from quorbit.study.runs.node_runs import run_on_nodes  # it loads the MQTT client
+
+        result = run_on_nodes(world, progress)
+    elif job.probe is None:
+        result = simulate(job.scenario, sky=world, progress=progress, patience_s=patience_s(os.environ))
     else:
         result, value = job.probe.run(job.scenario, world)
         probed = dict(flat_numbers({job.probe.statistic: value}))

@@ -19,8 +19,9 @@ from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.scenario.name_lookup import DRAWN, LABORATORY
 from quorbit.scenario.unused.keys import excuse_among, without_nodes
 from quorbit.study.design.repetition import OVER, repetition, with_epochs
-from quorbit.study.runs.row import Job, Row, read_row, with_warnings
-from quorbit.study.runs.run_key import run_key, user_code
+from quorbit.study.design.shared_clock import with_shared_clock
+from quorbit.study.runs.row import Job, Row, at_time_scale, read_row, with_warnings
+from quorbit.study.runs.run_key import digest_of, run_key, user_code
 from quorbit.study.runs.used_files import EditFinder
 from quorbit.virtual.unasked_runs import short_path
 from quorbit.world.build import start_of
@@ -45,6 +46,8 @@ class Sweep:
     positions."""
     own: Mapping[int, Mapping[str, Scenario]] | None = None
     """Each repetition's scenarios in place of `variants`, if they differ before the draw, as loads near a knee do."""
+    on_nodes: bool = False
+    """True if the runs are made on node processes. All variants then name the same clock."""
 
     @classmethod
     def of(
@@ -52,22 +55,35 @@ class Sweep:
         variants: dict[str, Scenario],
         over: Sequence[str] = (),
         finish: Mapping[str, Callable[[Scenario], Scenario]] | None = None,
+        *,
+        on_nodes: bool = False,
     ) -> Sweep:
         """Create a sweep that runs each scenario in `variants` repeatedly, with new random inputs each time.
 
         `over` names the inputs to randomise, such as "start" or "leader". If it is empty, the default inputs are used.
         Windows (`at_s`) belong to one flight, so their default is only the seed. Inputs that affect none of the
-        scenarios are dropped.
+        scenarios are dropped. With `on_nodes`, raises ValueError if the variants ask for different clocks.
         """
+        variants = with_shared_clock(variants) if on_nodes else variants
         over = over or (("chance",) if are_windows(variants.values()) else tuple(OVER))
         varied = [what for what in over if any(_is_variable(what, one) for one in variants.values())]
         if "start" in varied or "season" in varied:
             variants = {name: with_epochs(one, start_of(one)) for name, one in variants.items()}
-        return cls(variants, tuple(varied), finish)
+        return cls(variants, tuple(varied), finish, on_nodes=on_nodes)
+
+    @property
+    def in_real_time(self) -> bool:
+        return self.on_nodes and any(each.mqtt.clock != "stepped" for each in self.variants.values())
 
     def jobs(self, number: int) -> list[Job]:
-        scenarios = excuse_among(self.scenarios(number))
-        return [Job(run_key(each), name, number, each, code=user_code(each)) for name, each in scenarios.items()]
+        return [
+            Job(self._key(each), name, number, each, code=user_code(each), on_nodes=self.on_nodes)
+            for name, each in excuse_among(self.scenarios(number)).items()
+        ]
+
+    def _key(self, scenario: Scenario) -> str:
+        """The scenario has the clock and the time scale, but not the bus."""
+        return digest_of([run_key(scenario), "mqtt"]) if self.on_nodes else run_key(scenario)
 
     def scenarios(self, number: int) -> dict[str, Scenario]:
         """Return each variant's scenario as one repetition draws it."""
@@ -77,7 +93,7 @@ class Sweep:
             drawn = repetition(scenario, number, start_of(scenario), self.over, seed)
             if self.finish is not None:
                 drawn = self.finish[name](drawn)
-            found[name] = without_nodes(drawn)
+            found[name] = drawn if self.on_nodes else without_nodes(drawn)
         return found
 
 
@@ -170,7 +186,11 @@ def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execu
     total = sum(map(len, groups))
     yield total - sum(map(len, missing()))
     distinct = [list({job.key: job for job in group}.values()) for group in missing() if group]
-    for _ in execute([part for group in distinct for part in _by_window(group)], rows.file):
+    if any(job.in_real_time for group in distinct for job in group):
+        steps = _run_in_turn([job for group in groups for job in group], rows, execute)
+    else:
+        steps = execute([part for group in distinct for part in _by_window(group)], rows.file)
+    for _ in steps:
         rows.read_new_rows()
         yield total - sum(map(len, missing()))
     for job in (job for group in groups for job in group):
@@ -178,6 +198,22 @@ def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execu
             if row.digest or row.files.read or row.files.written:
                 used = row.files
                 CodeFiles.of(job.scenario).note_run(used.output, used.read, used.written, is_whole=bool(row.digest))
+
+
+def _run_in_turn(jobs: Sequence[Job], rows: Rows, execute: Execute) -> Iterator[None]:
+    """Run the missing jobs one at a time, because runs in real time would make each other late.
+
+    Each begins at the time scale of its variant's last valid run. Only the model's clock ever changes that scale.
+    """
+    scales: dict[str, float] = {}
+    for job in jobs:
+        if job.key not in rows:
+            scenario = at_time_scale(job.scenario, scales[job.variant]) if job.variant in scales else job.scenario
+            yield from execute([[msgspec.structs.replace(job, scenario=scenario)]], rows.file)
+            rows.read_new_rows()
+        for row in rows.of([job]):
+            if row.time_scale is not None and not row.is_late:
+                scales[job.variant] = row.time_scale
 
 
 def with_edit_warnings(rows: Sequence[Row]) -> list[Row]:

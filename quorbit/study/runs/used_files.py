@@ -30,16 +30,20 @@ class UsedFiles(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 class FileWatch:
     """Notes what the code does to files from now on."""
 
-    def __init__(self, code: CodeFiles) -> None:
+    def __init__(self, code: CodeFiles, *, on_nodes: bool = False) -> None:
         self._began_ns = time.time_ns()
         # The stamp of a whole folder must wait until the run has shown which of its files are outputs.
         self._inputs = {path: each for path, each in code.list_inputs().items() if not path.endswith(ALL_FILES)}
+        named = code.list_shareable(for_other_runs=True) if on_nodes else []
+        self._named = {str(file): stamp(file) for file in named}
+        """The files that nodes may read, which this process does not see."""
 
     def finish(self, code: CodeFiles, reported: Collection[str]) -> UsedFiles:
         """`code` is as the run has left it, and `reported` has the written files that earlier rows list."""
         read, use = code.list_read(), use_of(code.modules)
         # A file that was edited during the run keeps its earlier stamp, so that the run is repeated.
         unseen = {path: self._inputs.get(path, each) for path, each in code.list_inputs().items() if path not in read}
+        unseen |= {path: each for path, each in self._named.items() if path not in read}
         written = use.written | code.list_written_databases(self._began_ns)
         output = code.find_written(self._began_ns)
         rewritten = {path: stamp(path) for path in (use.written & use.read.keys()) - use.databases}

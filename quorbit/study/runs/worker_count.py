@@ -10,9 +10,11 @@ from itertools import accumulate
 from typing import Final
 
 from quorbit.consensus.float_sums import sum_in_order
+from quorbit.launch.grouping import MAX_KILLED, group_replicas
 from quorbit.node.capacity import ASSUMED_FREE_BYTES, LIMITS_VARIABLE, shared_free_bytes
 from quorbit.node.worker_process import pool_size
 from quorbit.scenario import Scenario, ScenarioError
+from quorbit.scenario.name_lookup import Places
 from quorbit.study.runs.row import Job, Row
 from quorbit.world.resource_estimate import needs_of
 
@@ -22,6 +24,8 @@ _MEASURED_MARGIN: Final = 1.25
 """Factor by which it may exceed the peak of its variant's first run, which was read before the result was built."""
 _WORKER_BYTES: Final = 40_000_000
 """Private memory of a worker without its run, which the estimate leaves out."""
+_NODE_BYTES: Final = 50_000_000
+"""Memory of a node process or a broker without its replicas."""
 _PEAK: Final = "engine.peak_rss_mb"
 
 
@@ -38,11 +42,11 @@ class PoolSizer:
 
     def __init__(self, groups: Sequence[Sequence[Job]], wanted: int | None) -> None:
         self._wanted = wanted
-        jobs = (job for group in groups for job in group)
+        jobs = [job for group in groups for job in group]
         is_limited = pool_size(wanted) > 1 and os.environ.get(LIMITS_VARIABLE) != "off"
         self._estimates = {job.key: _memory_bytes(job.scenario) if is_limited else 0.0 for job in jobs}
-        self._peaks: dict[str, float | None] = {}
-        """By variant; None if its first run gave none."""
+        self._peaks: dict[str, float | None] = {job.variant: None for job in jobs if job.on_nodes}
+        """By variant; None if its first run gave none. That of a run on nodes would cover only one process."""
 
     def count(self, groups: Sequence[Sequence[Job]]) -> int:
         return _count_fitting([self._need_bytes(job) for group in groups for job in group], self._wanted)
@@ -66,7 +70,15 @@ class PoolSizer:
     def _need_bytes(self, job: Job) -> float:
         if (peak_bytes := self._peaks.get(job.variant)) is not None:
             return _MEASURED_MARGIN * peak_bytes
-        return _WORKER_BYTES + _UNMEASURED_MARGIN * self._estimates[job.key]
+        nodes_bytes = _NODE_BYTES * _count_processes(job.scenario) if job.on_nodes else 0
+        return _WORKER_BYTES + nodes_bytes + _UNMEASURED_MARGIN * self._estimates[job.key]
+
+
+def _count_processes(scenario: Scenario) -> int:
+    """Estimate the number of a run's node processes and its broker. Any fault counts as many crashes."""
+    replicas = Places(scenario).replicas
+    crashing = range(min(replicas, MAX_KILLED) if scenario.active_faults else 0)
+    return len(group_replicas(replicas, crashing=crashing).groups) + 1
 
 
 def _count_fitting(needs_bytes: Sequence[float], wanted: int | None) -> int:

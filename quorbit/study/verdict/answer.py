@@ -14,6 +14,7 @@ from quorbit.study.verdict.caveats import select_runs
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.verdict.contrasts import write_contrasts
 from quorbit.study.verdict.deltas import DELTAS
+from quorbit.study.verdict.node_clock import NODES
 from quorbit.study.verdict.orbit_verdict import describe_move, find_worlds
 from quorbit.study.verdict.paces import EMPTY_BLOCKS, PACES
 from quorbit.study.verdict.pairs import find_pairs, holds
@@ -48,7 +49,7 @@ def write_answer(comparison: Comparison, notes: Sequence[Caveat] = ()) -> tuple[
         lines.append(_describe_alone(writer))
     lines += [as_line(design, note.summary, note.variants) for note in notes if note.kind == RATES]
     lines += _mention_timers(comparison)
-    lines += [note.text for note in notes if note.kind in (PACES, TRANSPORTS, DELTAS, EMPTY_BLOCKS)]
+    lines += [note.text for note in notes if note.kind in (PACES, TRANSPORTS, DELTAS, EMPTY_BLOCKS, NODES)]
     lines += [templates.NO_RARE_EVENTS for each in design.factors if each.key == FLIGHT]
     return Answer(lines, found.contrasts), [*writer.find_clusters(), *writer.find_wide_intervals()]
 
