@@ -130,6 +130,8 @@ def _read_tables(folder: Path, study: Findings, row: Row) -> StoredTables:
     except ValueError as error:
         raise incomplete_study(str(error), study) from None
     if stored is not None:
+        if study.in_real_time and row.time_scale is not None:  # a late run was repeated more slowly
+            stored.tables["mqtt"]["time_scale"] = row.time_scale
         return stored
     why = f"a file in {DRAWS_FILE.parent}/ is missing" if (folder / DRAWS_FILE).is_file() else "it was not stored"
     raise incomplete_study(f"{folder}: lacks the scenario of this run: {why}", study)

@@ -433,3 +433,9 @@ def test_the_manuals_cluster_and_a_worker_with_threads_give_the_rows_of_this_mac
         with dask_process(worker, address, *options, "--nworkers=1", "--nthreads=3", folder=tmp_path, **key):
             client.wait_for_workers(1, START_S)
             assert study("threads", f"--scheduler={address}") == (here, 1)
+
+
+def test_a_worker_runs_a_laboratory_beside_satellites_whose_places_are_drawn(tmp_path):
+    (tmp_path / "lab.toml").write_text(LABORATORY.replace("late_import:Late", "pbft"))
+    _, job = Sweep.of({"orbit": load_scenario("smoke"), "lab": load_scenario(tmp_path / "lab.toml")}).jobs(1)
+    assert [row.error for row in run_portable_jobs([pack(job)])] == [""]
