@@ -333,6 +333,12 @@ _KEYS_TAKEN_FOR_OPTIONS: Final = {
     "--duration": "duration_s=SECONDS",
 }
 """Options that newcomers guess, each with the setting that does the job."""
+_KEYS_OF_STUDIES: Final = {
+    "--clock": "mqtt.clock=NAME",
+    "--time-scale": "mqtt.time_scale=X",
+    "--broker": "mqtt.broker=URL",
+}
+"""Those of `quorbit run`, which the messages of a study's runs on nodes may advise."""
 
 
 def _usage_mistake(error: typer.TyperException) -> int:
@@ -346,6 +352,8 @@ def _usage_mistake(error: typer.TyperException) -> int:
 def _advise_on_guess(error: typer.TyperException, context: Any) -> str | None:
     """Return the error for an unknown option that stands for a scenario key, if the command can set that key."""
     option = getattr(error, "option_name", None)
+    if option in _KEYS_OF_STUDIES and context is not None and context.command.name in ("sweep", "compare"):
+        return f"No such option: {option}; use --set {_KEYS_OF_STUDIES[option]}"
     if option not in _KEYS_TAKEN_FOR_OPTIONS or context is None:
         return None
     has_set = any("--set" in parameter.opts for parameter in context.command.params)

@@ -96,6 +96,7 @@ def test_the_clock_is_chosen_as_for_a_single_run(settings, clock):
         (["--set=mqtt.clock=wall", "--vary=mqtt.time_scale=1,2"], "give all variants the same number"),
         (["--set=mqtt.clock=model", "--set=duration_blocks=5"], "exists in virtual time only"),
         (["--set=mqtt.clock=model", "--scheduler=tcp://127.0.0.1:0"], "would make each other late"),
+        (["--clock=wall"], "use --set mqtt.clock=NAME"),
         (["--sensitivity"], "leave out --bus mqtt"),
     ],
 )
@@ -114,6 +115,7 @@ def test_compared_scenarios_must_share_a_clock_and_a_known_bus(capsys):
         run_study("lab.toml", bus="nodes")
 
 
+@pytest.mark.validate
 def test_a_late_run_is_repeated_more_slowly_and_the_next_begins_at_that_scale(real_time):
     real_time.needs = {"pbft": 4}
     found = study(repeat=2)
@@ -127,14 +129,15 @@ def test_a_late_run_is_repeated_more_slowly_and_the_next_begins_at_that_scale(re
 
 
 @pytest.mark.parametrize(("clock", "scales"), [("model", [1, 2, 4]), ("wall", [1])])
+@pytest.mark.validate
 def test_a_run_that_stays_late_counts_with_a_footnote(real_time, clock, scales):
     real_time.needs = {"pbft": 100}
-    table = study(clock).table().to_pylist()
-    assert real_time.attempts == [*(("pbft", scale) for scale in scales), ("hotstuff", 1)]
+    table = study(clock, repeat=2).table().to_pylist()
+    assert real_time.attempts == [*(("pbft", scale) for scale in scales), ("hotstuff", 1)] * 2
     assert all(row["mean"] for row in table)
     assert {row["variant"]: "late messages" in row["caveats"] for row in table} == {"pbft": True, "hotstuff": False}
-    assert "late messages" in study(clock).markdown("network.bytes")
-    assert len(real_time.attempts) == len(scales) + 1
+    assert "late messages" in study(clock, repeat=2).markdown("network.bytes")
+    assert len(real_time.attempts) == 2 * (len(scales) + 1)
 
 
 def test_a_late_run_stays_if_its_repetition_fails(real_time):
@@ -145,6 +148,7 @@ def test_a_late_run_stays_if_its_repetition_fails(real_time):
     }
 
 
+@pytest.mark.validate
 def test_a_run_that_lost_a_node_has_a_command_and_is_repeated(real_time, capsys):
     real_time.changes = {1: {"partial": True, "failure": "node 2 has ended"}}
     command = [*SWEEP, "--repeat=1", "--set=mqtt.clock=model", "--workers=2"]
@@ -164,6 +168,7 @@ def test_ctrl_c_in_a_run_stops_the_study_and_leaves_no_row(real_time):
 
 
 @pytest.mark.parametrize(("clock", "sizes"), [("model", [1, 1, 1, 1]), ("stepped", [4])])
+@pytest.mark.validate
 def test_only_runs_in_real_time_are_made_one_at_a_time(real_time, monkeypatch, clock, sizes):
     given = []
 
@@ -187,6 +192,7 @@ def test_the_nodes_of_parallel_runs_must_fit_into_the_memory(monkeypatch):
     assert counts == [4, 2]
 
 
+@pytest.mark.validate
 def test_a_run_in_real_time_is_repeated_at_its_own_scale(real_time, capsys):
     real_time.needs = {"pbft": 2}
     study()
@@ -207,6 +213,7 @@ class Reading(Pbft):
 """
 
 
+@pytest.mark.validate
 def test_a_run_is_not_reused_after_an_edit_of_a_file_that_only_nodes_read(real_time):
     Path("reading_on_nodes.py").write_text(READING)
     Path("limits_a.json").write_text("1")
@@ -224,7 +231,7 @@ def digests(folder):
 
 @pytest.mark.validate
 def test_a_stepped_study_has_the_runs_of_virtual_time_and_resumes(capsys):
-    crash = "--set=fault=[{kind='crash', target='replicas/3', window_s=[0.1, 0.2]}]"
+    crash = "--set=fault=[{kind='crash', target='replica/3', window_s=[0.1, 0.2]}]"
     command = [*SWEEP, "--repeat=1", "--workers=2", crash]
     assert main(command) == 0
     assert "on node processes over MQTT, with the stepped clock" in capsys.readouterr().out
