@@ -1,6 +1,7 @@
 """Studies on node processes: one clock for all variants, no reuse across buses, and no late run left out."""
 
 import json
+import re
 from pathlib import Path
 
 import msgspec
@@ -241,7 +242,7 @@ def test_a_stepped_study_has_the_runs_of_virtual_time_and_resumes(capsys):
     assert main([each for each in command if each != "--bus=mqtt"]) == 0
     assert digests("studies/lab") == digests("studies/lab-mqtt")
     assert main(["plot", "studies/lab-mqtt"]) == main(["report", "studies/lab-mqtt"]) == 0
-    assert "--repetition 1 --bus mqtt" in Path("studies/lab-mqtt/report.html").read_text().replace("\u2060", "")
+    assert "--repetition 1 --bus mqtt" in re.sub(r"<.*?>", "", Path("studies/lab-mqtt/report.html").read_text())
     assert main(["run", "studies/lab-mqtt", "--variant=hotstuff", "--bus=mqtt"]) == 0
     assert "this is the study's run" in capsys.readouterr().err
 
