@@ -109,7 +109,7 @@ def test_what_nodes_cannot_compare_is_refused_before_any_run(options, remedy, ca
 
 def test_compared_scenarios_must_share_a_clock_and_a_known_bus(capsys):
     Path("slow.toml").write_text(f"{LABORATORY}mqtt.time_scale = 2\n")
-    assert main(["compare", "lab.toml", "slow.toml", "--bus=mqtt"]) == 2
+    assert main(["compare", "lab.toml", "slow.toml", "--bus=mqtt", "--repeat=1"]) == 2
     assert "must share one clock" in capsys.readouterr().err
     assert main(["compare", "lab.toml", "slow.toml", "--bus=nodes"]) == 2
     with pytest.raises(ValueError, match='must be "virtual" or "mqtt"'):
