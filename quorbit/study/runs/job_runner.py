@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import nullcontext, suppress
 from pathlib import Path
@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from quorbit.launch import LaunchError
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.applications.registry import load_application
@@ -49,23 +50,27 @@ _IMPORTED_ONCE: Final[set[frozenset[str]]] = set()
 """The code of the jobs that need a new process. Another attempt here would only write a part of a run's logs."""
 
 
-def run_jobs(jobs: Iterable[Job], file: Path | None = None) -> list[Row]:
+def run_jobs(jobs: Iterable[Job], file: Path | None = None, on_row: Callable[[Row], None] | None = None) -> list[Row]:
     """Run jobs in order and return a summary row for each. Consecutive jobs with the same network build it only once.
 
-    If `file` is given, each row is appended to the file as soon as its run ends. A run that Ctrl-C stops has no row.
+    As soon as a run ends, its row is appended to `file` and passed to `on_row`. A run that Ctrl-C stops has no row.
     """
     runner, rows = _Runner(file), []
     for job in jobs:
         rows.append(runner.run(job))
         if file is not None:
             append_rows(file, rows[-1:])
+        if on_row is not None:
+            on_row(rows[-1])
     return rows
 
 
 @isolating_runs()
-def run_jobs_in_worker(jobs: Iterable[Job], file: Path | None = None) -> list[Row]:
+def run_jobs_in_worker(
+    jobs: Iterable[Job], file: Path | None = None, on_row: Callable[[Row], None] | None = None
+) -> list[Row]:
     """Run jobs as `run_jobs` does, each with its own import of the user's modules."""
-    return run_jobs(jobs, file)
+    return run_jobs(jobs, file, on_row)
 
 
 @isolating_runs()
@@ -106,9 +111,9 @@ class _Runner:
             if not is_isolating() and (file := code_of(job).find_outdated_import()) is not None:
                 why = f"{short_path(file)} was edited after your module read it; reload that, or use several workers"
                 return error_row(job, why, outside=True)
-            watch = FileWatch(code_of(job))
+            watch = FileWatch(code_of(job), on_nodes=job.on_nodes)
             row = self._simulate(job)
-        except (ScenarioError, ProtocolError, TimeStandsStillError, MemoryError, OSError) as error:
+        except (ScenarioError, ProtocolError, TimeStandsStillError, LaunchError, MemoryError, OSError) as error:
             why = " ".join(str(error).split()) or type(error).__name__
             row = error_row(job, why, outside=is_outside(error, job.scenario))
         if watch is None or (code := code_of(job)).is_empty:
@@ -168,8 +173,13 @@ def _edited_module(job: Job) -> str | None:
 
 
 def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
-    if job.probe is None:
-        result, probed = simulate(job.scenario, sky=world, progress=progress, patience_s=patience_s(os.environ)), {}
+    probed: dict[str, float] = {}
+    if job.on_nodes:
+        from quorbit.study.runs.node_runs import run_on_nodes  # it loads the MQTT client
+
+        result = run_on_nodes(world, progress)
+    elif job.probe is None:
+        result = simulate(job.scenario, sky=world, progress=progress, patience_s=patience_s(os.environ))
     else:
         result, value = job.probe.run(job.scenario, world)
         probed = dict(flat_numbers({job.probe.statistic: value}))
