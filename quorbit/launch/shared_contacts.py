@@ -67,7 +67,7 @@ class EarlyArrivals:
             return None
         return (
             f"{100 * self.early / self.messages:.0f} % of messages must queue behind those of other senders for a"
-            " contact, which nodes in real time cannot know; use quorbit run --clock stepped on one machine"
+            " contact, which nodes in real time cannot know; use the stepped clock, on one machine"
         )
 
 

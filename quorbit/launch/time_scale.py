@@ -11,7 +11,7 @@ import os
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
@@ -28,6 +28,9 @@ from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.virtual.assemble import assemble
 from quorbit.virtual.unasked_runs import leaving_no_trace
 from quorbit.world.run_settings import Setup
+
+if TYPE_CHECKING:
+    from quorbit.result.model import Result
 
 SEND, RECEIVE, DELIVER = 10.0, 5.0, 1.0
 """CPU time to send a frame, to receive one and to deliver a message, as multiples of one Ed25519 verification. They
@@ -195,6 +198,12 @@ def _waits_ns(at_ns: FloatArray, cost_ns: FloatArray) -> FloatArray:
     slack_ns = at_ns - (np.cumsum(cost_ns) - cost_ns)
     waits_ns: FloatArray = np.maximum.accumulate(slack_ns) - slack_ns
     return waits_ns
+
+
+def was_late(result: Result) -> bool:
+    """Return True if a run in real time is invalid for its lateness, which a larger time scale can mend."""
+    lateness_ms = result.engine.lateness_ms
+    return lateness_ms is not None and lateness_ms.p99 > result.scenario.mqtt.lateness_budget_ms
 
 
 def scale_after_late_run(scale: float, p99_ms: float, budget_ms: float, estimate: float) -> float:

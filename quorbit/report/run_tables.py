@@ -554,7 +554,8 @@ def add_nodes(table: Table, result: Result) -> None:
     if engine.clock == "stepped":
         from quorbit.launch.supported_on_nodes import needs_stepping  # a simulation does not load the launcher
 
-        advice = "" if needs_stepping(result.scenario) else "; --clock wall measures them"
+        may_share_contacts = result.network.storage is not None
+        advice = "" if may_share_contacts or needs_stepping(result.scenario) else "; --clock wall measures them"
         table.add_row("Clock", f"stepped: times are modelled{advice}")
         kills = f"; {number(engine.node_deaths)} killed" if engine.node_deaths else ""
         events = f"{number(engine.node_events)} events over {engine.broker}"

@@ -51,7 +51,7 @@ class RealTime:
         lateness = LatenessPercentiles(p50=1.0, p99=6.0 if is_late else 1.0, max=6.0)
         engine = {"time_scale": scale, "lateness_ms": lateness, "invalid": "late" if is_late else None}
         partial = changes.pop("partial", False)
-        engine = msgspec.structs.replace(result.engine, **engine, **changes)
+        engine = msgspec.structs.replace(result.engine, **engine | changes)
         return msgspec.structs.replace(result, engine=engine, partial=partial)
 
 
@@ -139,6 +139,14 @@ def test_a_run_that_stays_late_counts_with_a_footnote(real_time, clock, scales):
     assert {row["variant"]: "late messages" in row["caveats"] for row in table} == {"pbft": True, "hotstuff": False}
     assert "late messages" in study(clock, repeat=2).markdown("network.bytes")
     assert len(real_time.attempts) == 2 * (len(scales) + 1)
+
+
+def test_a_run_that_lacked_the_queues_of_contacts_is_neither_repeated_nor_counted(real_time):
+    real_time.changes = {1: {"invalid": "messages must queue"}}
+    failed, counted = study().runs.to_pylist()
+    assert real_time.attempts == [("pbft", 1), ("hotstuff", 1)]
+    assert "messages must queue" in failed["error"]
+    assert not counted["error"]
 
 
 def test_a_late_run_stays_if_its_repetition_fails(real_time):

@@ -14,7 +14,7 @@ from quorbit.launch import LaunchError
 from quorbit.launch.access import broker_named
 from quorbit.launch.launcher import Options, simulate_on_nodes
 from quorbit.launch.stepped.run import simulate_stepped
-from quorbit.launch.time_scale import scale_after_late_run
+from quorbit.launch.time_scale import scale_after_late_run, was_late
 from quorbit.node.handler_timeout import patience_s
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.mistakes import Mistake
@@ -55,14 +55,18 @@ def run_on_nodes(world: World, progress: Callable[[Progress], None] | None = Non
     result = _finished(simulate_on_nodes(world.scenario, world, options))
     # Under the wall clock, a slower run would have other times, and one that is repeated until it is timely the best.
     for _ in range(_MOST_REPEATS if clock == "model" else 0):
-        if result.invalid is None:
+        if not was_late(result):
             break
         slower = at_time_scale(world.scenario, _slower_scale(result))
         try:
             result = _finished(simulate_on_nodes(slower, replace(world, scenario=slower), options))
         except LaunchError, ScenarioError:  # such as the limit on time; the late run is better than none
             break
-    return result if result.invalid is None else _with_lateness(result)
+    if was_late(result):
+        return _with_lateness(result)
+    if result.invalid is not None:  # no time scale mends that
+        raise world.scenario.error([Mistake(("mqtt", "clock"), result.invalid, clock)])
+    return result
 
 
 def _finished(result: Result) -> Result:
