@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, chain
 from typing import overload
+
+
+def pad_satellite(name: str) -> str:
+    """Return sat/s1/02/07 for sat/s1/2/7, and 02/07 for its short name 2/7."""
+    return re.sub(r"(?<![^/])(\d{1,9})/(\d{1,9})$", lambda found: f"{int(found[1]):02d}/{int(found[2]):02d}", name)
 
 
 @dataclass(frozen=True)

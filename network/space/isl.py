@@ -16,6 +16,7 @@ import numpy as np
 
 from quorbit.network.arrays import NO_PLANE, SAMPLES_PER_ARRAY, BoolArray, FloatArray, IntArray, dots
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
+from quorbit.network.space.endpoint_names import pad_satellite
 from quorbit.network.space.strides import Strides
 from quorbit.network.space.terminals import grant_terminals
 from quorbit.network.space.walker import WalkerShell
@@ -389,9 +390,10 @@ def read_pairs(file: Path, constellation: Constellation, shell: int) -> IntArray
     rows = read_pair_rows(file).rows
     if not rows:
         raise ValueError(f'{file}: names no satellites; a shell without links has isl = "none"')
-    for line, names in rows:
+    for line, written in rows:
+        names = [pad_satellite(name) for name in written]
         if len(names) != 2 or names[0] == names[1]:
-            mistakes.append(f"{file}:{line}: {','.join(names)!r} must be two different satellites")
+            mistakes.append(f"{file}:{line}: {','.join(written)!r} must be two different satellites")
             continue
         numbers = [number_at.get(name, constellation.endpoints.find(name)) for name in names]
         strange = [name for name, number in zip(names, numbers, strict=True) if number is None]

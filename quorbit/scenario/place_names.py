@@ -6,6 +6,8 @@ from functools import cached_property
 from typing import Final
 from unicodedata import combining, normalize
 
+from quorbit.network.space.endpoint_names import pad_satellite
+
 SUMMARY_LABELS: Final = frozenset({"total", "grand-total", "sum", "average", "avg", "mean"})
 """The `place_key` of labels that spreadsheets give to a row or column that summarises the others."""
 _FORMER_NAMES: Final = {"bangalore": "bengaluru", "bombay": "mumbai", "kiev": "kyiv", "peking": "beijing"}
@@ -28,11 +30,6 @@ def city_key(name: str) -> str:
     """
     key = "".join(letter for letter in normalize("NFD", place_key(name)) if not combining(letter))
     return _FORMER_NAMES.get(key, key)
-
-
-def pad_satellite(name: str) -> str:
-    """Return sat/s1/02/07 for sat/s1/2/7, and 02/07 for its short name 2/7."""
-    return re.sub(r"(?<![^/])(\d{1,9})/(\d{1,9})$", lambda found: f"{int(found[1]):02d}/{int(found[2]):02d}", name)
 
 
 def without_number(name: str) -> str:

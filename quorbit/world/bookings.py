@@ -11,6 +11,7 @@ from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import DAY_NS
 from quorbit.network.routes.ground_schedule import GroundWindow
 from quorbit.network.space.constellation import Constellation, ElementShell
+from quorbit.network.space.endpoint_names import pad_satellite
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.tables.table_files import TableError
 from quorbit.network.tables.text_files import Files, describe_files, warning_on_lines
@@ -18,7 +19,7 @@ from quorbit.scenario.files.booking_files import BookingRow, booking_mistake, re
 from quorbit.scenario.files.time_windows import check_overlaps, format_timestamp, unix_ns
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.network_keys import Walker
-from quorbit.scenario.place_names import pad_satellite, place_key
+from quorbit.scenario.place_names import place_key
 from quorbit.scenario.quantities import in_short, seconds, unknown_name_message
 
 if TYPE_CHECKING:

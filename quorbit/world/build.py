@@ -21,6 +21,7 @@ from quorbit.network.model import NetworkModel
 from quorbit.network.routes.contacts import contacts_cut
 from quorbit.network.routes.handover import Handover
 from quorbit.network.space.constellation import Constellation
+from quorbit.network.space.endpoint_names import pad_satellite
 from quorbit.network.space.isl import pairs_in, read_pairs
 from quorbit.network.space.links import Links, Topology
 from quorbit.network.spreading.dissemination import Flood
@@ -37,7 +38,7 @@ from quorbit.scenario.merge.run_length import joins_flight
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import LEADER
 from quorbit.scenario.name_lookup import Places
-from quorbit.scenario.place_names import PlaceNames, city_key, pad_satellite
+from quorbit.scenario.place_names import PlaceNames, city_key
 from quorbit.scenario.quantities import did_you_mean, unknown_name_message
 from quorbit.scenario.unused.keys import unused_key_warnings
 from quorbit.world.bookings import booking_warnings

@@ -5,6 +5,7 @@ import re
 import pytest
 
 from quorbit import Scenario, ScenarioError, make_scenario
+from quorbit.network.space.isl import read_pairs
 from quorbit.scenario.labels import find_label
 from quorbit.scenario.reference import scenario_schema
 from quorbit.study.metrics.metric import Metric
@@ -38,6 +39,12 @@ def test_a_satellite_needs_no_zeros():
     assert make_scenario(short).resolved() == make_scenario(padded).resolved()
     world = build_world(make_scenario(ORBIT))
     assert {world.endpoint(name) for name in ("sat/s1/2/7", "s1/2/7", "2/7")} == {"sat/s1/02/07"}
+
+
+def test_a_file_of_links_needs_no_zeros(tmp_path):
+    (file := tmp_path / "isls.txt").write_text("sat/s1/0/1 sat/s1/2/7\n")
+    pairs = read_pairs(file, build_world(make_scenario(ORBIT)).constellation, 0)
+    assert pairs.tolist() == [[1, 2 * 11 + 7]]
 
 
 def test_two_spellings_are_one_satellite():
