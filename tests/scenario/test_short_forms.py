@@ -108,6 +108,13 @@ def test_the_hint_names_the_keys_that_act_in_this_network(tables, bandwidth, lat
     assert not [each for each in build_world(make_scenario(tables, [f"{key}=5"])).warnings if bandwidth[0] in each]
 
 
+def test_the_hint_names_no_key_that_a_dish_or_a_shell_overrules():
+    dishes = ORBIT | {"ground_station": [{"name": "Tokyo", "dish": "starlink"}], "committee": [{"on": "ground"}]}
+    assert "write gsl_rate_mbps in [[ground_station]] " in told(dishes, "network.bandwidth_mbps=5")
+    assert "write access_delay_ms in [[ground_station]] " in told(dishes, "network.latency_ms=5")
+    assert "write isl_rate_gbps in [[shell]] " in told(ORBIT, "shell.0.isl_rate_gbps=1", "network.bandwidth_mbps=5")
+
+
 def test_the_bandwidth_of_a_host_group_is_its_uplink():
     assert told(ORBIT, "committee.bandwidth_mbps=5").endswith("uplink_mbps in [[committee]] for each replica's uplink")
 

@@ -23,6 +23,8 @@ _DELAYS: Final = {
     "ground": "network.access_delay_ms to add to each link between a station and a satellite",
     "terrestrial": "network.terrestrial for a CSV of round-trip times",
 }
+_OWN_KEYS: Final = {"isl_rate_gbps": "shell", "gsl_rate_mbps": "ground_station", "access_delay_ms": "ground_station"}
+"""The keys of `[network]` that a shell or a station overrules with its own, or with that of its dish."""
 
 
 def hint_for_network(key: str, model: type[Table], tables: Mapping[str, object]) -> str:
@@ -43,9 +45,17 @@ def _hint_for_geometry(guess: str, model: type[Table], tables: Mapping[str, obje
     links = dict.fromkeys(_links_of(group, tables) for group in tables_at(tables, "committee"))
     if guess == "latency":
         keys = [*(_DELAYS[each] for each in links if each in _DELAYS), _ONE_DELAY]
-        return f"; delays follow from distances: write {', or '.join(keys)}"
+        return _with_own_keys(f"; delays follow from distances: write {', or '.join(keys)}", tables)
     keys = [] if model is CommitteeTable else [_RATES[each] for each in links]
-    return f"; write {', and '.join(dict.fromkeys(keys)) or _UPLINK}"
+    return _with_own_keys(f"; write {', and '.join(dict.fromkeys(keys)) or _UPLINK}", tables)
+
+
+def _with_own_keys(hint: str, tables: Mapping[str, object]) -> str:
+    """Name a key of the shells or stations in place of one of `[network]`, if that would not act on all of them."""
+    for key, array in _OWN_KEYS.items():
+        if any(key in table for table in tables_at(tables, array)):
+            hint = hint.replace(f"network.{key}", f"{key} in [[{array}]]")
+    return hint
 
 
 def _links_of(group: Mapping[str, object], tables: Mapping[str, object]) -> str:
