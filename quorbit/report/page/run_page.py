@@ -225,7 +225,9 @@ def _table_context(result: Result) -> dict[str, Any]:
 def _command_context(result: Result, folder: Path) -> dict[str, Any]:
     """Return the template variables for the commands that repeat or explore the run, its version and its hash."""
     scenario = folder / "scenario.toml"
+    others = " and the committee" if result.outcome.is_chainless else ", the committee and the first leader"
     return {
+        "drawn": f"the start time{others}",
         "repeat": command_line("quorbit", "run", scenario),
         "sweep": command_line("quorbit", "sweep", scenario),
         "trace": command_line("quorbit", "trace", folder),
