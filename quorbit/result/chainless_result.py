@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from quorbit.checks.finishing import PROGRESS, FinishLog, name_replicas
+from quorbit.consensus.groups import Within
 from quorbit.diagnosis.idle_faults import idle_fault_warnings
 from quorbit.measure.stalls import Stalls
 from quorbit.measure.statistics import MS
@@ -63,7 +64,8 @@ def _decide_outcome(result: Result, finishes: FinishLog) -> Outcome:
 
 
 def _load_warning(setup: Setup) -> Iterator[str]:
-    if UsedParts(setup.scenario).load:
+    runs_groups = any(issubclass(each, Within) for each in setup.protocol.messages)  # the load fills their blocks
+    if UsedParts(setup.scenario).load and not runs_groups:
         yield f"nothing is measured of the load, because {setup.facts.name} has no chain; remove [workload]"
 
 

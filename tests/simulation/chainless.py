@@ -1,6 +1,21 @@
 """Algorithms without a chain, whose times are known in advance."""
 
-from quorbit.protocol import BftParameters, Broadcast, Measured, Message, ProtocolFacts, Replica, SetTimer
+from dataclasses import replace
+from typing import Union
+
+from quorbit.consensus.protocols.pbft import Pbft
+from quorbit.protocol import (
+    BftParameters,
+    Broadcast,
+    Group,
+    Measured,
+    Message,
+    ProtocolFacts,
+    Replica,
+    SetTimer,
+    Settled,
+    Within,
+)
 from quorbit.scenario import make_scenario
 
 STEP_NS = 100_000_000
@@ -38,6 +53,46 @@ class Chatty(Staggered):
 class Endless(Staggered):
     def on_timer(self, timer):
         self.emit(Measured("number", self.now_ns // (100 * STEP_NS)), SetTimer("again", 100 * STEP_NS))
+
+
+class Together(Staggered):
+    """All replicas report a result, which corrects a first one, and finish at the same instant."""
+
+    def on_start(self, recovered):
+        self.emit(SetTimer("done", STEP_NS))
+
+    def on_timer(self, timer):
+        self.emit(Measured("result", -1), Measured("result", 10 + self.me))
+        self.finish()
+
+
+class AtOnce(Together):
+    def on_start(self, recovered):
+        self.on_timer("done")
+
+
+class InShard(Within[Union[Pbft.messages]], frozen=True, array_like=True, tag=True):  # noqa: UP007
+    pass
+
+
+class Shard(Staggered):
+    """Runs PBFT in a group of four, and finishes with its first block."""
+
+    messages = (InShard,)
+
+    def __init__(self, seat):
+        super().__init__(seat)
+        inner = replace(seat, parameters=Pbft.Parameters())
+        self.group = Group(Pbft, range(4), b"shard", inner, lambda *fields: InShard(b"shard", *fields))
+
+    def on_start(self, recovered):
+        self.emit(*self.group.start(recovered, self.now_ns))
+
+    def on_message(self, sender, message):
+        for effect in self.group.receive(sender, message, self.now_ns):
+            self.emit(effect)
+            if isinstance(effect, Settled):
+                self.finish()
 
 
 def tables(protocol="Staggered", n=4, **more):

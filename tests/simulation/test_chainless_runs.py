@@ -10,6 +10,7 @@ from quorbit import Result, ScenarioError, simulate
 from quorbit.cli import main
 from quorbit.node.contract import ProtocolError
 from quorbit.protocol import GENESIS, Committed, ProtocolFacts
+from quorbit.report.figures.value_curves import values
 from quorbit.report.page.run_page import report_page
 from quorbit.report.summary import render_summary
 from quorbit.result import build_result
@@ -124,7 +125,7 @@ def test_no_output_speaks_of_a_chain(duration_s, tmp_path):
     simulate(scenario(duration_s=duration_s, committee=groups, fault=faults), cross_check=True).write(tmp_path)
     result, console = Result.read(tmp_path), Console(record=True, width=200, quiet=False)
     console.print(render_summary(result), render_summary(result, verbose=True))
-    page = re.sub(r"<(style|script|pre|footer)\b.*?</\1>|<[^>]*>", " ", report_page(result, tmp_path), flags=re.DOTALL)
+    page = re.sub(r"<(style|script|pre|code)\b.*?</\1>|<[^>]*>", " ", report_page(result, tmp_path), flags=re.DOTALL)
     stored = result.to_dict()
     checks = [(each.name, each.detail) for each in result.safety.checks]
     for text in (console.export_text(), page, str((list(stored["outcome"].values()), stored["warnings"], checks))):
@@ -156,6 +157,21 @@ def test_a_block_interval_does_not_turn_blocks_into_seconds():
 def test_a_load_gets_a_warning():
     (warning,) = simulate(scenario(workload={"transactions_per_s": 10})).warnings
     assert warning.endswith("remove [workload]")
+
+
+def test_a_load_that_fills_the_blocks_of_groups_gets_no_warning():
+    result = simulate(scenario("Shard", workload={"block_bytes": 10_000}))
+    assert (result.outcome.done_ms, result.warnings) == (60, [])  # PBFT's three steps
+    assert result.network.sent_bytes > 3 * 10_000
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("protocol", ["AtOnce", "Together"])
+def test_the_figure_shows_the_values_with_which_the_run_ends(protocol):
+    (axes,) = values(simulate(scenario(protocol, n=2))).axes
+    for line, expected in zip(axes.lines, (10, 11), strict=True):
+        assert line.get_ydata()[0] == expected
+        assert line.get_xdata()[0] < line.get_xdata()[1] < axes.get_xlim()[1]
 
 
 class Undeclared(Staggered):

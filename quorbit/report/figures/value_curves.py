@@ -28,6 +28,7 @@ from quorbit.report.figures.canvas import (
 from quorbit.report.figures.scales import format_axis_ticks
 from quorbit.report.number_format import counted
 from quorbit.report.value_rows import describe_values, family_of
+from quorbit.scenario.quantities import seconds
 from quorbit.time_units import clock_unit
 
 if TYPE_CHECKING:
@@ -86,15 +87,24 @@ def _families(result: Result, wanted: str | None) -> dict[str, list[str]]:
     return {f"{family}, mean of replicas" if names[1:] else names[0]: names for family, names in families.items()}
 
 
+def _shown_s(result: Result) -> float:
+    """Return the length of the time axis. It goes on after replicas have finished, to show their last reports."""
+    end_s = result.engine.virtual_s
+    return end_s if result.outcome.done_ms is None else 1.05 * end_s or 1.0
+
+
 def _curves(result: Result, names: Sequence[str]) -> dict[str, Curve]:
     """Return a curve for each name, or for each replica if there is only one name."""
     table = result.values
     coded = table["name"].combine_chunks().dictionary_encode()
-    columns = [table[column].to_numpy() for column in ("at_ns", "until_ns", "value")]
+    replicas, at_ns, until_ns, value = (table[each].to_numpy() for each in ("replica", "at_ns", "until_ns", "value"))
     keys, numbers = coded.indices.to_numpy(), {name: at for at, name in enumerate(coded.dictionary.to_pylist())}
+    is_latest = np.append((np.diff(keys) != 0) | (np.diff(replicas) != 0), True)
+    holds_on = is_latest & (until_ns == seconds(result.engine.virtual_s))
+    columns = at_ns, np.where(holds_on, seconds(_shown_s(result)), until_ns), value
     labels = {numbers[name]: name for name in names}
     if len(names) == 1:
-        keys = np.where(keys == numbers[names[0]], table["replica"].to_numpy(), -1)
+        keys = np.where(keys == numbers[names[0]], replicas, -1)
         labels = {replica: f"replica {replica}" for replica in np.unique(keys[keys >= 0]).tolist()}
     order = np.argsort(keys, kind="stable")
     ascending = keys[order]
@@ -139,8 +149,8 @@ def choose_named(curves: Mapping[str, Curve], end_ns: float) -> list[str]:
 
 
 def _draw_panel(axes: Axes, result: Result, title: str, names: Sequence[str], width_in: float) -> None:
-    end_s, curves = result.engine.virtual_s, _curves(result, names)
-    clock, named = clock_unit(end_s), choose_named(curves, end_s * SECOND_NS)
+    end_s, curves = _shown_s(result), _curves(result, names)
+    clock, named = clock_unit(result.engine.virtual_s), choose_named(curves, end_s * SECOND_NS)
     periods = min(500, max(2, MOST_POINTS // (6 * len(curves))))
 
     def draw(labels: Sequence[str], **looks: Any) -> Line2D:
@@ -203,7 +213,8 @@ def _mark_times(axes: Axes, result: Result) -> None:
         axes.axvspan(begin_s / clock.s, until_s / clock.s, color=LOST, alpha=0.09, lw=0)
     if result.counts_from_s:
         axes.axvspan(0, result.counts_from_s / clock.s, color=DIM, alpha=0.14, lw=0)
-    axes.set_xlim(-0.004 * end_s / clock.s, 1.004 * end_s / clock.s)
+    width = _shown_s(result) / clock.s
+    axes.set_xlim(-0.004 * width, 1.004 * width)
     format_axis_ticks(axes.xaxis, clock)
 
 
