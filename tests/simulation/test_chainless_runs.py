@@ -4,18 +4,20 @@ import re
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from rich.console import Console
 
 from quorbit import Result, ScenarioError, simulate
 from quorbit.cli import main
 from quorbit.node.contract import ProtocolError
-from quorbit.protocol import GENESIS, Committed, ProtocolFacts
+from quorbit.protocol import GENESIS, Block, Committed, ProtocolFacts, Settled
 from quorbit.report.figures.value_curves import values
 from quorbit.report.page.run_page import report_page
 from quorbit.report.summary import render_summary
+from quorbit.report.trace.excerpts import around_failure
 from quorbit.result import build_result
 from quorbit.study.metrics.success import judge_success
-from tests.simulation.chainless import Staggered, crash, scenario
+from tests.simulation.chainless import Shard, Staggered, crash, scenario
 
 OF_CHAINS = re.compile(r"block|final|commit(?!tee)|stall|quorum|stake|leader|safety", re.IGNORECASE)
 SILENT = {"kind": "byzantine", "behaviour": "silent", "target": "replica/3"}
@@ -163,6 +165,21 @@ def test_a_load_that_fills_the_blocks_of_groups_gets_no_warning():
     result = simulate(scenario("Shard", workload={"block_bytes": 10_000}))
     assert (result.outcome.done_ms, result.warnings) == (60, [])  # PBFT's three steps
     assert result.network.sent_bytes > 3 * 10_000
+
+
+class Forking(Shard):
+    def emit(self, *effects):
+        for effect in effects:
+            if isinstance(effect, Settled) and self.me == 1:
+                effect = replace(effect, block=Block(GENESIS.id, 1, 99, 1, effect.block.payload))
+            super().emit(effect)
+
+
+@pytest.mark.validate
+def test_a_fork_in_a_group_is_explained_although_the_run_has_no_blocks():
+    result = simulate(scenario("Shard"), protocol=Forking)
+    assert result.outcome.kind == "unsafe"
+    assert "FAILED agreement: in a group of 4" in str(around_failure(result))
 
 
 @pytest.mark.validate

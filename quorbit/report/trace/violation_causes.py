@@ -91,6 +91,8 @@ def _lineage(replayer: RunReplayer, blocks: Collection[str], until_ns: int) -> d
     Committing a later block can commit its ancestors too. Only events up to `until_ns` count.
     """
     result = replayer.result
+    if not len(result.blocks):  # the violation is in a group, whose blocks are not the run's
+        return {}
     columns = (result.blocks[name].to_pylist() for name in ("block", "parent", "height", "proposed_ns", "view"))
     decided_by = _decided_by(replayer, until_ns)
     highest: dict[str, int] = {}
