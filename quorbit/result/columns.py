@@ -117,7 +117,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
         "proposed_ns": "When that block was proposed.",
         "final_ns": "When the median replica committed that block; null if that replica never did.",
         "confirmed_ns": "When the client had f + 1 replies, as in `workload.confirmation_ms`; null if it never had, "
-        "and in a served chain without a `[[client]]`.",
+        "and in a served chain.",
     },
     "latency_windows": {
         "begin_ns": "Start of the window. A run has 25 to 200; those in which nothing was submitted have no row.",
