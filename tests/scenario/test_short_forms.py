@@ -5,6 +5,7 @@ import re
 import pytest
 
 from quorbit import Scenario, ScenarioError, make_scenario
+from quorbit.network.space.isl import read_pairs
 from quorbit.scenario.labels import find_label
 from quorbit.scenario.reference import scenario_schema
 from quorbit.study.metrics.metric import Metric
@@ -38,6 +39,12 @@ def test_a_satellite_needs_no_zeros():
     assert make_scenario(short).resolved() == make_scenario(padded).resolved()
     world = build_world(make_scenario(ORBIT))
     assert {world.endpoint(name) for name in ("sat/s1/2/7", "s1/2/7", "2/7")} == {"sat/s1/02/07"}
+
+
+def test_a_file_of_links_needs_no_zeros(tmp_path):
+    (file := tmp_path / "isls.txt").write_text("sat/s1/0/1 sat/s1/2/7\n")
+    pairs = read_pairs(file, build_world(make_scenario(ORBIT)).constellation, 0)
+    assert pairs.tolist() == [[1, 2 * 11 + 7]]
 
 
 def test_two_spellings_are_one_satellite():
@@ -99,6 +106,13 @@ def test_the_hint_names_the_keys_that_act_in_this_network(tables, bandwidth, lat
             assert re.findall(r"\w+_(?:[mg]bps|[mu]s)\b", text.partition("unknown key")[2]) == expected
     key = f"{'committee' if bandwidth == ['uplink_mbps'] else 'network'}.{bandwidth[0]}"
     assert not [each for each in build_world(make_scenario(tables, [f"{key}=5"])).warnings if bandwidth[0] in each]
+
+
+def test_the_hint_names_no_key_that_a_dish_or_a_shell_overrules():
+    dishes = ORBIT | {"ground_station": [{"name": "Tokyo", "dish": "starlink"}], "committee": [{"on": "ground"}]}
+    assert "write gsl_rate_mbps in [[ground_station]] " in told(dishes, "network.bandwidth_mbps=5")
+    assert "write access_delay_ms in [[ground_station]] " in told(dishes, "network.latency_ms=5")
+    assert "write isl_rate_gbps in [[shell]] " in told(ORBIT, "shell.0.isl_rate_gbps=1", "network.bandwidth_mbps=5")
 
 
 def test_the_bandwidth_of_a_host_group_is_its_uplink():
