@@ -64,10 +64,12 @@ def column_unit(typical_ms: Iterable[float], longest_ms: float = 0.0) -> TimeUni
 
 def format_duration(length_s: float, digits: int | None = None) -> str:
     """Format a duration with its unit. Durations below ten minutes are given in seconds, as in scenario files."""
-    if digits is not None:
-        length_s = float(f"{length_s:.{digits}g}")
-    unit = unit_of(1e3 * length_s)
-    return f"{length_s:g} s" if unit.ms <= SECONDS.ms else f"{three_digits(1e3 * length_s / unit.ms)} {unit.name}"
+    rounded_s = length_s if digits is None else float(f"{length_s:.{digits}g}")
+    unit = unit_of(1e3 * rounded_s)
+    if unit.ms <= SECONDS.ms:
+        return f"{rounded_s:g} s"
+    shown_s = length_s if digits == 3 else rounded_s  # rounding to three digits twice could change the last one
+    return f"{three_digits(1e3 * shown_s / unit.ms)} {unit.name}"
 
 
 def parse_seconds(text: str) -> float:

@@ -55,6 +55,7 @@ def test_runs_last_seconds_up_to_ten_minutes():
     lengths_s = (0.5, 9.5, 60, 301, 600, 5_400, 7_200, 86_400, 259_200)
     told = ["0.5 s", "9.5 s", "60 s", "301 s", "10 min", "90 min", "2 h", "24 h", "3 days"]
     assert [format_duration(length_s) for length_s in lengths_s] == told
+    assert format_duration(13_460, digits=3) == "3.74 h"
     assert (format_seconds(0.123, 0.01), format_seconds(34_800)) == ("0.12 s", "9.67 h")
 
 
