@@ -193,7 +193,7 @@ def test_only_runs_that_ended_for_a_reason_outside_their_scenario_are_made_again
     Path("mine.toml").write_text(load_scenario("smoke").toml().replace('"pbft"', f'"deadly_{cause}:Deadly"'))
     Path(cause).touch()
     assert main(["sweep", "mine.toml", *SHORT]) == 1
-    hint = "1 run ended for a reason outside its scenario; the same command repeats it"
+    hint = "1 run ended for a reason that may lie outside its scenario; the same command repeats it"
     assert (hint in capsys.readouterr().err) == repeated
     Path(cause).unlink()
     assert main(["sweep", "mine.toml", *SHORT]) == (0 if repeated else 1)
