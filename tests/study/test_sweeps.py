@@ -356,7 +356,7 @@ def test_ctrl_c_before_there_is_anything_to_compare(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def interrupted(groups: Sequence[Sequence[Job]], rows: Rows, *_: object) -> None:
-        run_jobs(groups[0][:1], rows.file)
+        run_jobs([groups[0][0], groups[1][0]], rows.file)  # as two workers would
         raise KeyboardInterrupt
 
     monkeypatch.chdir(tmp_path)
