@@ -21,12 +21,13 @@ from quorbit.launch.collect import ReportAssembler, cut_trace, downtimes, replay
 from quorbit.launch.deaths import Death, Pause, death_warnings, pause_warnings
 from quorbit.launch.early_end import find_end_ns
 from quorbit.launch.grouping import Grouping
-from quorbit.launch.shared_contacts import EarlyArrivals
+from quorbit.launch.shared_contacts import count_early_arrivals
 from quorbit.launch.time_scale import scale_after_late_run
 from quorbit.launch.worker_report import WorkerReport, worker_warnings
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
 from quorbit.network.delivery.channel_stack import channels
+from quorbit.network.delivery.early_arrivals import EarlyArrivals
 from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.traffic_statistics import NetworkUsage, RouteCounter, with_endpoint_bytes
@@ -236,7 +237,7 @@ def _observe(
         scheme = Ed25519({}, gathered.members)
     watch = watch_run(setup, mempool, Notary(scheme, domain(gathered.run)))
     channel = channels(config.conditions, network.delays, config.rng).channel
-    counter, early = network.counter(channel), EarlyArrivals(setup, channel)
+    counter, early = network.counter(channel), count_early_arrivals(setup, channel)
     traffic = _CountTraffic(counter, n, len(network.delays.endpoints))
     observers = [*watch.observers(), *([mempool] if isinstance(mempool, Observer) else []), traffic]
     replay(traces, Trace(observers), traffic.count_copies, mempool if isinstance(mempool, Lanes) else None)
