@@ -154,7 +154,8 @@ def loss_metrics(rows: Sequence[Row], metric: str) -> list[str]:
 
     A latency covers only the blocks that were made, so a chain that stands still for half of a run may not move it.
     """
-    if all(row.outcome in WITHOUT_CHAIN for row in rows if row.outcome):
+    outcomes = {row.outcome for row in rows if row.outcome}
+    if outcomes and outcomes <= set(WITHOUT_CHAIN):
         return []
     pause = [PAUSE] if any(PAUSE in row.numbers and has_faults(row) for row in rows) else []
     if Metric(metric).label.unit != "ms":
