@@ -19,7 +19,7 @@ from quorbit.result.parquet_files import read_parquet_metadata
 _TABLES: Final = {
     "result": (
         *("blocks", "arrivals", "links", "loads", "replicas"),
-        *("messages", "events", "values", "transactions", "records"),
+        *("messages", "events", "values", "transactions", "latency_windows", "records"),
     ),
     "emulation": ("log_events", "links", "loads"),
     "study": ("runs",),

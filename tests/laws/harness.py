@@ -99,7 +99,8 @@ def declared_keys(protocol):
 def _leaves(node, definitions, key):
     if "$ref" in node:
         node = definitions[node["$ref"].rpartition("/")[2]]
-    for option in (*node.get("anyOf", ()), *node.get("oneOf", ())):
+    options = *node.get("anyOf", ()), *node.get("oneOf", ())
+    for option in [each for each in options if "$ref" in each] or options:  # a number may stand for a table's keys
         yield from _leaves(option, definitions, key)
     if isinstance(item := node.get("items"), dict) and "type" not in item:
         yield from _leaves(item, definitions, f"{key}.0")

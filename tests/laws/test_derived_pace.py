@@ -4,8 +4,6 @@ The replicas are on fibre, and only their client, a satellite, waits for passes.
 a confirmation should take as long as the transaction's wait for the next pass.
 """
 
-import tomllib
-
 import numpy as np
 import pytest
 
@@ -13,6 +11,7 @@ from quorbit import load_scenario, simulate
 from quorbit.bounds import contact_timeouts
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.world.contact_waits import contacts_until, median_pass_s
+from tests.first_format import first_format_tables
 from tests.ideal import make_scenario
 
 pytestmark = pytest.mark.validate
@@ -100,8 +99,7 @@ def test_a_client_on_fibre_is_told_of_the_pace_and_does_not_wait_without_it():
 
 
 def test_a_scenario_in_the_first_format_derives_one_block_per_pass():
-    tables = tomllib.loads(make_scenario(SHORT).toml())
-    del tables["schema"]
+    tables = first_format_tables(make_scenario(SHORT))
     result = simulate(make_scenario(tables, seed=2))
     assert result.scenario.consensus.parameters["block_interval_ms"] == 1e3 * median_pass_s(result.sky)
 

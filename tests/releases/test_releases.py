@@ -188,7 +188,8 @@ def test_a_stored_run_opens_whole(run, unpacked):
         if file.stem == "messages":  # corrected: 0.1.0 and 0.2.0 gave an arrival to messages that were under way
             end_ns = round(stored["engine"]["virtual_s"] * 1e9)
             rows = [row | {"due_ns": None} if (row["due_ns"] or 0) > end_ns else row for row in rows]
-        assert getattr(result, file.stem).select(table.column_names).to_pylist() == rows, file.stem
+        name = "latency_windows" if "begin_ns" in table.column_names and file.stem == "transactions" else file.stem
+        assert getattr(result, name).select(table.column_names).to_pylist() == rows, file.stem
 
 
 def test_a_run_of_1_8_0_opens_without_the_costs_of_its_faults(unpacked):

@@ -32,7 +32,8 @@ def _own_cache(tmp_path_factory, monkeypatch):
 
 
 def in_first_format(portable):
-    return portable._replace(text=re.sub(r"(?m)^schema = .*\n", "", portable.text))
+    text = re.sub(r"(?m)^schema = .*\n", "", portable.text)
+    return portable._replace(text=text.replace("[mqtt]\n", "[mqtt]\ntime_scale = 1.0\n"))
 
 
 def with_matrix(folder, content):

@@ -1,7 +1,5 @@
 """The faults of a scenario that 1.10.0 stored hit what they hit then."""
 
-import tomllib
-
 import pytest
 import tomli_w
 
@@ -10,6 +8,7 @@ from quorbit.migrations.results import RESULT
 from quorbit.node.random_streams import sample_indices
 from quorbit.scenario import stored_scenario
 from quorbit.world.build import build_world
+from tests.first_format import first_format_tables
 
 ORBIT = {
     "duration_s": 1,
@@ -40,8 +39,7 @@ print(quorbit.simulate(scenario).digest)
 
 def in_first_format(folder, faults, **others):
     """Store a scenario before its faults have drawn, as a study does."""
-    tables = tomllib.loads(make_scenario(ORBIT | others).toml()) | {"fault": faults}
-    del tables["schema"]
+    tables = first_format_tables(make_scenario(ORBIT | others)) | {"fault": faults}
     (folder / "scenario.toml").write_text(tomli_w.dumps(tables))
     return folder / "scenario.toml"
 
@@ -82,4 +80,4 @@ def test_twins_among_miners_open_but_do_not_run(tmp_path):
 @pytest.mark.parametrize(("kind", "stable"), [("stranded_load", None), ("undelivered", False)])
 def test_a_load_that_waited_at_cut_off_replicas_does_not_become_an_overload(kind, stable, tmp_path):
     stored = {"schema": "quorbit/result/15", "caveats": [{"kind": kind}], "workload": {"stable": False}}
-    assert RESULT.current(stored, tmp_path)["workload"]["stable"] is stable
+    assert RESULT.current(stored | {"transactions": None}, tmp_path)["workload"]["stable"] is stable

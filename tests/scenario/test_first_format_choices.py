@@ -1,13 +1,12 @@
 """A scenario in the first format keeps an old default where it acted. Elsewhere, an override gets today's."""
 
-import tomllib
-
 import pytest
 import tomli_w
 
 from quorbit import load_scenario, make_scenario
 from quorbit.scenario.merge.default_network import USUAL_REPLACEMENT_NS, replacement_ns
 from quorbit.scenario.unused.keys import unused_keys
+from tests.first_format import first_format_tables
 
 TABLES = {
     "committee": [{"on": "laboratory", "count": 4}],
@@ -23,8 +22,7 @@ def reload(tmp_path):
     """Store a scenario with `settings` in the first format, and load it with `changes`."""
 
     def reloaded(settings, changes=()):
-        tables = tomllib.loads(make_scenario(TABLES, settings).toml())
-        del tables["schema"]
+        tables = first_format_tables(make_scenario(TABLES, settings))
         tables["compute"]["execute"] = "on_commit"
         tables["network"]["gossip"]["replace_ms"] = 0.0
         (tmp_path / "scenario.toml").write_text(tomli_w.dumps(tables), encoding="utf-8")

@@ -1,7 +1,6 @@
 """What gives way when a later layer changes a scenario, and what a preset keeps under another protocol."""
 
 import re
-import tomllib
 
 import pytest
 import tomli_w
@@ -15,6 +14,7 @@ from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.study.verdict.paces import note_capacities, note_paces
 from quorbit.world.run_settings import scenario_pace
 from tests.cases import quickly
+from tests.first_format import first_format_tables
 
 LABORATORY = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 10}}
 PBFT = "consensus.protocol=pbft"
@@ -320,8 +320,8 @@ def test_a_study_of_throughput_says_that_each_replica_of_a_dag_has_the_whole_lim
 
 
 def as_in_1_2(scenario, folder):
-    tables = tomllib.loads(scenario.toml())
-    del tables["schema"], tables["origin"], tables["real_chain"]["preset"], tables["workload"]["block_bytes_of"]
+    tables = first_format_tables(scenario)
+    del tables["origin"], tables["real_chain"]["preset"], tables["workload"]["block_bytes_of"]
     (folder / "old.toml").write_text(tomli_w.dumps(tables))
     return folder / "old.toml"
 
@@ -337,7 +337,7 @@ def as_in_1_2(scenario, folder):
 def test_a_file_without_the_records_can_still_be_changed(chain, first, second, tmp_path):
     old = as_in_1_2(load_scenario(chain, first), tmp_path)
     changed, direct = load_scenario(old, [second]), load_scenario(chain, [*first, second])
-    assert changed.model_copy(update={"workload": direct.workload}) == direct
+    assert changed.model_copy(update={"workload": direct.workload, "mqtt": direct.mqtt}) == direct
 
 
 def test_a_dag_that_1_2_stored_passes_on_the_load_of_its_preset(tmp_path):

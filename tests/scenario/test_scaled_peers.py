@@ -1,7 +1,5 @@
 """A resized preset derives the gossip peers that it has inherited, however it is resized."""
 
-import tomllib
-
 import pytest
 import tomli_w
 
@@ -9,6 +7,7 @@ from quorbit import load_scenario, make_scenario
 from quorbit.example_menu import Example, chain_names
 from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.merge.scaled_peers import has_too_few_hosts
+from tests.first_format import first_format_tables
 
 
 def peers_in(scenario):
@@ -26,8 +25,7 @@ def store(scenario, folder):
 
 
 def store_in_first_format(scenario, folder):
-    tables = tomllib.loads(scenario.toml())
-    del tables["schema"]
+    tables = first_format_tables(scenario)
     tables["origin"]["inherited"].pop("network.gossip.peers", None)
     file = folder / "scenario.toml"
     file.write_text(tomli_w.dumps(tables), encoding="utf-8")

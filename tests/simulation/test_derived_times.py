@@ -20,6 +20,7 @@ from quorbit.study.sensitivity.changes import _collect_alternatives
 from quorbit.study.verdict.deltas import note_deltas
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import give_up_s_of
+from tests.first_format import first_format_tables
 
 TABLES = {
     "duration_blocks": 4,
@@ -215,8 +216,7 @@ def test_a_preset_never_gives_up():
 
 @pytest.mark.parametrize("transport", [IDEAL, "network.transport.kind=tcp"])
 def test_a_scenario_of_the_first_format_keeps_both_times_without_a_warning(transport):
-    tables = tomllib.loads(scenario(transport).toml())
-    del tables["schema"]
+    tables = first_format_tables(scenario(transport))
     world = build_world(make_scenario(tables, [SLOW]))
     assert (delta_ms(world.scenario), give_up_s_of(world)) == (500, inf)
     assert world.warnings == (world.delta_warning,)

@@ -359,7 +359,7 @@ def test_only_the_unfair_move_says_so_in_its_verdict(tmp_path):
 
 def test_sweep_and_compare_take_the_same_options(monkeypatch):
     asked = []
-    monkeypatch.setattr("quorbit.commands.study._sweep", lambda _, given, __: asked.append(given) or 0)
+    monkeypatch.setattr("quorbit.commands.study._sweep", lambda _, given, *__, **___: asked.append(given) or 0)
     for command in ("sweep", "compare"):
         for options in (["--relay"], ["--share", "0.3"]):
             assert main([command, "cardano", "--worlds", *options]) == 0

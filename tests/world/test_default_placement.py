@@ -8,6 +8,7 @@ from quorbit import make_scenario, simulate
 from quorbit.scenario.host_values import station_hosts
 from quorbit.world.build import constellation_of
 from quorbit.world.committee_schedule import place_hosts
+from tests.first_format import first_format_tables
 
 CITIES = ["London", "Paris", "Tokyo", "Sydney", "New York", "Frankfurt"]
 BASE = {"constellation": "iridium", "ground_stations": CITIES, "duration_s": 1}
@@ -77,7 +78,7 @@ def test_a_stored_group_moves_as_it_would_in_its_file(written, moved):
 
 def test_a_scenario_of_the_first_format_keeps_its_shared_satellites():
     tables = BASE | {"committee": groups(33, 33, select="stratified")}
-    old = {key: value for key, value in stored(make_scenario(tables)).items() if key != "schema"}
+    old = first_format_tables(make_scenario(tables))
     hosts = hosts_of(make_scenario(old))
     alone = hosts_of(make_scenario(tables, set={"committee.0.on": "ground", "committee.0.count": 1}))
     assert hosts[33:] == alone[1:]

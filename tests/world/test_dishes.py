@@ -14,6 +14,7 @@ from quorbit.study.design.repetition import OVER, repetition
 from quorbit.study.metrics.defaults import choose_metrics
 from quorbit.world.build import build_world
 from quorbit.world.host_rates import host_limits_of
+from tests.first_format import first_format_tables
 from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 
@@ -222,7 +223,7 @@ def test_a_stored_scenario_has_its_phase_drawn_unless_it_is_in_the_first_format(
     scenario = with_dish()
     tables = tomllib.loads(scenario.toml())
     assert repeated(make_scenario(tables), 1).fault == repeated(scenario, 1).fault != scenario.fault
-    del tables["schema"]
+    tables = first_format_tables(scenario)
     assert repeated(make_scenario(tables, seed=2), 1).fault == scenario.fault
 
 
