@@ -63,6 +63,7 @@ ELSEWHERE = {
     "report/answer/chain_sentences.py",  # test_advice_and_blame.py follows its advice
     "commands/study.py",  # test_placements.py runs its command
     "commands/repeated_options.py",  # test_repeated_options.py gives both tables in one list
+    *("commands/study_runner.py", "study/design/shared_clock.py"),  # test_on_nodes.py follows their advice
     "commands/forecasts.py",  # test_cost_forecast.py follows its advice
     *(
         "study/design/study_options.py",

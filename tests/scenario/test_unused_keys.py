@@ -149,5 +149,5 @@ def test_keys_for_nodes_are_named_where_no_node_runs(tmp_path, monkeypatch, caps
         assert main([command, "smoke", "--set", "duration_s=1", *words]) == 0
         printed = " ".join("".join(capsys.readouterr()).split())
         assert "mqtt.clock has no effect in virtual time" in printed
-        assert "quorbit run … --bus mqtt" in printed
+        assert "node processes need --bus mqtt" in printed
         assert "identical runs" not in printed

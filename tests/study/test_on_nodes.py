@@ -107,6 +107,18 @@ def test_what_nodes_cannot_compare_is_refused_before_any_run(options, remedy, ca
     assert not Path("studies").exists()
 
 
+@pytest.mark.parametrize(
+    ("refused", "advice", "in_real_time"),
+    [
+        (("mqtt.clock=wall", "mqtt.time_scale=auto"), "mqtt.time_scale=1", True),
+        (("mqtt.clock=model",), "mqtt.clock=stepped", False),
+    ],
+)
+def test_the_advised_settings_are_accepted(refused, advice, in_real_time):
+    plan = plan_study(Path("lab.toml"), {"settings": (*refused, advice)}, on_nodes=True)
+    assert plan.sweep.in_real_time is in_real_time
+
+
 def test_compared_scenarios_must_share_a_clock_and_a_known_bus(capsys):
     Path("slow.toml").write_text(f"{LABORATORY}mqtt.time_scale = 2\n")
     assert main(["compare", "lab.toml", "slow.toml", "--bus=mqtt", "--repeat=1"]) == 2

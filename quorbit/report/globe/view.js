@@ -52,7 +52,9 @@ class View {
     say("peak", scene.loads?.length ? rate(scene.columns.load.peak_mbps) : "");
     document.querySelector("main").classList.toggle("linked", Boolean(scene.link_kind));
     document.querySelector("main").classList.toggle("alone", scene.alone);
-    document.querySelector("[name=mode][value=block]").disabled = !scene.blocks;
+    const oneBlock = document.querySelector("[name=mode][value=block]");
+    oneBlock.disabled = !scene.blocks;
+    oneBlock.closest("fieldset").hidden &&= !scene.blocks;
     drawRun(scene);
     this.changed();
   }
