@@ -201,10 +201,18 @@ def test_each_repetition_has_its_own_knee_and_only_the_first_a_search_for_the_bo
 
 
 def test_one_unlucky_run_does_not_end_the_search():
+    below_knee = []
+
     def carry(job, rate):
-        return 0.9 * rate if rate == 1000 and job.scenario.duration_s == 20 else min(rate, 3000)
+        if not 1000 <= rate < 3000:  # a lighter load's shortfall passes as noise
+            return min(rate, 3000)
+        below_knee.append((rate, job.scenario.duration_s))
+        return 0.92 * rate if below_knee[-1] == below_knee[0] else rate
 
     assert _capacity_with(carry, "workload.batches={}").transactions_per_s == 3000
+    (unlucky_rate, unlucky_s), (next_rate, next_s) = below_knee[:2]
+    assert next_rate == unlucky_rate
+    assert next_s > unlucky_s
 
 
 def test_a_failure_in_a_run_that_was_too_short_is_tried_again():
