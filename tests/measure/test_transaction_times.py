@@ -76,6 +76,16 @@ def test_counts_and_means_are_those_of_the_run(tables):
         assert np.nanmean(taken_ns) / MS == pytest.approx(client.latency_ms.mean, abs=1e-3)
 
 
+def test_confirmations_equal_those_of_each_client():
+    """The run's own mean is computed from the table, but those of its clients are not."""
+    result, _ = run(TWO, duration_s=1, consensus={"epochs": {"length_s": 0.4, "count": 4}}, committee=SEVEN)
+    columns = columns_of(result)
+    for number, client in enumerate(result.running.by_client.values()):
+        taken_ns = (columns["confirmed_ns"] - columns["submitted_ns"])[columns["client"] == number]
+        assert np.isfinite(taken_ns).sum() == client.confirmation_ms.count > 10
+        assert np.nanmean(taken_ns) / MS == pytest.approx(client.confirmation_ms.mean, abs=1e-3)
+
+
 def test_a_lead_in_has_rows_too():
     result, _ = run(TWO, duration_s=9, duration_blocks=10)
     assert (columns_of(result)["proposed_ns"] < result.engine.lead_in_s * 1e9).any()
