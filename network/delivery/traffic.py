@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import ceil
@@ -13,7 +13,7 @@ import numpy as np
 from quorbit.network.arrays import SECOND_NS, FloatArray, IntArray
 from quorbit.network.delay_map import DelayMap, DirectRoutes, Routes
 from quorbit.network.delivery.channel import Drop
-from quorbit.network.routes.source_routes import SourceRoutes
+from quorbit.network.delivery.pair_traffic import PairTraffic
 
 MAX_WINDOWS: Final = 120
 """Maximum number of time windows into which a run is divided."""
@@ -22,10 +22,6 @@ _MOST_MEMBERS: Final = 200
 _OPEN: Final = 2
 """Number of windows that are open at once. Sends arrive out of order, because hosts' local times run ahead of the
 clock."""
-_MOST_PENDING: Final = 20_000
-"""Least number of copies after which the pending messages of a window are summed."""
-_SPARSE: Final = 8
-"""If there are this many pairs for each entry, nothing is allocated for a pair without an entry."""
 _NOTHING: Final = np.zeros((0, 2), dtype=np.int64)
 
 Copies = IntArray | list[int] | int
@@ -87,55 +83,6 @@ def window_ns(duration_ns: int, members: int = 0) -> int:
     return max(1, ceil(duration_ns / SECOND_NS / windows)) * SECOND_NS
 
 
-class _PairTraffic:
-    """The messages and bytes between the pairs that talk, during one time window with one set of routes."""
-
-    def __init__(self, window: int, routes: Routes, shape: tuple[int, ...]) -> None:
-        self.window = window
-        self.routes = routes
-        self.shape = shape
-        self.rows: defaultdict[int, tuple[FloatArray, FloatArray]] = defaultdict(
-            lambda: (np.zeros(shape[1]), np.zeros(shape[1]))
-        )
-        """By source, the messages and bytes that it has sent to each target in messages to many."""
-        self.sends: list[int] = []
-        """Other messages that are not summed yet, as three numbers each: source, size and number of targets.
-        Adding them in bulk is several times faster than one by one."""
-        self.targets: list[int] = []
-        self.most_pending = _MOST_PENDING
-        self._cells: IntArray = np.zeros(0, np.int64)
-        """The pairs of the summed messages, as ascending indices into a flat matrix of `shape`."""
-        self._amounts = np.zeros((2, 0))
-        """Their messages and bytes."""
-
-    def add_pending(self) -> None:
-        source, size_bytes, copies = np.array(self.sends, np.int64).reshape(-1, 3).T
-        cells = np.repeat(source * self.shape[1], copies) + np.array(self.targets, np.int64)
-        self._add(cells, np.stack((np.ones(len(cells)), np.repeat(size_bytes, copies))))
-        self.sends, self.targets = [], []
-        self.most_pending = max(_MOST_PENDING, len(self._cells))  # each call goes through all of them
-
-    def totals(self) -> tuple[IntArray, FloatArray]:
-        """Return the pairs that have talked, as indices into a flat matrix, and rows of their messages and bytes."""
-        if self.targets:
-            self.add_pending()
-        if self.rows:
-            cells = np.add.outer(np.array(list(self.rows)) * self.shape[1], np.arange(self.shape[1]))
-            self._add(cells.ravel(), np.stack([np.concatenate(each) for each in zip(*self.rows.values(), strict=True)]))
-            self.rows.clear()
-        return self._cells, self._amounts
-
-    def _add(self, cells: IntArray, amounts: FloatArray) -> None:
-        cells, amounts = np.concatenate((self._cells, cells)), np.concatenate((self._amounts, amounts), axis=1)
-        pairs = self.shape[0] * self.shape[1]
-        # Sorting takes longer than counting, unless most pairs are silent.
-        known, places = np.unique(cells, return_inverse=True) if pairs > _SPARSE * len(cells) else (None, cells)
-        messages, size_bytes = (np.bincount(places, each) for each in amounts)
-        used = np.flatnonzero(messages)
-        self._cells = used if known is None else known[used]
-        self._amounts = np.stack((messages[used], size_bytes[used]))
-
-
 class Traffic:
     """Counts the messages and bytes on every directed link, for network models that do not simulate each hop.
 
@@ -146,8 +93,10 @@ class Traffic:
     def __init__(self, delays: DelayMap, duration_ns: int = SECOND_NS) -> None:
         self._delays = delays
         self._window_ns = window_ns(duration_ns, len(delays.endpoints))
-        self._open: dict[tuple[int, int], _PairTraffic] = {}
-        self._latest: _PairTraffic | None = None
+        self._open: dict[tuple[int, int], PairTraffic] = {}
+        """By the number of the window and the identity of the routes."""
+        self._latest: PairTraffic | None = None
+        self._latest_window = 0
         self._names: Sequence[str] = ()
         self._closed: list[tuple[int, IntArray, IntArray]] = []
         self.drops: Counter[str] = Counter()
@@ -170,26 +119,17 @@ class Traffic:
         if snapshot.routes is None:
             return
         pairs, window = self._latest, now_ns // self._window_ns
-        if pairs is None or pairs.window != window or pairs.routes is not snapshot.routes:
+        if pairs is None or self._latest_window != window or pairs.routes is not snapshot.routes:
             pairs = self._latest = self._pairs_in(window, snapshot.routes, snapshot.delay_ns.shape)
-        if type(targets) is np.ndarray:
-            if source in pairs.rows or _SPARSE * len(targets) >= pairs.shape[1]:
-                messages, sent_bytes = pairs.rows[source]
-                messages[targets] += 1
-                sent_bytes[targets] += size_bytes
-                return
-            targets = targets.tolist()
-        pairs.sends += source, size_bytes, len(targets)
-        pairs.targets += targets
-        if len(pairs.targets) > pairs.most_pending:
-            pairs.add_pending()
+            self._latest_window = window
+        pairs.add(source, targets, size_bytes)
 
-    def _pairs_in(self, window: int, routes: Routes, shape: tuple[int, ...]) -> _PairTraffic:
+    def _pairs_in(self, window: int, routes: Routes, shape: tuple[int, ...]) -> PairTraffic:
         key = window, id(routes)
         if key not in self._open:
             while len(self._open) >= _OPEN:
                 self._close(next(iter(self._open)))
-            self._open[key] = _PairTraffic(window, routes, shape)
+            self._open[key] = PairTraffic(routes, shape)
         return self._open[key]
 
     def count_drops(self, source: int, targets: Any, due_ns: Copies, size_bytes: int, now_ns: int) -> None:
@@ -204,7 +144,7 @@ class Traffic:
         """Add traffic, as matrices indexed [source, target], to the time window that contains `now_ns`."""
         routes = self._delays.at(now_ns).routes
         if routes is not None:
-            self._map_onto_links(now_ns // self._window_ns, routes, messages, size_bytes)
+            self._store(now_ns // self._window_ns, routes, np.stack([routes.load(messages), routes.load(size_bytes)]))
 
     def loads(self) -> Loads:
         """Return the traffic of each link so far, per time window."""
@@ -220,23 +160,15 @@ class Traffic:
 
     def _close(self, key: tuple[int, int]) -> None:
         pairs, self._latest = self._open.pop(key), None
-        routes, (cells, amounts) = pairs.routes, pairs.totals()
-        if isinstance(routes, DirectRoutes):  # each pair is its own link
-            ends = np.stack(np.divmod(cells, pairs.shape[1]), axis=1)
-            linked = routes.are_links(*ends.T)
-            self._names = routes.names
-            self._closed.append((pairs.window, ends[linked], amounts.T[linked].astype(np.int64)))
+        routes, window = pairs.routes, key[0]
+        if not isinstance(routes, DirectRoutes):
+            self._store(window, routes, pairs.on_links())
             return
-        if isinstance(routes, SourceRoutes):  # a matrix of all pairs may not fit
-            self._store(pairs.window, routes, routes.loads_of_pairs(*np.divmod(cells, pairs.shape[1]), amounts))
-            return
-        messages, size_bytes = np.zeros(pairs.shape), np.zeros(pairs.shape)
-        messages.ravel()[cells], size_bytes.ravel()[cells] = amounts
-        self._map_onto_links(pairs.window, routes, messages, size_bytes)
-
-    def _map_onto_links(self, window: int, routes: Routes, messages: FloatArray, size_bytes: FloatArray) -> None:
-        """Store the traffic on each link in `window`, given the traffic and the route of each pair of endpoints."""
-        self._store(window, routes, np.stack([routes.load(messages), routes.load(size_bytes)]))
+        cells, amounts = pairs.totals()
+        ends = np.stack(np.divmod(cells, pairs.shape[1]), axis=1)  # each pair is its own link
+        linked = routes.are_links(*ends.T)
+        self._names = routes.names
+        self._closed.append((window, ends[linked], amounts.T[linked].astype(np.int64)))
 
     def _store(self, window: int, routes: Routes, loads: FloatArray) -> None:
         """`loads` has a row of each link's messages, and one of its bytes."""
