@@ -63,6 +63,10 @@ class LinkSkipping:
                 _find_feeder(link)
             before = link
 
+    def release_all(self) -> None:
+        for pair in list(self._claimed):
+            self.release(*pair)
+
     def reroute(self) -> None:
         """Move all claims to the routes over the links that exist now."""
         for pair in list(self._claimed):

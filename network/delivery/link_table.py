@@ -9,8 +9,10 @@ from operator import attrgetter
 import numpy as np
 
 from quorbit.network.arrays import NOWHERE, IntArray
-from quorbit.network.delivery.in_flight import Link
+from quorbit.network.delay_map import Snapshot
+from quorbit.network.delivery.in_flight import ENDLESS_NS, Link
 from quorbit.network.delivery.link_register import LinkRegister
+from quorbit.network.delivery.pair_traffic import PairTraffic
 from quorbit.network.delivery.wiring import NumberedMesh, Wiring
 from quorbit.network.routes.mesh import LinkClass, MeshSource
 
@@ -28,6 +30,8 @@ class LinkTable(Wiring):
         """The link number of each edge of the mesh."""
         self._edges: IntArray = np.zeros(0, np.int64)
         """The edge of each link number; `NOWHERE` for a link that does not exist now."""
+        self._routed: PairTraffic | None = None
+        """The copies from `count_routed` that are not yet counted on their links."""
         self.mesh = delays.mesh(0)
         self._update_links()
 
@@ -42,6 +46,28 @@ class LinkTable(Wiring):
     @cached_property
     def _numbered(self) -> NumberedMesh:
         return NumberedMesh(self.mesh, self.numbers, self._register.buffers_ns(self.numbers))
+
+    @cached_property
+    def least_buffer_ns(self) -> int:
+        """The time in which the link with the shortest buffer empties it."""
+        return int(self._numbered.buffers_ns.min(initial=ENDLESS_NS))
+
+    def count_routed(self, snapshot: Snapshot, source: int, targets: Sequence[int] | IntArray, size_bytes: int) -> None:
+        """Do what `count` does, for copies that follow the routes of `snapshot`. That must have the present links."""
+        if self._routed is None:
+            assert snapshot.routes is not None, "a network of links has routes"
+            self._routed = PairTraffic(snapshot.routes, snapshot.delay_ns.shape)
+        self._routed.add(source, targets, size_bytes)
+
+    def settle(self) -> None:
+        self._count_along_routes()
+        super().settle()
+
+    def _count_along_routes(self) -> None:
+        if self._routed is not None:
+            copies, size_bytes = self._routed.on_links()
+            self.count(self.numbers, copies, size_bytes)
+            self._routed = None
 
     def within_ns(self, member: int) -> int:
         return int(self.mesh.within_ns[member])
@@ -92,6 +118,7 @@ class LinkTable(Wiring):
         return link
 
     def _update_links(self) -> None:
+        self._count_along_routes()
         self.numbers = self._register.enter(self.mesh)
         self._add_numbers(len(self._register) - len(self.free_ns))
         self._edges = np.full(len(self._register), NOWHERE)
@@ -101,7 +128,7 @@ class LinkTable(Wiring):
             for link, jitter_ns in self._present_with(self.mesh.jitter_ns):
                 link.jitter_ns = jitter_ns
         self._forget_routes()
-        for name in ("present", "_numbered"):
+        for name in ("present", "_numbered", "least_buffer_ns"):
             vars(self).pop(name, None)
 
     def _update_presence(self) -> None:

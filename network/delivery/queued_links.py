@@ -172,6 +172,12 @@ class Fabric:
         else:
             self._route(flight, node, now_ns)
 
+    def bring[Cargo](self, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], due_ns: int) -> None:
+        """Deliver a copy at `due_ns` without taking it over any link."""
+        self.counters.entered += 1
+        flight = MessageInFlight(parcel, size_bytes, actions, self._clock.now_ns, member=target)
+        self._clock.at(due_ns, self._complete, flight)
+
     def spread[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> None:

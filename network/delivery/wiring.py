@@ -104,13 +104,13 @@ class Wiring(ABC):
         self._columns.append(array("d", [0.0]) * len(self.free_ns))
         return self._columns[-1]
 
-    def count(self, numbers: IntArray, copies: FloatArray, size_bytes: int) -> None:
-        """Count copies of a message on many links at once. Their counters show them after `settle`."""
+    def count(self, numbers: IntArray, copies: FloatArray, size_bytes: FloatArray) -> None:
+        """Count copies, and their total size, on many links at once. Their counters show them after `settle`."""
         if (missing := len(self.free_ns) - self._uncounted.shape[1]) > 0:
             spare = self._uncounted.shape[1] // 4  # on fibre, each sender's first broadcast adds links
             self._uncounted = np.pad(self._uncounted, ((0, 0), (0, missing + spare)))
         self._uncounted[0][numbers] += copies
-        self._uncounted[1][numbers] += copies * size_bytes
+        self._uncounted[1][numbers] += size_bytes
 
     def settle(self) -> None:
         """Add the copies from `count` to the links' own counters."""

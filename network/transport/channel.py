@@ -84,6 +84,19 @@ class TransportChannel(Channel):
         if (row := self._rows.get((source, lane))) is not None:
             row.store(target, connection)
 
+    def least_trips(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int, now_ns: int) -> int:
+        """Return how many one-way delays a message takes at least. No connection to `targets` may be lent."""
+        rules = self._connections.rules
+        flights = (size_bytes // rules.initial_window_bytes).bit_length()  # if each has twice the data of the last
+        if flights <= 1 or (rules.warm and not rules.restarts):
+            return 1
+        listed = list(map(int, targets))
+        for target, round_trip_ns in zip(listed, self._paths.round_trips_ns(source, listed, now_ns), strict=True):
+            self.lend(source, target, now_ns)
+            if not self._connections.between(source, target, now_ns).starts_slowly(now_ns, round_trip_ns):
+                return 1
+        return 2 * flights - 1
+
     def line_up_at_links(
         self, source: int, targets: Sequence[int], blocked: Collection[int], size_bytes: int, now_ns: int
     ) -> Turns | None:

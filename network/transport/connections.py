@@ -17,7 +17,7 @@ import numpy as np
 
 from quorbit.network.arrays import FloatArray
 from quorbit.network.delivery.channel import Drop
-from quorbit.network.transport.connection import Connection, PacketCount, Stall
+from quorbit.network.transport.connection import Connection, PacketCount, Rehearsed, Stall
 from quorbit.network.transport.paths import Paths
 from quorbit.network.transport.rules import TransportRules
 from quorbit.network.transport.silences import CUTTING_LOSS, Silence, SilenceLog
@@ -105,6 +105,7 @@ class Connections:
         """The crash times of each replica. Replicas that never crash have no entry."""
         self._down = config.down
         self.rng = rng
+        self._rehearsed: Rehearsed = {}
         self._open: dict[int, dict[int, dict[int, Connection]]] = defaultdict(dict)
         """By sender, lane and receiver."""
         self._reset_ns: dict[Connection, float] = {}
@@ -131,7 +132,7 @@ class Connections:
             crashes = source in self.crashes_ns or target in self.crashes_ns
             reopened = crashes and min(self.next_crash_ns(source, -1), self.next_crash_ns(target, -1)) <= now_ns
             rules = self.rules.cold if reopened else self.rules
-            connection = by_target[target] = Connection(rules, self.rng, self.counters.packets)
+            connection = by_target[target] = Connection(rules, self.rng, self.counters.packets, self._rehearsed)
             if crashes:
                 self._reset_ns[connection] = min(self.next_crash_ns(source, now_ns), self.next_crash_ns(target, now_ns))
         return connection

@@ -151,18 +151,21 @@ class LightMessages(Channel):
         return share * self._sender(source).typical_ns(targets, sending_ns)
 
     def _hazards_for(self, longest_ns: float, size_bytes: int, leaves_ns: float) -> Ends:
-        """Return the links that may lose a message. It is taken to need slow start from a window of one segment."""
-        round_trips = (1 + size_bytes // self._rules.segment_bytes).bit_length() + self._rules.opening_trips
-        return self._hazards.between(self._clock.now_ns, leaves_ns + 2 * round_trips * longest_ns)
+        """Return the links that may lose a message."""
+        return self._hazards.between(self._clock.now_ns, leaves_ns + self._rules.most_trips(size_bytes) * longest_ns)
 
-    def refuse(self, source: int, targets: IntArray, size_bytes: int, leaves_ns: float) -> BoolArray:
-        """Return a mask of the `targets` for which a message that leaves its sender at `leaves_ns` is not light."""
+    def refuse(self, source: int, targets: IntArray, size_bytes: int, leaves_ns: float, trips: int) -> BoolArray:
+        """Return a mask of the `targets` for which a message that leaves its sender at `leaves_ns` is not light.
+
+        The message takes at least `trips` one-way delays. A queue adds to each of them, but its own data is sent once.
+        """
         sender, now_ns, limit_ns = self._sender(source), self._clock.now_ns, self.limit_ns(source, targets, size_bytes)
         fan = sender.fan
         takes_ns = fan.load(targets)[0] * fan.ns_per_byte * self._rules.wire_bytes(size_bytes)
         queued_ns = np.frombuffer(self._wiring.free_ns).take(fan.numbers) - now_ns
         owed_ns = (np.frombuffer(self._repaid_ns).take(fan.numbers) - now_ns) * LIGHT_SHARE
-        heavy = np.maximum(np.maximum(queued_ns, owed_ns), 0) + takes_ns > np.minimum(fan.buffer_ns, limit_ns)
+        wait_ns = np.maximum(np.maximum(queued_ns, owed_ns), 0)
+        heavy = (wait_ns + takes_ns / trips > limit_ns) | (wait_ns + takes_ns > fan.buffer_ns)
         if hazards := self._hazards_for(sender.longest_ns, size_bytes, leaves_ns):
             heavy |= fan.among(hazards)
         refused = fan.unrouted | fan.tree.along(heavy, np.logical_or) if heavy.any() else fan.unrouted
@@ -172,9 +175,9 @@ class LightMessages(Channel):
         return refused.take(targets)
 
     def refuse_few(
-        self, source: int, targets: Sequence[int], size_bytes: int, leaves_ns: float, sending_ns: float = 0
+        self, source: int, targets: Sequence[int], size_bytes: int, leaves_ns: float, trips: int, sending_ns: float = 0
     ) -> list[int]:
-        """List the `targets` for which a message is not light. All its copies are assumed to share each link."""
+        """List the `targets` that `refuse` would mark. All its copies are assumed to share each link."""
         sender, now_ns = self._sender(source), self._clock.now_ns
         limit_ns = self.limit_ns(source, targets, size_bytes, sending_ns)
         hazards = self._hazards_for(sender.longest_bound_ns, size_bytes, leaves_ns)
@@ -184,7 +187,8 @@ class LightMessages(Channel):
         all_bytes, refused = len(targets) * self._rules.wire_bytes(size_bytes), []
         for target in targets:
             route = self._wiring.route(source, target)
-            room_ns = min(limit_ns, route.buffer_ns) - all_bytes * route.slowest_ns_per_byte
+            takes_ns = all_bytes * route.slowest_ns_per_byte
+            room_ns = min(limit_ns - takes_ns / trips, route.buffer_ns - takes_ns)
             if size_bytes > self._rules.initial_window_bytes:
                 room_ns -= route.relay_ns_per_byte * self._mtu + route.jitter_ns
             if room_ns < 0 or (not route.links and senders[source] != senders[target]):
@@ -216,7 +220,7 @@ class LightMessages(Channel):
         start_ns = np.maximum(free_ns.take(numbers), clock_ns)
         free_ns[numbers] = start_ns + takes_ns
         repaid_ns[numbers] = np.maximum(repaid_ns.take(numbers), clock_ns) + takes_ns / LIGHT_SHARE
-        self._wiring.count(numbers, copies, wire_bytes)
+        self._wiring.count(numbers, copies, copies * wire_bytes)
         route_ns = fan.relay_ns_per_byte * min(wire_bytes, self._mtu)
         route_ns += fan.slowest_ns_per_byte * (wire_bytes - size_bytes)
         if start_ns.max(initial=0) > clock_ns:

@@ -18,6 +18,8 @@ EARLIER_MESSAGES: Final = 1000
 """The age of a warm connection, in messages. It decides how many rare losses the connection has met."""
 FEWEST_REHEARSALS, MOST_REHEARSALS = 3, 60
 """Limits on the number of earlier messages that are simulated."""
+REHEARSALS_OF_A_KIND: Final = 100
+"""Under loss, further connections of a kind draw one of these. With a quarter as many, seeds scatter too widely."""
 BUSY_LOSSES: Final = 10
 """The losses that one message meets if it stands for a busy connection. Its start then hardly matters."""
 OPENING_ROUND_TRIPS: Final = 24
@@ -44,6 +46,12 @@ def opening_ns(rules: TransportRules, round_trip_ns: float) -> float:
 def earlier_loss(rules: TransportRules, size_bytes: int, loss: float) -> float:
     """Return `loss` if it has shaped a warm connection, or 0 if its earlier messages would meet less than one."""
     return loss if loss * EARLIER_MESSAGES * size_bytes >= rules.segment_bytes else 0.0
+
+
+def kind_of_rehearsal(size_bytes: int, loss: float, round_trip_ns: float, ns_per_byte: float) -> tuple[float, ...]:
+    """Return what is equal for rehearsals whose messages, round trips and rates agree within a factor of √2."""
+    sizes = size_bytes, round_trip_ns, ns_per_byte
+    return loss, *(math.frexp(each * each)[1] if each else math.inf for each in sizes)
 
 
 def least_window(rules: TransportRules, loss: float) -> int:

@@ -70,6 +70,10 @@ class TransportRules:
         """Return the size of the packets that carry `size_bytes` of data."""
         return size_bytes + self.header_bytes * self.packets(size_bytes)
 
+    def most_trips(self, size_bytes: int) -> int:
+        """Return how many one-way delays a message takes without loss, if it begins with a window of one segment."""
+        return 2 * ((1 + size_bytes // self.segment_bytes).bit_length() + self.opening_trips)
+
     @cached_property
     def initial_window_bytes(self) -> int:
         return self.initial_window * self.segment_bytes

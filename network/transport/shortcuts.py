@@ -1,8 +1,10 @@
 """The transport of the `full` model, which chooses for each copy of a message between two ways of sending it.
 
 A light copy (`light_messages`) takes one step through `TransportChannel`. Its arrival time is known at once, so votes
-can be batched. Any other copy travels in the bursts of `LinkTransport`, as does everything behind it on its connection.
-Those skip the links that cannot queue (`delivery.link_skipping`), and are larger for a large message on fast links.
+can be batched. While no link can have a long queue, not even its route is looked at (`delivery.calm_traffic`).
+
+Any other copy travels in the bursts of `LinkTransport`, as does everything behind it on its connection. Those skip the
+links that cannot queue (`delivery.link_skipping`), and are larger for a large message on fast links.
 
 A copy that takes a share of its host's uplink goes into a stream too. It may still be light for the links, and then
 takes its share flight by flight instead of burst by burst. That is decided when the connection begins to send it.
@@ -18,7 +20,8 @@ import numpy as np
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Actions, VirtualClock
-from quorbit.network.delivery.channel import Channel
+from quorbit.network.delivery.calm_traffic import CalmTraffic
+from quorbit.network.delivery.channel import Channel, Propagation
 from quorbit.network.delivery.forwarding import UNDER_WAY, Count, Direct
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.queued_links import Fabric
@@ -26,7 +29,7 @@ from quorbit.network.delivery.traffic import Traffic
 from quorbit.network.transport.channel import ARRAYS_FROM, TransportChannel
 from quorbit.network.transport.connections import Connections
 from quorbit.network.transport.light_messages import LightMessages
-from quorbit.network.transport.over_links import BURST_BYTES, LinkTransport
+from quorbit.network.transport.over_links import BURST_BYTES, Burst, LinkTransport
 from quorbit.network.transport.stream_transport import Lost
 from quorbit.network.transport.streams import BorrowedConnections, Copy, Stream
 from quorbit.network.transport.uplinks import HostLimits
@@ -73,7 +76,8 @@ class ShortcutTransport(LinkTransport):
         self._skipping = fabric.skipping
         self._light = LightMessages(clock, fabric.wiring, fabric.skipping.hazards, connections, fabric.mtu_bytes, rng)
         losses = np.random.default_rng(rng.getrandbits(64))
-        channel = TransportChannel(self._light, self._rates, connections, losses)
+        self._calm, self._idle_routes = CalmTraffic(clock, fabric, delays), Propagation(delays)
+        channel = self._channel = TransportChannel(self._light, self._rates, connections, losses)
         light_drops = Traffic(delays)
         self.drops = light_drops.drops
         self._direct = direct(channel, light_drops.count_drops)
@@ -106,12 +110,13 @@ class ShortcutTransport(LinkTransport):
         self.fabric.apply_postponed_change()
         leaves_ns = self._leaves_ns(source, targets, size_bytes, now_ns)
         held_up = self._held_up(source, targets, now_ns)
-        if leaves_ns is None or len(held_up) == len(targets):
-            heavy = np.ones(len(targets), np.bool_)
-        else:
-            heavy = self._light.refuse(source, targets, size_bytes, leaves_ns)
-            if held_up:
-                heavy[held_up] = True
+        heavy = np.full(len(targets), leaves_ns is None)
+        heavy[held_up] = True
+        if leaves_ns is not None and len(held_up) < len(targets):
+            others = targets[~heavy] if held_up else targets
+            if not self._offer_as_calm(source, others, size_bytes, leaves_ns):
+                trips = self._channel.least_trips(source, others, size_bytes, now_ns)
+                heavy |= self._light.refuse(source, targets, size_bytes, leaves_ns, trips)
         in_bursts = targets[heavy]
         if not len(in_bursts):
             return self._direct.carry(source, targets, size_bytes, parcel, actions, now_ns)
@@ -129,11 +134,22 @@ class ShortcutTransport(LinkTransport):
         heavy, leaves_ns = set(targets), self._leaves_ns(source, targets, size_bytes, now_ns)
         if leaves_ns is not None:
             heavy = {targets[index] for index in self._held_up(source, targets, now_ns)}
-            if len(heavy) < len(targets):
-                heavy.update(self._light.refuse_few(source, targets, size_bytes, leaves_ns))
+            others = [target for target in targets if target not in heavy] if heavy else targets
+            if others and not self._offer_as_calm(source, others, size_bytes, leaves_ns):
+                trips = self._channel.least_trips(source, others, size_bytes, now_ns)
+                heavy.update(self._light.refuse_few(source, targets, size_bytes, leaves_ns, trips))
         if not heavy:
             return self._direct.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
         return self._split(self._direct, heavy, source, targets, size_bytes, parcel, actions, now_ns)
+
+    def _offer_as_calm(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int, leaves_ns: float) -> bool:
+        """Return True if a message is calm, and tell the channel whether it must look at the links."""
+        rules = self._connections.rules
+        is_calm = self._calm.offer(
+            source, targets, rules.wire_bytes(size_bytes), leaves_ns, rules.most_trips(size_bytes)
+        )
+        self._channel.latency = self._idle_routes if is_calm else self._light
+        return is_calm
 
     def _leaves_ns(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int, now_ns: int) -> float | None:
         """Return by when a message has left its sender's uplink; None if it needs a stream for that."""
@@ -185,19 +201,28 @@ class ShortcutTransport(LinkTransport):
     def _begin(self, stream: Stream, message: Copy) -> None:
         if not stream.in_bursts:
             self.fabric.apply_postponed_change()
-            if message.takes_share and self._is_light(stream, message):
-                message.links_ns = self._light.cross(stream.source, stream.target, message.size_bytes)
-            else:
+            if message.takes_share:
+                message.links_ns = self._cross_if_light(stream, message)
+            if message.links_ns is None:
                 self._switch_to_bursts(stream)
         super()._begin(stream, message)
 
-    def _is_light(self, stream: Stream, message: Copy) -> bool:
-        source, now_ns = stream.source, self._clock.now_ns
+    def _cross_if_light(self, stream: Stream, message: Copy) -> float | None:
+        """Take a copy over its links in one step, and return what they add to its delay in ns; None if it is heavy."""
+        source, targets, now_ns = stream.source, [stream.target], self._clock.now_ns
         if message.path.at(now_ns).loss >= 1:  # it will cross the links of a later time
-            return False
+            return None
         sending_ns = message.size_bytes * message.uplink_ns_per_byte
         leaves_ns = now_ns + sending_ns * len(self._borrowed.of(source, stream.lane))
-        return not self._light.refuse_few(source, (stream.target,), message.size_bytes, leaves_ns, sending_ns)
+        if self._offer_as_calm(source, targets, message.size_bytes, leaves_ns):
+            return 0.0
+        if self._light.refuse_few(source, targets, message.size_bytes, leaves_ns, 1, sending_ns):
+            return None
+        return self._light.cross(source, stream.target, message.size_bytes)
+
+    def _cross_links(self, burst: Burst, now_ns: int) -> None:
+        self._calm.add(burst.size_bytes * burst.message.path.ns_per_byte)
+        super()._cross_links(burst, now_ns)
 
     def _switch_to_bursts(self, stream: Stream) -> None:
         if not stream.in_bursts:

@@ -57,7 +57,8 @@ def packet_network_of(world: World, clock: VirtualClock) -> PacketNetwork:
     network = network_model_of(_with_packet_size(world.scenario), world.all_delays)
     # Finding routes takes long enough to make packets late, so all are found before the start.
     channel, faults, _ = channels(conditions, network.timetable(EVERYBODY), partial(numpy_random, seed))
-    parts = DeliveryParts(clock, channel, lambda each, _: Direct(clock, InOrder(each)), python_random(seed, "jitter"))
+    rng = python_random(seed, "jitter")
+    parts = DeliveryParts(clock, channel, lambda each, _: Direct(clock, InOrder(each)), rng, keeps_order=True)
     forwarding, _, fabric = network.delivery(parts)
     struck = any(isinstance(fault, RandomFault) for fault in faults.values())
     forwarding, lost = with_duplicates(forwarding, faults.values()), Counter[str]()

@@ -1,0 +1,42 @@
+"""The shortcuts of the `full` model for copies that are sent without connections, such as shreds.
+
+A calm message (`calm_traffic`) takes one step. Any other is queued link by link, and skips the links that cannot queue
+it (`link_skipping`).
+"""
+
+from __future__ import annotations
+
+from quorbit.network.clock import Actions, VirtualClock
+from quorbit.network.delay_map import DelayMap
+from quorbit.network.delivery.calm_traffic import CalmTraffic
+from quorbit.network.delivery.channel import Channel, Propagation, Transmission
+from quorbit.network.delivery.forwarding import HopByHop
+from quorbit.network.delivery.meter import Meter
+from quorbit.network.delivery.queued_links import Fabric
+
+
+class DatagramShortcuts(HopByHop):
+    """Chooses the way of each message when it enters the links."""
+
+    def __init__(
+        self, clock: VirtualClock, fabric: Fabric, delays: DelayMap, channel: Channel, meter: Meter | None
+    ) -> None:
+        super().__init__(fabric, channel, meter)
+        assert fabric.skipping is not None, "both shortcuts go together"
+        self._skipping = fabric.skipping
+        self._calm = CalmTraffic(clock, fabric, delays)
+        self._idle_routes = Transmission(Propagation(delays), delays)
+
+    def _enter[Cargo](self, copies: tuple[int, list[int], int, Cargo, Actions[Cargo]], now_ns: int) -> None:
+        source, targets, size_bytes, parcel, actions = copies
+        fabric = self._fabric
+        if not fabric.counters.missing(under_way=0):  # no connection says when a pair has fallen silent
+            self._skipping.release_all()
+        fabric.apply_postponed_change()
+        if not self._calm.offer(source, targets, size_bytes, now_ns):
+            super()._enter(copies, now_ns)
+            return
+        for target, due_ns in zip(
+            targets, self._idle_routes.carry_few(source, targets, size_bytes, now_ns), strict=True
+        ):
+            fabric.bring(target, size_bytes, parcel, actions, due_ns)
