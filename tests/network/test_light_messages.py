@@ -3,6 +3,7 @@
 Each test hands the same messages to both models, between 20 satellites of Iridium.
 """
 
+from collections import Counter
 from functools import cache, partial
 from itertools import accumulate, pairwise
 
@@ -219,3 +220,30 @@ def test_a_connection_keeps_its_order_between_bursts_and_single_steps(loss):
         assert arrived == list(range(len(arrived)))
         changes += sum(one != other for one, other in pairwise((number, target) in run.light for number in arrived))
     assert changes > 2 * len(targets)
+
+
+FASTER = "network.isl_rate_gbps=5"
+
+
+@pytest.mark.parametrize("targets", [others(0)[:8], others(0)], ids=["few", "all"])
+def test_a_block_in_slow_start_is_light_and_one_on_open_windows_is_not(targets):
+    """The same data takes as long on the links both times, but the second block has only one flight."""
+    sends = [(0, 0, targets, 500_000)]
+    assert len(compare(sends, FASTER, within_ns=8 * MS).light) == len(targets)
+    assert len(Run("full", sends, FASTER, "network.transport.restart_after_idle=false").light) < len(targets) / 4
+
+
+def test_a_window_that_a_message_to_one_receiver_has_opened_is_noticed():
+    opening = (0, 0, [5], 500_000)
+    arrived_ns = Run("full", [opening], FASTER).arrived_ns[0, 5]
+    soon, late = (Run("full", [opening, (at_ns, 0, others(0), 500_000)], FASTER) for at_ns in (arrived_ns, 5 * S))
+    assert (1, 5) not in soon.light
+    assert len(late.light) == N
+
+
+def test_votes_keep_the_windows_of_a_block_open():
+    votes = [(at_ns, 0, others(0), 120) for at_ns in range(1200 * MS, 5 * S, 150 * MS)]
+    sends = [(0, 0, others(0), 500_000), *votes, (5 * S, 0, others(0), 500_000)]
+    light = Counter(number for number, _ in Run("full", sends, FASTER).light)
+    assert light[0] == N - 1
+    assert light[len(sends) - 1] < N / 4

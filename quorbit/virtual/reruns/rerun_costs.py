@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from quorbit.measure.lead_in import counted_s
+from quorbit.network.delivery.calm_traffic import LONGEST_PACKET_NS
 from quorbit.node.external.command import command_of
 from quorbit.scenario import Scenario
 from quorbit.scenario.assumptions.alternatives import has_queues, has_shortcuts
@@ -20,6 +21,7 @@ _CROSSING: Final = 1.3  # with the events at the ends of the route
 _DELIVERY: Final = 3.0
 _LIGHT_MESSAGE: Final = 3.0  # its one step over the links of the full model
 _SHRED_CROSSING: Final = 4.0  # in several flights, over links that it shares with other shreds
+_CALM_SHRED: Final = 1.0  # its one step, without a look at its links
 _BATCHED_DELIVERY: Final = 0.3
 _PROGRAM_DELIVERY: Final = 30.0
 _SATELLITE: Final = 3.0
@@ -59,8 +61,20 @@ def estimate_costs(scenario: Scenario, numbers: Mapping[str, float]) -> RerunCos
     bursts = handlers + _CROSSING * size_bytes / _PIECE_BYTES / blocks
     if not has_shortcuts(scenario):
         block = bursts + _CROSSING * crossings / blocks if has_queues(scenario) else handlers
-    elif scenario.network.dissemination == "shreds":
-        block = bursts + _SHRED_CROSSING * crossings / blocks
-    else:
+    elif scenario.network.dissemination != "shreds":
+        # A block that was light in slow start needs its bursts in the rerun without slow start.
         block = bursts + _LIGHT_MESSAGE * deliveries / blocks
+    elif _has_fast_links(scenario):
+        block = handlers + _CALM_SHRED * deliveries / blocks
+    else:
+        crossing = _CROSSING if scenario.network.transport.rules is None else _SHRED_CROSSING
+        block = bursts + crossing * crossings / blocks
     return RerunCosts(satellites * (_SATELLITE + _ROUTE_PER_SATELLITE * places.candidates), block)
+
+
+def _has_fast_links(scenario: Scenario) -> bool:
+    """Return True if all hosts are satellites, whose links are fast enough for calm messages."""
+    network = scenario.network
+    if scenario.ground_station or not scenario.shell:
+        return False
+    return 8 * network.mtu_bytes <= LONGEST_PACKET_NS * min(map(network.free_isl_rate_of, scenario.shell))
