@@ -158,7 +158,7 @@ def test_shared_rehearsals_keep_the_mean_and_the_scatter_of_seeds(beside, monkey
     monkeypatch.setattr(connection, "REHEARSALS_OF_A_KIND", math.inf)
     own_ms = propagation_ms()
     assert shared_ms != own_ms, "the shortcut was not taken"
-    error_ms = stdev(map(operator.sub, shared_ms, own_ms)) / math.sqrt(len(seeds))
+    error_ms = stdev(map(operator.sub, shared_ms, own_ms, strict=True)) / math.sqrt(len(seeds))
     print(f"{mean(shared_ms):.0f} ± {stdev(shared_ms):.0f} ms against {mean(own_ms):.0f} ± {stdev(own_ms):.0f}")
     assert abs(mean(shared_ms) - mean(own_ms)) <= 0.02 * mean(own_ms) + 3 * error_ms
     most_ratio = math.sqrt(stats.f.ppf(0.995, len(seeds) - 1, len(seeds) - 1))

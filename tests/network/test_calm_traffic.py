@@ -9,7 +9,7 @@ from quorbit import make_scenario, simulate
 from quorbit.network.delivery.calm_traffic import CALM_SHARE, CalmTraffic
 from quorbit.network.transport.light_messages import LightMessages
 from quorbit.virtual.reruns.rerun_costs import estimate_costs
-from tests.network.test_light_messages import MS, N, S, Run, compare, long_route, others
+from tests.network.test_light_messages import MS, N, Run, S, compare, long_route, others
 
 FAST = "network.isl_rate_gbps=10"
 MISSED_NS = CALM_SHARE * 50 * MS
