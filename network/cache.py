@@ -19,6 +19,12 @@ class Cache[Key, Value](OrderedDict[Key, Value]):
             self.popitem(last=False)
         return value
 
+    def resize(self, limit: int) -> None:
+        """Change the limit, and evict the oldest entries beyond it."""
+        self.limit = limit
+        while len(self) > limit:
+            self.popitem(last=False)
+
     def get_or_put(self, key: Key, value: Value) -> Value:
         """Return the value of a key, after storing `value` if the key has none."""
         return self[key] if key in self else self.put(key, value)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from bisect import bisect_right
 from collections.abc import Callable, Collection, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final, NamedTuple, Protocol
@@ -281,6 +282,10 @@ class DelayMap(ABC):
         """
         return self.changes_ns(until_ns)
 
+    def same_links_ns(self, now_ns: int) -> int:
+        """Return a time that has the same usable links as `now_ns`. It is a key for what depends only on these."""
+        return now_ns
+
     def acquired_ns(self, now_ns: int) -> int:
         """Return the time from `now_ns` on at which the ground links that are being acquired then have become usable.
 
@@ -307,6 +312,10 @@ class DelayMap(ABC):
         If the two maps have different outages, pass the time of the first difference as `until_ns`.
         """
         return
+
+    def keeping_steps(self) -> AbstractContextManager[None]:
+        """Keep more of the latest links and routes meanwhile, for simulations that go over nearly the same times."""
+        return nullcontext()
 
     def forget(self) -> None:
         """Free the memory of delays that can be computed again."""
@@ -517,6 +526,9 @@ class Among(DelayMap):
     @property
     def keeps_routes(self) -> bool:
         return self._delays.keeps_routes
+
+    def same_links_ns(self, now_ns: int) -> int:
+        return self._delays.same_links_ns(now_ns)
 
     def at(self, now_ns: int) -> Snapshot:
         """Return the delays at `now_ns` between the replicas only, without the clients."""

@@ -14,7 +14,8 @@ Rules of this file:
 """
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import cached_property, partial
 from typing import ClassVar, Final
 
@@ -42,6 +43,12 @@ BY_PAIR_FROM: Final = 1_500
 """Number of miners from which routes by pair are as fast as those of all pairs. They take a third of the memory."""
 BY_PAIR_WITH_OUTAGES_FROM: Final = 500
 """The same under outages, where a connection that is cut off needs a route in many periods."""
+MOST_KEPT_STEPS: Final = 64
+"""The limit of `keeping_steps`. At the usual rate of updates, it covers a minute of outage and retransmissions."""
+_STEP_BYTES_PER_ROUTE: Final = 32
+"""Roughly the memory of an interval for each pair of a node and a receiver."""
+_STEP_BYTES_PER_NODE: Final = 400
+"""The same for the links of each node."""
 
 
 class OrbitDelays(DelayMap):
@@ -129,6 +136,8 @@ class OrbitDelays(DelayMap):
         self._intervals: Cache[int, OrbitInterval] = Cache(limit=CACHED_STEPS)
         self._searches = RecentSearches(self._receiving)
         self._fibre_alone: OrbitInterval | None = None
+        self._fibre_alone_ns = 0
+        """The time for which `_fibre_alone` was built."""
         self._routes: Cache[int, OrbitRoutes | SourceRoutes] = Cache(limit=CACHED_STEPS)
         self._snapshots: Cache[int, Snapshot] = Cache(limit=CACHED_STEPS)
         self._latest: tuple[int, Snapshot] | None = None
@@ -173,6 +182,19 @@ class OrbitDelays(DelayMap):
                     self.struck(instant_ns)
         self._latest = now_ns, snapshot
         return snapshot
+
+    @contextmanager
+    def keeping_steps(self) -> Iterator[None]:
+        step_bytes = len(self._nodes) * (_STEP_BYTES_PER_NODE + _STEP_BYTES_PER_ROUTE * self._receiving)
+        self._limit_steps(max(CACHED_STEPS, min(MOST_KEPT_STEPS, CACHE_BYTES // step_bytes)))
+        try:
+            yield
+        finally:
+            self._limit_steps(CACHED_STEPS)
+
+    def _limit_steps(self, count: int) -> None:
+        self._intervals.resize(count)
+        self._meshes.resize(count)
 
     def forget(self) -> None:
         self._snapshots.clear()
@@ -263,6 +285,10 @@ class OrbitDelays(DelayMap):
         """Return the times in (0, `until_ns`] at which links are reconfigured."""
         return self.handover.choices.until_ns(until_ns)
 
+    def same_links_ns(self, now_ns: int) -> int:
+        begin_ns = self._step(now_ns)[0]
+        return begin_ns if self._unlinked(begin_ns) is None else self._fibre_alone_ns
+
     def acquired_ns(self, now_ns: int) -> int:
         if not self.handover.gsl_acquisition_ns:
             return now_ns
@@ -308,11 +334,12 @@ class OrbitDelays(DelayMap):
 
         A lone satellite is out of contact for most of a day, and the routes over fibre are then always the same.
         """
-        links = self.handover.links(self.handover.choices.last_ns(begin_ns))
-        if len(links.isl) or len(links.gsl) or any(outage.active(begin_ns) for outage in self.outages):
+        chosen_ns = self.handover.choices.last_ns(begin_ns)
+        has_links = len(self.handover.lasers(chosen_ns).pairs) or len(self.handover.links(chosen_ns).gsl)
+        if has_links or any(outage.active(begin_ns) for outage in self.outages):
             return None
         if self._fibre_alone is None:
-            self._fibre_alone = self._build_interval(begin_ns)
+            self._fibre_alone, self._fibre_alone_ns = self._build_interval(begin_ns), begin_ns
         return self._fibre_alone
 
     def _delays_ns(self, interval: OrbitInterval, begin_ns: int, instant_ns: int) -> IntArray:

@@ -10,7 +10,7 @@ import numpy as np
 
 from quorbit.network.arrays import NEVER_NS, BoolArray
 from quorbit.network.cache import Cache
-from quorbit.network.delay_map import DelayMap
+from quorbit.network.delay_map import DelayMap, Snapshot
 from quorbit.network.delivery.faults import NetworkFault
 from quorbit.network.transport.connections import Windows
 
@@ -52,21 +52,33 @@ class Reachability:
         return self._delays is None or not self._delays.at(0).lacks_routes
 
     def _lacks_routes(self, at_ns: int) -> bool:
-        return bool(self._unrouted(at_ns).any())
+        return self._unrouted(at_ns) is not _NO_PAIRS
 
     def _unrouted(self, at_ns: int) -> BoolArray:
+        """Mark the pairs that lack a route in either direction. The result is `_NO_PAIRS` itself if none does."""
         if self._delays is None:
-            return self._last_unrouted
-        if at_ns not in self._routes:
-            snapshot = self._delays.at(at_ns)
-            found = ~np.asarray(snapshot.reachable) if snapshot.lacks_routes else _NO_PAIRS
-            if not np.array_equal(found, self._last_unrouted):  # a long gap keeps one matrix
-                self._last_unrouted = found
-            self._routes.put(at_ns, self._last_unrouted)
-        return self._routes[at_ns]
+            return _NO_PAIRS
+        found = self._routes.get(at_ns)
+        if found is None:
+            links_ns = self._delays.same_links_ns(at_ns)
+            if (found := self._routes.get(links_ns)) is None:
+                found = self._routes.put(links_ns, self._unrouted_in(self._delays.at(at_ns)))
+            self._routes.put(at_ns, found)
+        return found
+
+    def _unrouted_in(self, snapshot: Snapshot) -> BoolArray:
+        if not snapshot.lacks_routes:
+            return _NO_PAIRS
+        reachable = np.asarray(snapshot.reachable)
+        found = ~(reachable & reachable.T)
+        if not np.array_equal(found, self._last_unrouted):  # a long gap keeps one matrix
+            self._last_unrouted = found
+        return self._last_unrouted
 
     def crashed(self, at_ns: int) -> BoolArray:
         """Mark the pairs of which a host is down."""
+        if not self.crashes_ns:
+            return np.zeros((self._count, self._count), np.bool_)
         hosts, begins_ns, ends_ns = self._downtimes
         down = np.zeros(self._count, np.bool_)
         down[hosts[(begins_ns <= at_ns) & (at_ns < ends_ns)]] = True
@@ -78,9 +90,10 @@ class Reachability:
         found |= self._unrouted(at_ns)
         for fault in self._faults:
             for each in fault.impairments(at_ns):
-                found |= np.array([each.touched[host][: self._count] for host in range(self._count)])
+                touched = np.array([each.touched[host][: self._count] for host in range(self._count)])
+                found |= touched | touched.T
         np.fill_diagonal(found, val=False)
-        return found | found.T
+        return found
 
     def separated_throughout(self, since_ns: int, until_ns: int) -> BoolArray:
         """Mark the pairs that were separated at all times of the run from `since_ns` to `until_ns`."""
