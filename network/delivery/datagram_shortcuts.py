@@ -1,10 +1,12 @@
 """The shortcuts of the `full` model for copies that are sent without connections, such as shreds.
 
 A calm message (`calm_traffic`) takes one step. Any other is queued link by link, and skips the links that cannot queue
-it (`link_skipping`).
+it (`link_skipping`). Unlike a transport's bursts, a datagram can have any size, so a long one skips nothing.
 """
 
 from __future__ import annotations
+
+from typing import Final
 
 from quorbit.network.clock import Actions, VirtualClock
 from quorbit.network.delay_map import DelayMap
@@ -13,6 +15,9 @@ from quorbit.network.delivery.channel import Channel, Propagation, Transmission
 from quorbit.network.delivery.forwarding import HopByHop
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.queued_links import Fabric
+
+LARGEST_BURST_BYTES: Final = 65_536
+"""A datagram up to this size is no coarser than the bursts of a transport."""
 
 
 class DatagramShortcuts(HopByHop):
@@ -24,6 +29,7 @@ class DatagramShortcuts(HopByHop):
         super().__init__(fabric, channel, meter)
         assert fabric.skipping is not None, "both shortcuts go together"
         self._skipping = fabric.skipping
+        self._skipping.burst_bytes = LARGEST_BURST_BYTES
         self._calm = CalmTraffic(clock, fabric, delays)
         self._idle_routes = Transmission(Propagation(delays), delays)
 

@@ -10,6 +10,7 @@ vanishing link at an event of its own, and the delays and loads of skipped links
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -27,6 +28,8 @@ class LinkSkipping:
     def __init__(self, wiring: Wiring, mtu_bytes: int, hazards: Hazards, horizon: Callable[[int], int]) -> None:
         """`horizon` returns the first horizon after a time."""
         self.hazards = hazards
+        self.burst_bytes = math.inf
+        """The size up to which a message counts as one burst. A transport sends nothing else."""
         self._wiring = wiring
         self._free_ns = wiring.free_ns
         self._mtu = mtu_bytes
@@ -73,6 +76,10 @@ class LinkSkipping:
             self.release(*pair)
             self.claim(*pair)
 
+    def is_long(self, size_bytes: int, ns_per_byte: float) -> bool:
+        """Return True if a message is no burst, and passes so slowly that others must meet it at each link."""
+        return size_bytes > self.burst_bytes and size_bytes * ns_per_byte > LONGEST_WAIT_NS
+
     def advance(
         self, flight: MessageInFlight, link: Link, head_ns: float, complete_ns: int, now_ns: int
     ) -> tuple[int, bool]:
@@ -100,7 +107,7 @@ class LinkSkipping:
         latest_ns = self._horizon_ns - rest_ns - 2  # leaves room for rounding
         if head_ns <= latest_ns:
             blackholes, free_ns = self._blackholes, self._free_ns
-            skips = flight.begin_ns - now_ns <= LONGEST_WAIT_NS
+            skips = flight.begin_ns - now_ns <= LONGEST_WAIT_NS and not self.is_long(size, flight.feed)
             ahead = flight.ahead or self._wiring.follow(link.head, target)
             for onward in ahead:
                 if blackholes and (link.tail, link.head) in blackholes:

@@ -239,7 +239,7 @@ class Fabric:
         # `due_ns` is when the packet that the next event waits for has left; `rest_ns` is how long the others take.
         complete_ns, due_ns, rest_ns = now_ns, now_ns, 0
         if flight.feed and size > mtu:
-            if ns_per_byte < flight.feed and self._splits(link, size, start_ns - now_ns):
+            if ns_per_byte < flight.feed and self._splits(flight, link, start_ns - now_ns):
                 self._split_into_packets(flight, link, now_ns)
                 return
             complete_ns += round((size - mtu) * flight.feed)
@@ -285,15 +285,15 @@ class Fabric:
         link.propagated_ns += propagation_ns
         self._clock.at(due_ns + delay_ns, self._arrive, flight)
 
-    def _splits(self, link: Link, size_bytes: int, wait_ns: float) -> bool:
+    def _splits(self, flight: MessageInFlight, link: Link, wait_ns: float) -> bool:
         """Decide whether a message goes on in packets, because `link` is faster than the link that feeds it.
 
-        Its packets leave gaps, into which others fit. The `full` model ignores the gaps, unless the buffer would
-        overflow if each connection over the link added such a message in one piece.
+        Its packets leave gaps, into which others fit. The `full` model ignores the gaps of a burst, unless the buffer
+        would overflow if each connection over the link added such a burst in one piece.
         """
-        if self.skipping is None:
+        if self.skipping is None or self.skipping.is_long(flight.size, flight.feed):
             return True
-        return wait_ns + (1 + sum(link.claims.values())) * size_bytes * link.ns_per_byte > link.buffer_ns
+        return wait_ns + (1 + sum(link.claims.values())) * flight.size * link.ns_per_byte > link.buffer_ns
 
     def _split_into_packets(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
         """Split `flight` into packets, each of which joins the queue of `link` when it reaches the link's start."""
