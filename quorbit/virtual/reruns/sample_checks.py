@@ -10,6 +10,7 @@ from quorbit.bounds.simulated_races import MiningRules
 from quorbit.bounds.stale_races import NEVER_S, Samples
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.features import Feature
 
 if TYPE_CHECKING:
     from quorbit.consensus.messages import Payload
@@ -25,6 +26,17 @@ MOST_CHECKING: Final = 0.5
 """The share of its time that a miner may spend on checking blocks. Beyond it, most blocks find a queue."""
 MOST_EXECUTING: Final = 1 / 3
 """The same for executing them on arrival. At 0.45, samples gave a seventh to a fifth less than the count."""
+MOST_QUEUEING: Final = 0.01
+"""The share of a block's propagation time for which its copies may queue at a link, if samples are to ignore queues."""
+SUPPORTS_WITHOUT_QUEUES: Final = frozenset(
+    {
+        *(Feature.ROUTED_DELAYS, Feature.QUEUED_LINKS, Feature.FULL_NETWORK, Feature.TRANSPORT, Feature.LANES),
+        *(Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS, Feature.COMPACT_BLOCKS),
+        *(Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.UNEQUAL_CPUS, Feature.UNEQUAL_PARAMETERS),
+        *(Feature.WINDOW, Feature.BLOCK_COUNT, Feature.CRASHES, Feature.NETWORK_FAULTS),
+    }
+)
+"""The features that act alike under the models `full` and `latency`, as long as no queue forms."""
 
 
 def waits_for_cpus(result: Result, setup: Setup, rules: MiningRules, payload: Payload) -> bool:
@@ -38,6 +50,23 @@ def waits_for_cpus(result: Result, setup: Setup, rules: MiningRules, payload: Pa
     wait_s = execution_s / rules.interval_s * execution_s
     delay_s = (result.propagation.mean_weighted_ms or 0.0) / 1e3 + rules.build_s.mean()
     return bool(checking_s > MOST_CHECKING * rules.interval_s or wait_s > MOST_EXECUTION_WAIT * delay_s)
+
+
+def leaves_queues_empty(result: Result, setup: Setup, payload: Payload) -> bool:
+    """Return True if the links' queues cannot notably delay a block with `payload` under the `full` model.
+
+    All routes must consist of ISLs, and the slowest must carry a copy for every host in next to no time.
+    """
+    scenario, spread_ms = setup.scenario, result.propagation.t50_ms
+    network = scenario.network
+    if Feature.FULL_NETWORK not in setup.features or setup.features.outside(SUPPORTS_WITHOUT_QUEUES):
+        return False
+    has_only_isls = not network.stations_relay and all(name.startswith("sat/") for name in setup.world.delays.endpoints)
+    if not has_only_isls or setup.messaging.shares_uplinks or spread_ms is None:
+        return False
+    all_bytes = setup.hosts * (payload.size_bytes + network.mtu_bytes)  # a packet stands for the block's header
+    sending_ms = 8 * all_bytes / (1e6 * min(map(network.free_isl_rate_of, scenario.shell)))
+    return all_bytes <= 1e6 * network.isl_buffer_mb and sending_ms <= MOST_QUEUEING * spread_ms.p50
 
 
 def drops_samples(scenario: Scenario) -> bool:
