@@ -48,12 +48,12 @@ WITH_QUEUES = {
     "small_buffers": {"network": {"isl_buffer_mb": 1}},
     "uplinks": {"committee": {"uplink_mbps": 50}},
     "blackhole": {"fault": [OUTAGE | {"kind": "blackhole", "target": "plane/s1/1"}]},
-    "ground_relays": {"ground_stations": ["London", "Tokyo"], "network": {"ground_relay": True}},
+    "ground_relays": {"ground_stations": ["London", "Tokyo"], "network": {"ground_relay": True, "access_jitter_ms": 0}},
     "hosts_on_the_ground": {
         "constellation": "starlink_shell1",
         "ground_stations": ["London", "Tokyo", "Cairo"],
         "committee": {"on": "ground", "count": 3},
-        "network": {"gossip": {"peers": 2}},
+        "network": {"gossip": {"peers": 2}, "access_jitter_ms": 0},
     },
 }
 
