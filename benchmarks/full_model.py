@@ -1,6 +1,6 @@
-"""Benchmarks of `network.model = "full"`: its CPU time per block, relative to the ideal network or to `links`.
+"""Benchmarks of the default network: its CPU time per block, relative to the ideal network or to `links`.
 
-The targets are 3 and 4 times the ideal network for PBFT, 0.45 times `links` for large blocks, and 1.2 where links fill.
+The goal is 1.5 times the ideal network. The targets are 0.45 times `links` for large blocks, and 1.2 where links fill.
 """
 
 from __future__ import annotations
@@ -32,8 +32,9 @@ class Case(NamedTuple):
     rate_gbps: float
     duration_s: float
     reference: tuple[str, ...]
-    """The settings of the model with which `full` is compared."""
+    """The settings of the model with which the default network is compared."""
     settings: tuple[str, ...] = ()
+    model: tuple[str, ...] = ("network.model=full",)
 
     def cpu_s_per_block(self, tree: Tree, *model: str) -> float:
         scenario = (
@@ -46,13 +47,16 @@ class Case(NamedTuple):
         return float(result["engine"]["cpu_s"] / result["consensus"]["proposed_blocks"])
 
     def ratio(self, tree: Tree) -> float:
-        models = ("network.model=full",), self.reference
+        models = self.model, self.reference
         rounds = [[self.cpu_s_per_block(tree, *model) for model in models] for _ in range(_ROUNDS)]
         full_s, reference_s = map(min, zip(*rounds, strict=True))
         return float(full_s / reference_s)
 
 
-_MINED: Final = "network.dissemination=gossip", "consensus.parameters={block_interval_s=4, confirmations=1}"
+_GOSSIP: Final = "network.dissemination=gossip"
+_MINED: Final = _GOSSIP, "consensus.parameters={block_interval_s=4, confirmations=1}"
+_MINUTES: Final = "consensus.parameters.block_interval_s=60"
+_SHREDS: Final = ("network.dissemination=shreds",)
 CASES: Final = {
     "full-pbft-100": Case(_STARLINK, "pbft", 100, 100_000, 100, 3, _IDEAL),
     "full-pbft-1000": Case(_STARLINK, "pbft", 1000, 100_000, 100, 0.85, _IDEAL),
@@ -61,7 +65,12 @@ CASES: Final = {
     "full-gossip-50": Case(_STARLINK, "longest_chain", 50, 500_000, 1, 24, _LINKS, _MINED),
     "full-mysticeti-20": Case(_IRIDIUM, "mysticeti", 20, 100_000, 0.1, 3, _LINKS),
     "full-votes-50": Case(_IRIDIUM, "simplex", 50, 1000, 0.001, 9, _LINKS),
-    "full-shreds-64": Case(_POLAR, "hotstuff", 64, 500_000, 0.1, 3, _IDEAL, ("network.dissemination=shreds",)),
+    "full-shreds-64": Case(_POLAR, "hotstuff", 64, 500_000, 0.1, 3, _IDEAL, _SHREDS),
+    "full-direct-200": Case(_STARLINK, "longest_chain", 200, 1_000_000, 100, 600, _IDEAL, (_MINUTES,)),
+    "full-gossip-200": Case(_STARLINK, "longest_chain", 200, 1_000_000, 100, 600, _IDEAL, (_MINUTES, _GOSSIP)),
+    "full-gossiped-votes-30": Case(_STARLINK, "tendermint", 30, 100_000, 100, 2, _IDEAL, (_GOSSIP,)),
+    "full-loss-100": Case(_STARLINK, "hotstuff", 100, 100_000, 100, 15, _IDEAL, ("network.loss=0.001",)),
+    "default-shreds-40": Case(_STARLINK, "hotstuff", 40, 500_000, 100, 3, _IDEAL, _SHREDS, model=()),
 }
 
 
