@@ -218,3 +218,9 @@ def test_a_stated_direction_is_stored_with_a_function(folder):
 def test_a_missing_value_is_blamed_on_commits_only_if_it_needs_them(metric, cause):
     rows = [Row(key="", variant="a", repetition=1, ok=True, numbers={"consensus.committed_blocks": 0})]
     assert analyse(rows, metric, ()).footnotes() == [f"† No value in 1 of 1 repetitions ({cause})."]
+
+
+def test_waits_that_were_not_measured_are_not_called_absent():
+    rows = [Row(key="", variant="a", repetition=1, ok=True, numbers={"consensus.committed_blocks": 5})]
+    (footnote,) = analyse(rows, "network.delays_ms.queueing", ()).footnotes()
+    assert 'measured only if network.model = "links" is written' in footnote

@@ -419,6 +419,8 @@ def _describe_lack(metric: Metric) -> str:
         return "no honest replica measured a value of this name"
     if ".missed_signatures." in metric.key:
         return "only some protocols count missed signatures, and only with several host groups"
+    if metric.key.startswith(("network.delays_ms.", "network.by_link_class.")):
+        return 'the waits at links are measured only if network.model = "links" is written'
     return f"the run has no {metric.label.noun}"
 
 
