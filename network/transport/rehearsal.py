@@ -48,10 +48,12 @@ def earlier_loss(rules: TransportRules, size_bytes: int, loss: float) -> float:
     return loss if loss * EARLIER_MESSAGES * size_bytes >= rules.segment_bytes else 0.0
 
 
-def kind_of_rehearsal(size_bytes: int, loss: float, round_trip_ns: float, ns_per_byte: float) -> tuple[float, ...]:
-    """Return what is equal for rehearsals whose messages, round trips and rates agree within a factor of √2."""
-    sizes = size_bytes, round_trip_ns, ns_per_byte
-    return loss, *(math.frexp(each * each)[1] if each else math.inf for each in sizes)
+def kind_of_rehearsal(packets: int, loss: float, round_trip_ns: float, ns_per_byte: float) -> tuple[float, ...]:
+    """Return what is equal for rehearsals whose round trips and rates agree within a factor of √2.
+
+    Their messages must have as many `packets`, since the window that a smaller one leaves can cost a round trip.
+    """
+    return packets, loss, *(math.frexp(each * each)[1] if each else math.inf for each in (round_trip_ns, ns_per_byte))
 
 
 def least_window(rules: TransportRules, loss: float) -> int:
