@@ -234,9 +234,10 @@ def test_a_block_in_slow_start_is_light_and_one_on_open_windows_is_not(targets):
 
 
 def test_a_window_that_a_message_to_one_receiver_has_opened_is_noticed():
+    """A short pause only halves it."""
     opening = (0, 0, [5], 500_000)
-    arrived_ns = Run("full", [opening], FASTER).arrived_ns[0, 5]
-    soon, late = (Run("full", [opening, (at_ns, 0, others(0), 500_000)], FASTER) for at_ns in (arrived_ns, 5 * S))
+    times_ns = Run("full", [opening], FASTER).arrived_ns[0, 5] + 400 * MS, 5 * S
+    soon, late = (Run("full", [opening, (at_ns, 0, others(0), 500_000)], FASTER) for at_ns in times_ns)
     assert (1, 5) not in soon.light
     assert len(late.light) == N
 
