@@ -139,6 +139,8 @@ class Handover:
         self._turns: dict[int, ReconfigurationCounts] = {}
         self._carries_ns: Cache[int, IntArray] = Cache(limit=CACHED_STEPS)
         self._gsl_carries_ns: Cache[int, IntArray] = Cache(limit=CACHED_STEPS)
+        self._acquisitions_ns: Cache[int, list[int]] = Cache(limit=CACHED_STEPS)
+        """The results of `_acquired_ns`, which every update of delays needs."""
 
     def links(self, chosen_ns: int) -> Links:
         """Return the links chosen at the reconfiguration at `chosen_ns`.
@@ -169,9 +171,12 @@ class Handover:
 
     def _acquired_ns(self, chosen_ns: int) -> list[int]:
         """Return the later times at which links that are chosen at `chosen_ns` become usable, ascending."""
+        if (known_ns := self._acquisitions_ns.get(chosen_ns)) is not None:
+            return known_ns
         kinds = (self.acquisition_ns, self.carries_ns), (self.gsl_acquisition_ns, self.gsl_carries_ns)
         waiting = [carries_ns(chosen_ns) for wait_ns, carries_ns in kinds if wait_ns and chosen_ns > self._start_ns]
-        return sorted({time_ns for each in waiting for time_ns in each[each > self._start_ns].tolist()})
+        times_ns = {time_ns for each in waiting for time_ns in each[each > self._start_ns].tolist()}
+        return self._acquisitions_ns.put(chosen_ns, sorted(times_ns))
 
     def carries_ns(self, chosen_ns: int) -> IntArray:
         """Return the time at which each inter-satellite link chosen at `chosen_ns` becomes usable."""
