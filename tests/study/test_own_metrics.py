@@ -221,6 +221,7 @@ def test_a_missing_value_is_blamed_on_commits_only_if_it_needs_them(metric, caus
 
 
 def test_waits_that_were_not_measured_are_not_called_absent():
-    rows = [Row(key="", variant="a", repetition=1, ok=True, numbers={"consensus.committed_blocks": 5})]
+    numbers = {"consensus.committed_blocks": 5, "network.messages": 9, "network.bytes": 900}
+    rows = [Row(key="", variant="a", repetition=1, ok=True, numbers=numbers)]
     (footnote,) = analyse(rows, "network.delays_ms.queueing", ()).footnotes()
     assert 'measured only if network.model = "links" is written' in footnote
