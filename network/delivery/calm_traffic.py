@@ -40,6 +40,11 @@ class CalmTraffic:
         self._free_ns = 0.0
         """When the imaginary link will have sent all that it has."""
 
+    @property
+    def is_idle(self) -> bool:
+        """True if the imaginary link has sent all that it was given."""
+        return self._free_ns <= self._clock.now_ns
+
     def add(self, takes_ns: float) -> float:
         """Queue data that occupies a link for `takes_ns` at the imaginary link, and return how long it stays there."""
         now_ns = self._clock.now_ns

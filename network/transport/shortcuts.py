@@ -3,6 +3,9 @@
 A light copy (`light_messages`) takes one step through `TransportChannel`. Its arrival time is known at once, so votes
 can be batched. While no link can have a long queue, not even its route is looked at (`delivery.calm_traffic`).
 
+Slow start makes a large message light only if nothing else is being sent. One step puts all its flights into the queues
+at once, and the broadcasts of many senders would wait there for each other.
+
 Any other copy travels in the bursts of `LinkTransport`, as does everything behind it on its connection. Those skip the
 links that cannot queue (`delivery.link_skipping`), and are larger for a large message on fast links.
 
@@ -114,8 +117,9 @@ class ShortcutTransport(LinkTransport):
         heavy[held_up] = True
         if leaves_ns is not None and len(held_up) < len(targets):
             others = targets[~heavy] if held_up else targets
+            is_alone = self._calm.is_idle
             if not self._offer_as_calm(source, others, size_bytes, leaves_ns):
-                trips = self._channel.least_trips(source, others, size_bytes, now_ns)
+                trips = self._channel.least_trips(source, others, size_bytes, now_ns) if is_alone else 1
                 heavy |= self._light.refuse(source, targets, size_bytes, leaves_ns, trips)
         in_bursts = targets[heavy]
         if not len(in_bursts):
@@ -135,8 +139,9 @@ class ShortcutTransport(LinkTransport):
         if leaves_ns is not None:
             heavy = {targets[index] for index in self._held_up(source, targets, now_ns)}
             others = [target for target in targets if target not in heavy] if heavy else targets
+            is_alone = self._calm.is_idle
             if others and not self._offer_as_calm(source, others, size_bytes, leaves_ns):
-                trips = self._channel.least_trips(source, others, size_bytes, now_ns)
+                trips = self._channel.least_trips(source, others, size_bytes, now_ns) if is_alone else 1
                 heavy.update(self._light.refuse_few(source, targets, size_bytes, leaves_ns, trips))
         if not heavy:
             return self._direct.carry_few(source, targets, size_bytes, parcel, actions, now_ns)

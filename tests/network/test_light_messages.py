@@ -233,6 +233,13 @@ def test_a_block_in_slow_start_is_light_and_one_on_open_windows_is_not(targets):
     assert len(Run("full", sends, FASTER, "network.transport.restart_after_idle=false").light) < len(targets) / 4
 
 
+def test_slow_start_makes_a_block_light_only_while_no_other_is_being_sent():
+    first = (0, 0, others(0), 500_000)
+    together, later = (Run("full", [first, (at_ns, 7, others(7), 500_000)], FASTER) for at_ns in (0, S))
+    assert Counter(number for number, _ in later.light) == {0: N - 1, 1: N - 1}
+    assert sum(number == 1 for number, _ in together.light) < N / 4
+
+
 def test_a_window_that_a_message_to_one_receiver_has_opened_is_noticed():
     """A short pause only halves it."""
     opening = (0, 0, [5], 500_000)
