@@ -1,4 +1,4 @@
-"""The measurements behind benchmarks/README.md and docs/speed.md: `make benchmarks`."""
+"""The measurements behind benchmarks/README.md and docs/large-jobs.md: `make benchmarks`."""
 
 import os
 

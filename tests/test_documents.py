@@ -91,11 +91,9 @@ def output_of(command: str, paragraphs: int) -> str:
 SWEEP = "sweep smoke --vary consensus.protocol=pbft,hotstuff --repeat 5 --workers 1"
 OUTPUTS = [
     ("docs/faults.md", "crash", crash),
-    ("docs/epochs.md", "handover", partial(row, "above_europe", "Handovers", duration_s=65)),
     ("docs/applications.md", "ledger", partial(row, "ledger", "Application")),
-    ("docs/groups.md", "tiers", partial(row, str(ROOT / "examples/groups/tiers.toml"), "Traffic")),
+    ("docs/variants.md", "tiers", partial(row, str(ROOT / "examples/groups/tiers.toml"), "Traffic")),
     ("docs/studies.md", "sweep", partial(output_of, SWEEP, 2)),
-    ("docs/sky.md", "domains", partial(output_of, "sky smoke --domains", 1)),
     ("docs/few-satellites.md", "booked_passes", partial(output_of, "run booked_passes", 1)),
     ("docs/real-chains.md", "bitcoin", partial(output_of, "run bitcoin", 1)),
     ("docs/protocols.md", "list", partial(output_of, "protocols", 1)),
@@ -117,12 +115,13 @@ def decision() -> str:
         *validated(OUTPUTS),
         ("docs/reference/protocols.md", "decision", decision),
         ("README.md", "small_pbft", partial(source, "small_pbft")),
+        ("docs/network.md", "large_blocks", partial(source, "large_blocks")),
         ("docs/forks.md", "starlink_miners", partial(source, "starlink_miners")),
         ("docs/scenarios.md", "large_blocks", partial(source, "large_blocks")),
     ],
 )
 @pytest.mark.cross_check
-@pytest.mark.ci_cases("README.md-*", "docs/install.md-*", "docs/faults.md-*", "docs/applications.md-*", "docs/sky.md-*")
+@pytest.mark.ci_cases("README.md-*", "docs/install.md-*", "docs/faults.md-*", "docs/applications.md-*")
 def test_documents_show_what_the_code_prints(file: str, name: str, text: Callable[[], str]) -> None:
     document = ROOT / file
     block = re.compile(rf"(<!-- {name}:[^\n]*-->\n).*?(<!-- /{name} -->)", re.DOTALL)

@@ -95,7 +95,7 @@ def script(page: str) -> list[str]:
 NEEDS_GO = "docs/any-language.md"
 SCRIPTED = [name for page in PAGES if script(name := page.relative_to(ROOT).as_posix()) and name != NEEDS_GO]
 SCRIPTED.append("examples/groups/README.md")
-LONG = {"docs/along-the-orbit.md", "docs/few-satellites.md", "docs/own-values.md"}
+LONG = {"docs/few-satellites.md", "docs/own-values.md"}
 
 
 def follow(page: str) -> None:

@@ -105,7 +105,7 @@ def test_a_message_of_ones_own_is_as_short_as_shown() -> None:
 
 def test_a_group_is_made_as_shown() -> None:
     """Replica 7 starts, and hears a vote of replica 4."""
-    (shown,) = blocks("py", "groups.md")
+    *_, shown = blocks("py", VARIANTS)
     names: dict[str, Any] = {}
     exec(compile(shown, "shown", "exec", dont_inherit=True), names)
     replica = names["Shards"](seat(7, protocol.BftParameters(), 12))

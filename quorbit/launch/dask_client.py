@@ -43,7 +43,7 @@ def _check_security(address: str) -> None:
     security = Security()
     tls = security.get_tls_config_for_role("client")
     if address.startswith("tls://") and not (tls["ca_file"] and tls["cert"]):
-        raise ValueError(f"{address}: needs a key; set Dask's variables for TLS, as docs/clusters.md shows")
+        raise ValueError(f"{address}: needs a key; set Dask's variables for TLS, as docs/large-jobs.md shows")
     if security.require_encryption and (address.startswith("tcp://") or "://" not in address):
         raise ValueError(f"{address}: Dask's settings require encryption; begin the address with tls://")
 

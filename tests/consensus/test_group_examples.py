@@ -64,7 +64,7 @@ class Settlements(Observer):
 @pytest.fixture
 def shards(tmp_path):
     """A function that saves the manual's wrapper around a built-in protocol, and returns a scenario of two shards."""
-    (shown,) = re.findall(r"^```py\n(.*?)^```$", (ROOT / "docs/groups.md").read_text("utf-8"), re.S | re.M)
+    *_, shown = re.findall(r"^```py\n(.*?)^```$", (ROOT / "docs/variants.md").read_text("utf-8"), re.S | re.M)
 
     def around(name, **tables):
         inner = "import " + BUILT_IN[name].replace(":", "\nINNER = {}.").format(BUILT_IN[name].partition(":")[0])

@@ -46,7 +46,7 @@ def test_the_study_finds_what_the_manual_says(tmp_path):
         geometric_mean(run["propagation.t90_ms.p50"] for run in runs if run["variant"] == f"kept_count {n}")
         for n in (2, 3)
     )
-    page = " ".join((ROOT / "docs/broadcasts.md").read_text(encoding="utf-8").split())
+    page = " ".join((ROOT / "docs/variants.md").read_text(encoding="utf-8").split())
     assert f"in {learned:.0f} ms, against {fixed:.0f} ms" in page
 
 

@@ -223,7 +223,7 @@ def test_a_study_and_fuzz_report_nondeterminism(tmp_path, capsys):
 
 
 def test_the_schema_names_every_event_question_and_effect_of_the_page():
-    page = (ROOT / "docs/reference/replica-lines.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/any-language.md").read_text(encoding="utf-8")
     fields = [each.get("properties", {}) for each in replica_schema()["$defs"].values()]
     tags = [each[tag]["enum"][0] for each in fields for tag in ("event", "ask", "do", "type") if tag in each]
     assert len(tags) == 25

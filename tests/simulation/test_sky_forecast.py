@@ -229,7 +229,7 @@ def test_transfers_are_not_blamed_on_the_timeout(epochs):
 
 def test_the_manual_shows_the_example_which_uses_nothing_private():
     source = (EXAMPLE / "sunward.py").read_text(encoding="utf-8")
-    section = (ROOT / "docs/variants.md").read_text(encoding="utf-8").partition("\n## Example")[2].partition("\n## ")[0]
+    section = (ROOT / "docs/variants.md").read_text("utf-8").partition("\n### Example")[2].partition("\n## ")[0]
     beginning, method = re.findall(r"^```py\n(.*?)^```$", section, re.DOTALL | re.MULTILINE)
     assert beginning in source
     assert textwrap.indent(method, "    ") in source

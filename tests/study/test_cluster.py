@@ -348,7 +348,7 @@ def test_a_worker_with_a_full_disk_gives_rows_that_are_repeated(monkeypatch):
 
 
 def manuals_lines(beginning):
-    text = (Path(__file__).parents[2] / "docs/clusters.md").read_text(encoding="utf-8")
+    text = (Path(__file__).parents[2] / "docs/large-jobs.md").read_text(encoding="utf-8")
     return [line for line in text.replace("\\\n", "").splitlines() if line.startswith(beginning)]
 
 

@@ -75,7 +75,7 @@ def test_worlds_says_if_relayed_hosts_keep_their_fibre(hybrid):
 
 @pytest.mark.validate
 def test_the_guide_keeps_hosts_on_fibre_beside_satellites():
-    page = (Path(__file__).parents[2] / "docs" / "placing-hosts.md").read_text()
+    page = (Path(__file__).parents[2] / "docs" / "moving-to-orbit.md").read_text()
     tables = tomllib.loads(re.search(r"## Hosts on fibre beside.*?```toml\n(.*?)```", page, re.DOTALL)[1])
     beside = build_world(make_scenario(tables)).delays.at(0)
     alone = build_world(make_scenario({"committee": tables["committee"][:1]})).delays.at(0)
