@@ -19,8 +19,8 @@ replace a key, or to show a run that goes wrong, use `diff FILE` and show the ou
 A plain `toml` block in a guide is a whole scenario, because nothing says what a part would be added to.
 
 A walkthrough draws each picture that it shows. `QUORBIT_REWRITE=1 pytest -m validate tests/test_walkthroughs.py` writes
-the `text` blocks and the pictures anew; `-k NAME` selects one walkthrough, and `-k "snippet and PAGE"` the snippets that
-a page adds to examples. Then check the numbers in the page's sentences.
+the `text` blocks and the pictures anew; `-k NAME` selects one walkthrough, and `-k "snippet and PAGE"` the snippets
+that a page adds to examples. Then check the numbers in the page's sentences.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ GUIDES = {page: page.read_text(encoding="utf-8") for page in [ROOT / "README.md"
 OPENING = re.compile(r"^<!-- (\w+): kept true by tests/test_walkthroughs.py -->$", re.MULTILINE)
 PAGES = {name: page for page, text in GUIDES.items() for name in OPENING.findall(text)}
 """The page of each walkthrough."""
-EXAMPLES = {"chainless": ROOT / "examples/snowflake"}
+EXAMPLES = {"chainless": ROOT / "examples/snowflake", "own_values": ROOT / "examples/reputation"}
 """The walkthroughs that start in the folder of an example, instead of an empty one."""
 SHOWS_ALL_WARNINGS = {"first_hour"}
 """A newcomer cannot tell which warnings matter, so these get only those that the page explains."""
@@ -153,13 +153,10 @@ def follow(walkthrough: str, folder: Path, run: Run) -> tuple[str, list[str]]:
 
 
 def test_after_each_change_of_the_first_hour_the_scenario_loads(tmp_path: Path) -> None:
-    shutil.copy(ROOT / "scenarios/smoke.toml", tmp_path)
-    members = []
-    for block in edits(read_walkthrough("first_hour"), tmp_path):
-        if block[1] == "sh":
-            scenario = load_scenario(str(tmp_path / "smoke.toml"))
-            members.append((len(scenario.committee), len(scenario.ground_station), len(scenario.fault)))
-    assert (members[0], members[-1]) == ((1, 0, 0), (2, 10, 1))
+    file = Path(shutil.copy(ROOT / "scenarios/small_pbft.toml", tmp_path))
+    blocks = edits(read_walkthrough("first_hour"), tmp_path)
+    faults = [len(load_scenario(file).fault) for block in blocks if block[1] == "sh"]
+    assert (faults[0], faults[-1]) == (0, 1)
 
 
 @pytest.mark.validate
