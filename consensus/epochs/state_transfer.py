@@ -1,4 +1,7 @@
-"""The transfer of a state to a new voter: in parts, one at a time, so that it does not fill the queues of the votes."""
+"""The transfer of a state to a new voter: in parts, one at a time, so that it does not fill the queues of the votes.
+
+A `Fetcher` sizes the parts, so a download gets at most 8 MB per round trip, and about a third of the route's rate.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,16 @@
 """Probes: a few fixed step schedules that test rules which nearly every protocol has.
 
-Random schedules seldom reach these situations, so a campaign plays the probes first.
+Random schedules seldom reach these situations, so a campaign plays the probes first. Each has a check:
+
+- A rival after a crash (`no double vote`): a replica restarts right after it answers a proposal, and is then sent
+  another block for the same place.
+- A missed ancestor (`ancestors`): a replica misses one proposal, and receives the next. It must have the ancestors of
+  each block that it reports as `Adopted`.
+- No quorum (`quorum`): one replica fewer than a quorum takes part, and nothing may be committed.
+- A later view (`later views`): the Byzantine replica sends each of its messages again for a later view. No replica may
+  leave its view on such a copy.
+- A short certificate (`certificate soundness`): each certificate in the Byzantine replica's messages lacks a signer in
+  turn. No honest replica may pass it on.
 """
 
 from __future__ import annotations
