@@ -27,7 +27,7 @@ STARTER = ROOT / "quorbit/starter"
 
 def blocks(language: str, page: str = WALK) -> list[str]:
     """The code blocks of a page in one language; without one it is an error that a command prints."""
-    found = re.findall(r"^```(\w*)\n(.*?)^```$", (ROOT / "docs" / page).read_text("utf-8"), re.DOTALL | re.MULTILINE)
+    found = re.findall(r"^```(\w*)[^\n]*\n(.*?)^```$", (ROOT / "docs" / page).read_text("utf-8"), re.S | re.M)
     return [text for kind, text in found if kind == language]
 
 

@@ -127,10 +127,10 @@ def test_running_solana_names_its_protocol():
 def test_the_scenarios_of_the_manual_load(tmp_path):
     (tmp_path / "validators.csv").write_text("lat,lon,stake\n1,2,3\n4,5,6\n7,8,9\n9,8,7")
     docs = Path(__file__).parents[2] / "docs"
-    names = ("real-chains.md", "moving-to-orbit.md")
+    names = ("real-chains.md", "moving-to-orbit.md", "applications.md")
     page = "".join((docs / name).read_text("utf-8") for name in names)
     shown = re.findall(r"^```toml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
-    assert len(shown) == 4
+    assert len(shown) == 5
     for text in shown:
         (tmp_path / "shown.toml").write_text(text, encoding="utf-8")
         assert (load_scenario(tmp_path / "shown.toml").real_chain is not None) == ("chain = " in text)
