@@ -1,4 +1,8 @@
-"""Imports the user's modules anew for one run, from the source that was recorded when they were first loaded."""
+"""Imports the user's modules anew for one run, from the source that was recorded when they were first loaded.
+
+A module may fail at its second import, as when it registers a name with a library. Each run of a study then gets a new
+process, and the cross-check makes no reruns. If the scenario names a class in `__main__`, nothing is imported anew.
+"""
 
 from __future__ import annotations
 

@@ -66,13 +66,6 @@ def answer() -> str:
     return f"```\n{headline}\n\n{table}\n```"
 
 
-def crash() -> str:
-    """Add the first fault of the page on faults to `smoke`, and return the summary's lines about it."""
-    page = (ROOT / "docs/faults.md").read_text("utf-8")
-    shown, *_ = re.findall(r"^```toml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
-    return row("smoke", "Fault: crash", **tomllib.loads(shown))
-
-
 def row(example: str, label: str, **changes: object) -> str:
     """Run an example, and return the row of its summary that has this label, with the lines that continue it."""
     summary = printed(simulate(load_scenario(example, set=changes)))
@@ -88,9 +81,8 @@ def output_of(command: str, paragraphs: int) -> str:
     return "\n".join(["```text", "\n\n".join(text.split("\n\n")[:paragraphs]), "```"])
 
 
-SWEEP = "sweep smoke --vary consensus.protocol=pbft,hotstuff --repeat 5 --workers 1"
+SWEEP = "sweep small_pbft --vary consensus.protocol=pbft,hotstuff --repeat 3 --workers 1"
 OUTPUTS = [
-    ("docs/faults.md", "crash", crash),
     ("docs/applications.md", "ledger", partial(row, "ledger", "Application")),
     ("docs/variants.md", "tiers", partial(row, str(ROOT / "examples/groups/tiers.toml"), "Traffic")),
     ("docs/studies.md", "sweep", partial(output_of, SWEEP, 2)),
@@ -111,17 +103,17 @@ def decision() -> str:
 @pytest.mark.parametrize(
     ("file", "name", "text"),
     [
-        *validated([("docs/install.md", "demo", demo), ("README.md", "answer", answer)]),
+        *validated([("docs/claims.md", "demo", demo), ("README.md", "answer", answer)]),
         *validated(OUTPUTS),
         ("docs/reference/protocols.md", "decision", decision),
         ("README.md", "small_pbft", partial(source, "small_pbft")),
         ("docs/network.md", "large_blocks", partial(source, "large_blocks")),
         ("docs/forks.md", "starlink_miners", partial(source, "starlink_miners")),
-        ("docs/scenarios.md", "large_blocks", partial(source, "large_blocks")),
+        ("docs/scenarios.md", "small_pbft", partial(source, "small_pbft")),
     ],
 )
 @pytest.mark.cross_check
-@pytest.mark.ci_cases("README.md-*", "docs/install.md-*", "docs/faults.md-*", "docs/applications.md-*")
+@pytest.mark.ci_cases("README.md-*", "docs/claims.md-*", "docs/applications.md-*")
 def test_documents_show_what_the_code_prints(file: str, name: str, text: Callable[[], str]) -> None:
     document = ROOT / file
     block = re.compile(rf"(<!-- {name}:[^\n]*-->\n).*?(<!-- /{name} -->)", re.DOTALL)

@@ -40,7 +40,7 @@ def mistake(line: str) -> str:
     """What `quorbit` would object to in a command line, which is only read."""
     _, name, *words = spread_options(shlex.split(line, comments=True))
     assert name in FILES or name in ("--help", "--version", "--install-completion"), line
-    if name in TAKE_EXAMPLES and words and re.fullmatch(r"(?!runs/|studies/smoke$)[a-z][\w/]*", words[0]):
+    if name in TAKE_EXAMPLES and words and re.fullmatch(r"(?!runs/|studies/)[a-z][\w/]*", words[0]):
         assert words[0] in example_names() or shipped_study(Path(words[0])), line
     if name in FILES:
         try:
@@ -62,17 +62,9 @@ WALKTHROUGH = re.compile(r"^<!-- (\w+): kept true by tests/test_walkthroughs.py 
 READS = re.compile(r"quorbit (plot|report|trace|view|export|\w+ (runs|studies)/)")
 NEEDS_MORE = re.compile(r"quorbit (emulate|serve|node|transfer|balance|fuzz) |.*://|.*neighbours\.csv")
 """Commands that need a server, a cluster or another program, or that only take time. Their features' tests run them."""
-MINERS = "--set consensus.parameters.block_interval_s=0.5 committee.0.count=10 workload.block_bytes=1000"
 ASSUMED = {
     "README.md": ["cp scenarios/small_pbft.toml small.toml"],
     "docs/recipes.md": ["cp benchmarks/orbit_miners.toml ."],
-    "docs/results.md": ["quorbit run smoke --out runs/a", "quorbit run smoke --out runs/b", "quorbit run smoke"],
-    "docs/scenarios.md": ["quorbit scenarios --copy large_blocks"],
-    "docs/study-metrics.md": [
-        "cp examples/forking_attack/scenario.toml attack.toml",
-        "cp examples/forking_attack/forking.py .",
-    ],
-    "docs/traces.md": [f"quorbit run starlink_miners {MINERS}"],
 }
 """What a page's sentences or its walkthrough have the reader do first."""
 
@@ -95,7 +87,7 @@ def script(page: str) -> list[str]:
 NEEDS_GO = "docs/any-language.md"
 SCRIPTED = [name for page in PAGES if script(name := page.relative_to(ROOT).as_posix()) and name != NEEDS_GO]
 SCRIPTED.append("examples/groups/README.md")
-LONG = {"docs/few-satellites.md", "docs/own-values.md"}
+LONG = {"docs/few-satellites.md"}
 
 
 def follow(page: str) -> None:

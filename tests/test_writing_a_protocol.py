@@ -19,6 +19,7 @@ from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.node.effect_validation import EffectValidator
 from quorbit.protocol import GENESIS, Broadcast, SetTimer, genesis_certificate
 from tests.consensus.stage import seat, vote
+from tests.test_shown_commands import WALKTHROUGH
 
 ROOT = Path(__file__).parent.parent
 WALK, VARIANTS, DECLARATIONS = "writing-a-protocol.md", "variants.md", "reference/declarations.md"
@@ -27,7 +28,8 @@ STARTER = ROOT / "quorbit/starter"
 
 def blocks(language: str, page: str = WALK) -> list[str]:
     """The code blocks of a page in one language; without one it is an error that a command prints."""
-    found = re.findall(r"^```(\w*)[^\n]*\n(.*?)^```$", (ROOT / "docs" / page).read_text("utf-8"), re.S | re.M)
+    outside_walkthroughs = WALKTHROUGH.sub("", (ROOT / "docs" / page).read_text("utf-8"))
+    found = re.findall(r"^```(\w*)[^\n]*\n(.*?)^```$", outside_walkthroughs, re.S | re.M)
     return [text for kind, text in found if kind == language]
 
 

@@ -23,7 +23,7 @@ That order is the chain in a result:
 - A block's parent is the block that was committed before it, and its height is its number in the order. A block that
   no replica has committed has height 0, and is neither stale nor a fork.
 - `view` is the block's round, or its number among the batches of its replica.
-- Transactions go in turn to the replicas that are up and not [cut off](fault-rules.md#a-load-without-clients), and each
+- Transactions go in turn to the replicas that are up and not [cut off](../faults.md#a-load-without-clients), and each
   replica proposes its own.
 - Under `mysticeti` the zero-load bound ends when the first leader's block above this block can be final. The related
   protocols that `family` can choose have no bound. Under `autobahn` the bound is for the best case, in which a leader

@@ -1,4 +1,11 @@
-"""Finds the files that the user's code may open where no audit hook sees it: in a compiled library, or in a program."""
+"""Finds the files that the user's code may open where no audit hook sees it: in a compiled library, or in a program.
+
+A write is noticed only afterwards, and only if the source mentions the file's name or suffix. So a trial run may have
+written the file before its scenario is refused. Nothing notices a write at exit, as by an `atexit` handler.
+
+If the code imports a compiled library, the data files beside the module count as read. So do the files that its source
+names, and those directly in a subfolder that it names. Documents, pictures and `.log` files do not.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The figures by which a run is compared with a rerun, and the smallest difference that counts in each."""
+"""The figures by which a run is compared with a rerun, and the smallest difference that counts in each.
+
+Any change of safety or progress counts. A figure of the whole run, such as median finality, must change by
+`SMALL_RATIO`, and a tail or a part of the run by `NOTABLE_RATIO`. Counts must also exceed their sampling error.
+"""
 
 from __future__ import annotations
 

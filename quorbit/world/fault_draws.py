@@ -1,4 +1,10 @@
-"""Turns faults with random targets into faults that name them, so that a stored scenario says what was hit."""
+"""Turns faults with random targets into faults that name them, so that a stored scenario says what was hit.
+
+A draw avoids the victims of the faults whose windows overlap its own: those that any fault has drawn, and those that a
+crash, an attack or an outage names. A draw of satellites or links avoids only outages, and other such draws. A fault
+with `every_s` counts as lasting from its first window on. A named target is not avoided under `during` or
+`crashes_per_day`, where it is only at risk.
+"""
 
 from __future__ import annotations
 

@@ -19,9 +19,9 @@ TIMEOUT_S = 900
 
 
 def short_commands(readme):
-    """Return the README's commands in their order, except those whose comment says that they take minutes."""
-    found = re.findall(r"(?:^|`)(quorbit [^`#\n]+)(#.*)?", readme, re.MULTILINE)
-    return [command.strip() for command, comment in found if "minutes" not in comment]
+    """Return the README's commands in their order, except those whose line says that they take minutes."""
+    found = re.findall(r"(?:^|`)(quorbit [^`#\n]+)(?=(.*))", readme, re.MULTILINE)
+    return [command.strip() for command, rest in found if "minutes" not in rest]
 
 
 def expected_output(checkout):
@@ -31,7 +31,7 @@ def expected_output(checkout):
     answer = re.search(r"<!-- answer: .*?```\n(.*?)```", readme, re.DOTALL)[1]
     # `make demo` runs `quorbit demo`.
     expected = {"quorbit --version": version, "quorbit demo": ""} | dict.fromkeys(short_commands(readme), "")
-    return expected | dict.fromkeys(("quorbit run small.toml", "quorbit run small.toml --bus mqtt"), answer)
+    return expected | dict.fromkeys(("quorbit run small_pbft", "quorbit run small.toml --bus mqtt"), answer)
 
 
 def saved_files(checkout):

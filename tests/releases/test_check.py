@@ -103,10 +103,10 @@ def test_the_sample_may_run_out_of_time_but_not_be_empty(realtime, virtual, endi
 def test_the_commands_come_from_the_readme():
     expected = installed.expected_output(ROOT)
     commands = [" ".join(command.split()[1:3]) for command in expected]
-    assert commands[:4] == ["--version", "demo", "run small.toml", "report --open"]
-    assert {"sweep orbit_forks", "run bitcoin", "doctor"} <= {*commands}
-    assert "compare bitcoin" not in commands
-    assert "Median finality is" in expected["quorbit run small.toml"]
+    assert commands[:4] == ["--version", "demo", "run small_pbft", "run small.toml"]
+    assert {"report --open", "run orbit_forks", "run bitcoin", "doctor"} <= {*commands}
+    assert {"compare bitcoin", "reproduce"}.isdisjoint(commands)
+    assert "Median finality is" in expected["quorbit run small_pbft"]
 
 
 def test_each_scenario_that_the_commands_need_is_saved():

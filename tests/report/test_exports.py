@@ -259,5 +259,5 @@ def test_mistakes_are_sentences(run: Result, tmp_path: Path, capsys: pytest.Capt
 
 
 def test_every_format_is_documented() -> None:
-    text = (Path(__file__).parents[2] / "docs/reference/exports.md").read_text(encoding="utf-8")
+    text = (Path(__file__).parents[2] / "docs/results.md").read_text(encoding="utf-8")
     assert all(f"`{end}`" in text for end in EXPORTS)

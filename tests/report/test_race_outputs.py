@@ -21,7 +21,7 @@ from quorbit.report.races import Races
 from quorbit.report.trace.excerpts import find_blocks
 from tests.ideal import make_scenario
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "traces.md"
+DOCUMENT = Path(__file__).parents[2] / "docs" / "results.md"
 NETWORK = {"model": "fixed", "delay_ms": 40}
 
 

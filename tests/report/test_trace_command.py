@@ -27,7 +27,7 @@ from quorbit.virtual.simulation import simulate
 from tests.ideal import make_scenario
 from tests.launch.test_launch_fold import folded, gathered, in_virtual_time
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "traces.md"
+DOCUMENT = Path(__file__).parents[2] / "docs" / "results.md"
 LABORATORY: dict[str, Any] = {
     "duration_s": 4,
     "consensus": {"protocol": "hotstuff", "delta_ms": 20},

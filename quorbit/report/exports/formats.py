@@ -1,4 +1,4 @@
-"""The export formats of a run, chosen by file suffix. `docs/reference/exports.md` describes their contents."""
+"""The export formats of a run, chosen by file suffix. `docs/results.md` describes their contents."""
 
 from __future__ import annotations
 
