@@ -23,7 +23,6 @@ ROOT: Final = Path(__file__).parent.parent
 PAGES: Final = tuple(
     ROOT / page
     for page in (
-        "docs/protocol-results.md",
         "docs/few-satellites.md",
         "docs/claims.md",
         "docs/findings.md",

@@ -120,7 +120,7 @@ def settings(row: str) -> list[str]:
 
 @pytest.mark.validate
 def test_a_dark_plane_costs_what_the_page_says() -> None:
-    page = re.sub(r"\]\(\S+\)", "]", (ROOT / "docs/protocol-results.md").read_text(encoding="utf-8"))
+    page = re.sub(r"\]\(\S+\)", "]", (ROOT / "docs/findings.md").read_text(encoding="utf-8"))
     (block,) = re.findall(r"^(quorbit run smoke .*?)^```", page, re.DOTALL | re.MULTILINE)
     stalls = re.findall(
         r"(PBFT|Tendermint|Alpenglow|Simplex|Jolteon)\b[^.]*?\sfor\s(\d+\.\d) s", page.partition(block)[2]

@@ -1,4 +1,19 @@
-"""Derives the delay bound Δ of a scenario that leaves it out, from its routes and the size of its blocks."""
+"""Derives the delay bound Δ of a scenario that leaves it out, from its routes and the size of its blocks.
+
+Δ is the largest of 500 ms, `ROUTE_MARGIN` times the slowest route, the slowest broadcast of a small message, and what
+the blocks need. The routes are those between the voters at time 0, without faults. A `uniform` delay counts with its
+maximum, and a `normal` one with three standard deviations above its mean.
+
+A block has `workload.block_bytes`, or else the load of one timeout. Its time T covers slow start on idle connections,
+loss, the slowest uplink and gossip's hops. The slowest uplinks are ignored up to `RARE_STAKE`, or up to a third of the
+stake where Δ paces the blocks. The blocks need this:
+
+- In most protocols, the timeout is `VIEW_MARGIN` times T and two broadcasts. The HotStuff family adds the upload of the
+  previous block, and in Autobahn each broadcast also waits for the upload of a batch.
+- With `paced_by_delta`, a quorum votes within the timeout, and a slot holds the upload.
+- In Gasper without `slot_ms`, T is at most two thirds of a slot. Some replicas may still vote before the block arrives.
+- Miners, and any protocol with a written `consensus.timeout_ms`, need nothing.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Finds the sides into which faults and missing routes divide the hosts when a run ends, and whether that lasts."""
+"""Finds the sides into which faults and missing routes divide the hosts when a run ends, and whether that lasts.
+
+A cut lasts if a fault without an end causes it, or if no route is found at sampled times after the run's end. With
+store and forward, the contacts of the run's second half and of the next day count.
+"""
 
 from __future__ import annotations
 

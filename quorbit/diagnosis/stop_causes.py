@@ -1,4 +1,8 @@
-"""Finds out whether a run's chain stopped, and why. A cause is named only if it alone rules out further blocks."""
+"""Finds out whether a run's chain stopped, and why. A cause is named only if it alone rules out further blocks.
+
+A last pause is unusual if it is the longest, and over four times the usual one. Miners get `MISSED_BLOCKS` intervals,
+and Gasper `MISSED_EPOCHS` epochs. A chain without empty blocks may be idle, if its leader has no transaction.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,17 @@
 
 A wait for a commit is a stall if a view timed out in it, or if it is long. Before the first commit, or in a lead-in, a
 long wait counts only if replicas were missing.
+
+- A wait is the pause between two commits. If leaders wait for transactions, it begins when one entered a mempool. The
+  first begins one fastest finality after the start.
+- The usual wait is the median wait, or the fastest block's finality if that is longer. If leaders wait for
+  transactions, it is at least the block interval and Δ/4.
+- A wait is long if it takes over four usual waits, lacks a quorum for over one, or takes an hour. Mining alone must
+  make such a wait in only one run of a thousand. If nothing disturbed the longest, it must also be four times the
+  others' mean, weighted by length. Beside another long wait, three even ones in a row are only the pace of their time.
+
+The last pause also counts if the outcome is stopped or undecided, unless the run was only too short for a first commit.
+The lead-in of a window after time 0 never counts.
 """
 
 from __future__ import annotations

@@ -1,4 +1,11 @@
-"""Migrations that upgrade a stored emulation from earlier formats to the current format."""
+"""Migrations that upgrade a stored emulation from earlier formats to the current format.
+
+A file takes each step from its own format on. This is what it lacks or gains, by format:
+
+- 1, 2: `log_events` is empty.
+- 3 to 6: `congestion_control` is null.
+- 7 to 9: its `scenario.toml` has no `schema`.
+"""
 
 from __future__ import annotations
 

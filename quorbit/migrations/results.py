@@ -1,4 +1,36 @@
-"""Migrations that upgrade stored results from earlier formats to the current format."""
+"""Migrations that upgrade stored results from earlier formats to the current format.
+
+A file takes each step from its own format on. This is what it lacks or gains, by format:
+
+- 1: the rates of forks and stale blocks gain confidence intervals; the lower bounds of single blocks are null where
+  they were not stored; the tables `loads`, `messages` and `events` are empty.
+- 2: it has no copy of your own protocol, so repeating the run uses the current files in `consensus.protocol_folder`.
+- 3: each check gains the key `applies`, which says whether it was applicable.
+- 4: `messages.due_ns` becomes null for messages that were under way at the end; `engine.name` is absent; real nodes
+  have no counts of bytes in `replicas`.
+- 5: `replicas.cpu_ns` is null; `caveats` is absent, and so is `engine.clock`, which was the model's.
+- 6: `outcome` is reconstructed from the stored data, but suggests no remedy for a stopped chain;
+  `consensus.by_committee` and `timers` are absent.
+- 7: each check gains its `kind`; `running` and `network.sent_bytes` are computed from the stored data, but the waits of
+  transactions include the warm-up; `preset_changes` and `recovery.missed_blocks` are absent; `outcome` stays as it was
+  stored, so it is never `split` or `undecided`.
+- 8: `cross_check` is absent; `blocks.stale` is derived from the chain, and includes blocks that were sent to nobody.
+- 9: a stored `warm = false` counts as a default, so `network.model = "full"` replaces it; `network.most_utilised_link`
+  and `link_drops` are derived from `by_link_class`; the table `values` is empty.
+- 10: `outcome.needed_blocks` and `workload.backlog_growth_segments` are absent; a stored `first_leader = 0` counts as a
+  default.
+- 11: stale rates and the fork rate have `estimated` only where sample blocks gave `predicted`; `running.by_client` and
+  `slowest_client` are absent; the table `latency_windows` is empty, so the figure `blocks` has one panel;
+  `outcome.cut`, `outcome.needed_timeout_ms` and `consensus.downtime.quorum_gaps_s` are absent.
+- 12: `network.uplink_utilisation`, `busiest_uplink`, `uplink_wait_ms`, `workload.backlog_at_clients`,
+  `engine.scenario_file` and `limit` are absent; so is `stalls`, which the answer finds from the tables, without missing
+  routes.
+- 13: `fault_costs` is absent, so the answer names the faults as not measured.
+- 14: `compute.signature_bytes` is 64.
+- 15: `workload.stable` is null if it was false beside the caveat `stranded_load`; its `scenario.toml` has no `schema`.
+- 16: `transactions.parquet` is read as `latency_windows`, and the table `transactions` is empty; repeat the run to fill
+  it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""Migrations that upgrade the summaries of a study's runs from earlier formats to the current format."""
+"""Migrations that upgrade the summaries of a study's runs from earlier formats to the current format.
+
+A file takes each step from its own format on. This is what it lacks or gains, by format:
+
+- 1 to 8: `unserved_share` and `stranded_share` are 0.
+- 9: `files` is empty; a halted chain has a steady throughput of 0.
+
+The oldest rows have no lower bound for the median.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Migrations that upgrade a study's table of runs, `runs.parquet`. The oldest tables name no format."""
+"""Migrations that upgrade a study's table of runs, `runs.parquet`. The oldest tables name no format.
+
+In the table of a study in format 12 or earlier, a halted chain gets a steady throughput of 0. Up to format 4, `outcome`
+is inferred for runs that plainly stopped or split, and is otherwise empty.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,11 @@
-"""Migrations that upgrade a stored `scenario.toml`, so that it repeats its run whatever the defaults are today."""
+"""Migrations that upgrade a stored `scenario.toml`, so that it repeats its run whatever the defaults are today.
+
+In a scenario without `schema`, a key or parameter that it lacks gets the value with which it ran, and not today's
+default. Host groups and faults draw independently of each other, dishes keep their phase, leaders make one block per
+pass, a `share` is one of replicas, and a fault on the messages of a laser names the replicas at its ends. Data files
+beside it in Windows-1252, UTF-32 or UTF-16 without a byte-order mark are read from copies in UTF-8, which Quorbit makes
+in `~/.cache/quorbit/`.
+"""
 
 from __future__ import annotations
 

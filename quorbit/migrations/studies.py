@@ -1,4 +1,21 @@
-"""Migrations that upgrade a stored `study.json` from earlier formats to the current format."""
+"""Migrations that upgrade a stored `study.json` from earlier formats to the current format.
+
+A file takes each step from its own format on. This is what it lacks or gains, by format:
+
+- 1 to 3: the variants' names and the study's conclusion stay as they were written; variants that failed or were not
+  ranked gain a caveat that says so.
+- 4: each metric gains the key `better`, which says whether more or less is better; for a metric that you defined
+  yourself, the lowest value still ranks first.
+- 5: `cross_checks` and the folder `first-runs` are absent.
+- 6: each caveat gains `per_metric`, which is false if it stays when `--metric` changes the view; a cross-check has no
+  `repetition`, and is of the first.
+- 8: `theory` is true, so the formula's fork rate stays in tables and figures; the `margin` of a change's effect is
+  taken from its `summary`; `first-runs/draws.parquet` is absent, so only each variant's first run can be repeated.
+- 9 to 12: the fields of `judged`, which the text showed, replace those of the same names.
+
+Up to format 7, a study keeps its stored sentences, and has no `contrasts` until it is analysed again. Up to format 9,
+it has the longest pause, but no longest stall.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,10 @@ whether a backlog will grow or TCP's windows will open, so the count begins on t
 
 The counter only watches, and ends the run at a time and not amid an event. So the run has the first events of a longer
 one, and the same digest in every engine.
+
+The count covers whole rotations of the leaders if hosts differ, clients' transactions are not shared, a fault has begun
+or a view has timed out. Unequal stakes have no rotations, so it then goes on until each kind of host has led about its
+share. It also covers several delays of a batch, and several round trips of the farthest client.
 """
 
 from __future__ import annotations

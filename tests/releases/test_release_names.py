@@ -5,6 +5,7 @@ import re
 import pytest
 
 from benchmarks.trees import ROOT
+from tests.releases.folders import find
 
 FOLDERS = ("quorbit", "consensus", "network", "node", "scenarios", "examples")
 SUFFIXES = {".py", ".html", ".js", ".css", ".toml", ".md"}
@@ -13,7 +14,9 @@ OF_OTHER_PROGRAMS = {
     "quorbit/starter/pyproject.toml": "0.1.0",
 }
 """Files in which the number of one of our releases is the version of something else."""
-RELEASED = re.findall(r"^## (\d+\.\d+)\.\d+ ", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)
+NEWEST = re.search(r"^## (\d+\.\d+)\.\d+ ", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)[1]
+RELEASED = sorted({NEWEST, *(archive.parent.name.rpartition(".")[0] for archive in find("stored.zip"))})
+"""The first two numbers of each release. The changelog has only the newest, which may not have a folder yet."""
 _SERIES = "|".join(map(re.escape, RELEASED))
 RELEASE = re.compile(rf"(?<![\w.@=-])(?:{_SERIES})\.0(?!\.?\w)|\b(?:Quorbit|[Rr]eleases?) (?:{_SERIES})(?!\.?\w)")
 

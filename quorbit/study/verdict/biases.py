@@ -1,6 +1,22 @@
 """Decides whether a variant's trouble biases its comparison with another variant, and in which direction.
 
 A bias is relative: trouble that both variants share favours neither.
+
+A variant may look too good beside another if it
+
+- has more runs without a value, or more that stopped, split or were unsafe. A stop does not count where it makes the
+  metric worse, as it does the throughput;
+- stopped, and the metric is the longest stall, which then lacks the rest of that stall;
+- ran too short, and the other did not;
+- is overloaded, unless the other finished clearly less, or the metric is a finality that is steady;
+- is incomplete, and finished under `ALIKE_SHARES` of the other's share;
+- mostly ends in a pause of unknown length, also if the other has one too;
+- lost its stable leader to a fault less often; or
+- has more replicas that committed nothing, under `--worlds`.
+
+A pair is always withheld if the bias has no known direction, because neither more nor less of the metric is better.
+The table calls a variant "not ranked" if it stopped, kept its leader, or finished under half of another's share, unless
+it is clearly behind all variants over which that favours it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Chooses the pairs of variants that a verdict compares, and gives each pair its word."""
+"""Chooses the pairs of variants that a verdict compares, and gives each pair its word.
+
+A curve is cut wherever one line would go against the table: where it turns by over 10 % or at its lowest or highest
+value, and where a noisy end would hide a clear difference. An overloaded or otherwise doubtful value is compared with
+the nearest sound one.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Finds what a study's metric hides: the pairs on which waits, throughput, stalls or forks tell another story."""
+"""Finds what a study's metric hides: the pairs on which waits, throughput, stalls or forks tell another story.
+
+Latency and stalls come first if they change far more than the study's metric. Any of these lines comes first for a pair
+whose own finding is withheld. The table shows a metric that comes first, in place of the lower bound or the ratio to
+the best. So does the figure, unless the user has named its metrics.
+"""
 
 from __future__ import annotations
 
