@@ -43,13 +43,16 @@ A run's folder has a Parquet file for each table. In Python each table is an att
 Times are integer nanoseconds since the start of the run. The metadata of each file has the run's title, question,
 expectation and digest, the format of the run's folder (`schema`) and the release that wrote it (`quorbit`).
 """
+_ONLY_STORED: Final = "cross_check"
+"""The part of a result that no new run has. The page names it, but leaves out its keys."""
 
 
 def metrics_markdown() -> str:
     """Generate the text of `docs/reference/metrics.md`."""
-    parts = [definition for definition in definitions(Result) if is_expandable(definition.type)]
+    parts = [each for each in definitions(Result) if is_expandable(each.type) and each.key != _ONLY_STORED]
     names = tuple(f"{part.key}." for part in parts)
-    keys = [key for key in _without_repeats(list(all_keys())) if key.key not in {part.key for part in parts}]
+    current = [key for key in all_keys() if not key.key.startswith(f"{_ONLY_STORED}.")]
+    keys = [key for key in _without_repeats(current) if key.key not in {part.key for part in parts}]
     sections = [_INTRODUCTION, _format_section("The run", "", [key for key in keys if not key.key.startswith(names)])]
     for part in parts:
         own = [key for key in keys if key.key.startswith(f"{part.key}.")]

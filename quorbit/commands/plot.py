@@ -116,7 +116,7 @@ def plot(
 def _draw_or_list(result: Result, file: Path | None, width_mm: float | None, *, for_other_figure: bool) -> int:
     """Draw the usual figure into `file` if the run and the options allow it, and otherwise list the run's figures.
 
-    Options that ask for another figure are no mistake, because releases exit with 0 for them.
+    Options that ask for another figure are no mistake: they get the list, and exit code 0.
     """
     from quorbit.report.figures.registry import FIGURES
 

@@ -109,7 +109,10 @@ def _recurring_events(setup: Setup) -> Iterator[tuple[str, float]]:
 
 
 def find_stalled_lead_in(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
-    """Yield a caveat if a window that counts blocks began with a stall, so that its metrics are of a later time."""
+    """Yield a caveat if a window that counts blocks began with a stall, so that its metrics are of a later time.
+
+    The stall must be longer than Δ, and over `STALL_FACTOR` times as long as the later pauses.
+    """
     at_s, finality_ms = setup.scenario.at_s, metrics.finality_ms
     if not (at_s and metrics.between_commits and finality_ms):
         return
@@ -129,7 +132,8 @@ def find_stalled_lead_in(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCav
 def find_few_blocks(setup: Setup, metrics: BlockMetrics, counted: int | None) -> Iterator[RunCaveat]:
     """Yield a caveat if a chain that went on has less than `duration_blocks` asks for.
 
-    `counted` is the number of blocks that the run has counted; None with a block interval.
+    `counted` is the number of blocks that the run has counted; None with a block interval. A chain that cannot fork
+    then gets the caveat if under half of its intervals gave a final block.
     """
     scenario, wanted = setup.scenario, given_blocks(setup.scenario)
     if wanted is None:

@@ -222,7 +222,7 @@ def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Itera
 
 def format_growth(found: WorkloadMetrics) -> str:
     """Format how fast the transaction backlog grew, with a 95 % confidence interval, from the metrics `found`."""
-    segments = found.backlog_growth_segments or SEGMENTS  # older results always had that many
+    segments = found.backlog_growth_segments or SEGMENTS  # a stored result may lack the number
     growth, most = found.backlog_growth_per_s or 0.0, STUDENT[segments] * (found.backlog_growth_se or 0.0)
     value, low, high = map(three_digits, (growth, growth - most, growth + most))
     return f"{value} per second (95 % interval {low} to {high})"

@@ -91,7 +91,7 @@ def decide_outcome(
     split: Split | None = None,
     since_ns: int = 0,
 ) -> Outcome:
-    """Decide the outcome of a run, or of one that an earlier release stored.
+    """Decide the outcome of a run, or of a stored one that lacks it.
 
     `safety` is that part of `result.json`. `tables` has the number of each host's `[[committee]]` table, if known.
     The lead-in ends at `since_ns`.
