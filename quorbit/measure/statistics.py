@@ -98,12 +98,6 @@ def reached_at(times: IntArray, votes: int, stakes: Sequence[int] | None = None)
     return np.take_along_axis(times, last, axis=-1)[..., 0]
 
 
-def median_width(values: Summary) -> float:
-    """Estimate the width of the 95 % confidence interval of a sample's median, assuming independent values."""
-    # For m values the width is 2 · 1.96 · 1.25 σ/√m. The standard deviation σ is estimated from p90 - p50 = 1.28 σ.
-    return 3.8 * (values.p90 - values.p50) / math.sqrt(values.count)
-
-
 def proportion(hits: int, of: int, cluster_size: float = 1.0) -> Rate:
     """Return the proportion `hits` / `of`, with its 95 % confidence interval.
 

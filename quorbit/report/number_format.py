@@ -36,7 +36,7 @@ def number(value: object, width: float = 0.0) -> str:
         return "–"
     if not isinstance(value, float):
         return f"{value:,}" if isinstance(value, int) else str(value)
-    places = known_decimals(value, width) if width > 0 else 6
+    places = _known_decimals(value, width) if width > 0 else 6
     if 0 < abs(value) < _SMALLEST_SHOWN:
         return f"<{_SMALLEST_SHOWN:g}"
     value = round(value, places)
@@ -45,17 +45,16 @@ def number(value: object, width: float = 0.0) -> str:
     return f"{value:,.{max(0, min(places, 1 if abs(value) >= 100 else 2))}f}"
 
 
-def known_decimals(value: float, width: float) -> int:
+def _known_decimals(value: float, width: float) -> int:
     """Return how many decimals of `value` are worth printing, given the `width` of its confidence interval.
 
     A negative result means rounding to tens, hundreds and so on.
     """
-    # The last printed digit is the first uncertain one, but at least two significant digits are kept. An exact value
-    # (width 0) keeps four.
+    # The last printed digit is the first uncertain one, but at least two significant digits are kept.
     if not value:
         return 6
     magnitude = math.floor(math.log10(abs(value)))
-    return max(-math.floor(math.log10(width)), 1 - magnitude) if width > 0 else max(0, 3 - magnitude)
+    return max(-math.floor(math.log10(width)), 1 - magnitude)
 
 
 def format_rate(count: float | None) -> str:
@@ -151,9 +150,14 @@ def describe_rate(found: Rate, of: str, *, with_theory: bool = True) -> str:
     text = f"{figure} ({'; '.join(filter(None, (counts, interval)))})"
     if found.estimated is not None:
         text = f"estimated {format_estimate(found.estimated)}; counted {text}"
-    if with_theory and found.predicted not in (None, found.estimated):  # sample blocks give both
-        text += f"; predicted {_format_prediction(found.predicted or 0.0)}"
-    return text
+    return text + describe_prediction(found) if with_theory else text
+
+
+def describe_prediction(found: Rate) -> str:
+    """Return a clause such as "; predicted 4.8 %", or "" if a rate has no prediction besides its estimate."""
+    if found.predicted is None or found.predicted == found.estimated:  # sample blocks give both
+        return ""
+    return f"; predicted {_format_prediction(found.predicted)}"
 
 
 def format_estimate(share: float) -> str:

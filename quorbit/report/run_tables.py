@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -12,7 +11,7 @@ from rich.table import Table
 from rich.text import Text
 
 from quorbit.measure.network_load import uplink_if_busiest
-from quorbit.measure.statistics import NORMAL_95, Summary, median_width
+from quorbit.measure.statistics import NORMAL_95, Rate, Summary
 from quorbit.measure.throughput import format_growth
 from quorbit.node.transactions.client_intake import KINDS
 from quorbit.report.answer.chain_sentences import real_chain_rows
@@ -25,13 +24,13 @@ from quorbit.report.number_format import (
     counted_in,
     describe_interval,
     describe_lateness,
+    describe_prediction,
     describe_rate,
     format_percent,
     format_precise_time,
     format_rate,
     format_seconds,
     in_unit,
-    known_decimals,
     megabytes,
     name_targets,
     named_replicas,
@@ -39,11 +38,11 @@ from quorbit.report.number_format import (
     time_text,
 )
 from quorbit.report.value_rows import value_rows
-from quorbit.result.outcome import count_blocks, unsent_blocks
+from quorbit.result.outcome import beside_main_chain, count_blocks, on_main_chain
 from quorbit.result.run_stalls import has_stall_in_lead_in, kept_up_until_last_stall
 from quorbit.result.stable_leader import lasting_leaders, sole_leader
 from quorbit.scenario.quantities import seconds
-from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, format_duration, unit_of
+from quorbit.time_units import MILLISECONDS, SECONDS, column_unit, format_duration, unit_of
 
 if TYPE_CHECKING:
     from quorbit.bounds.prediction import ScenarioBound
@@ -65,10 +64,10 @@ IN_FLIGHT = 3
 """Number of blocks that a row may lack because they were in flight when the run ended."""
 NOTABLE_TRANSPORT = 0.01
 """The transport gets a row if it causes at least this share of the messages' delay."""
-MAX_DECIMALS = 3
 BAD = "bold red"
 """The style of failures and other text that must not be overlooked."""
 STATISTICS = ("mean", "p50", "p90", "p99", "max")
+_USUAL_FATES = ("final", "stale", "undecided")
 _BOUND_ROWS = {
     "first_ms": "Final at the first replica",
     "finality_ms": "Final at the median replica",
@@ -81,15 +80,13 @@ def bound_table(found: ScenarioBound) -> RenderableType:
     """Format a scenario's predicted lower bounds (`found`) as the tables that `quorbit bound` prints."""
     reported = [(key, value) for key, value in found.reported() if key not in ("title", "warnings", "total_votes")]
     summaries = [(_BOUND_ROWS.get(key, key), value) for key, value in reported if isinstance(value, Summary)]
-    unit = _common_unit([value for _, value in summaries])
+    longest_ms = max((value.max for _, value in summaries), default=0.0)
+    unit = column_unit([value.p50 for _, value in summaries], longest_ms)
     title = Text(found.title or "bound", "bold")
     single = Table(show_header=False, box=None)
-    over = f"over leaders, {unit.name}; each leader counts once, and proposes at the start"
-    spread = Table(box=None, title=over, title_justify="left")
-    spread.add_column("Lower bound")
-    for name in STATISTICS:
-        spread.add_column(name, justify="right")
-    _add_statistics(spread, summaries, unit)
+    spread = _statistics_table("Lower bound", summaries, lambda time_ms: in_unit(time_ms, unit))
+    spread.title = f"over leaders, {unit.name}; each leader counts once, and proposes at the start"
+    spread.title_justify = "left"
     for key, value in reported:
         if key == "quorum" and found.quorum and found.total_votes:
             share = format_percent(found.quorum / found.total_votes)
@@ -112,25 +109,19 @@ def _single(key: str, value: object) -> tuple[str, str]:
     return key.replace("_", " "), text
 
 
-def _common_unit(rows: Sequence[Summary]) -> TimeUnit:
-    """Choose one time unit for a table with these rows."""
-    return column_unit([values.p50 for values in rows], max((values.max for values in rows), default=0.0))
-
-
-def _add_statistics(table: Table, rows: Sequence[tuple[str, Summary]], unit: TimeUnit) -> None:
-    """Add a row for each (label, statistics) in `rows`, in `unit` and with the same number of decimals."""
-    # The least precise row sets the decimals, but the smallest median keeps at least two significant digits.
-    known = [known_decimals(values.p50 / unit.ms, median_width(values) / unit.ms) for _, values in rows]
-    smallest = min((values.p50 / unit.ms for _, values in rows if values.p50 > 0), default=10.0)
-    decimals = min(MAX_DECIMALS, max(0, min(known, default=0), 1 - math.floor(math.log10(smallest))))
-    for (label, values), row_decimals in zip(rows, known, strict=True):
-        rounding = row_decimals if row_decimals < 0 else decimals
-        numbers = (round(getattr(values, name) / unit.ms, rounding) for name in STATISTICS)
-        table.add_row(label, *(f"{each:,.{max(0, rounding)}f}" for each in numbers))
+def _statistics_table(heading: str, rows: Sequence[tuple[str, Summary]], format_ms: Callable[[float], str]) -> Table:
+    """Build a table with a row for each (label, statistics) in `rows`."""
+    table = Table(box=None)
+    table.add_column(heading)
+    for name in STATISTICS:
+        table.add_column(name, justify="right", no_wrap=True)
+    for label, values in rows:
+        table.add_row(label, *(format_ms(getattr(values, name)) for name in STATISTICS))
+    return table
 
 
 def times_table(result: Result) -> Table:
-    """Build the table of latencies: statistics over blocks or transactions, all in one unit."""
+    """Build the table of latencies: statistics over blocks or transactions, written as in the answer."""
     consensus, propagation = result.consensus, result.propagation
     finality = {
         "Final at the first replica": consensus.finality_first_ms,
@@ -159,13 +150,7 @@ def times_table(result: Result) -> Table:
         *_with_scope({"Confirmation": result.workload.confirmation_ms}, None),
         *_with_scope(spread, propagation.t50_ms),
     ]
-    unit = _common_unit([values for _, values in rows])
-    table = Table(box=None)
-    table.add_column(f"Latency ({unit.name})")
-    for name in STATISTICS:
-        table.add_column(name, justify="right")
-    _add_statistics(table, rows, unit)
-    return table
+    return _statistics_table("Latency", rows, time_text)
 
 
 def is_overloaded(result: Result) -> bool:
@@ -310,17 +295,34 @@ def fork_rows(consensus: ConsensusMetrics, *, with_theory: bool) -> Iterator[tup
     yield "Fork rate", forks + describe_interval(consensus)
 
 
+def _describe_blocks(result: Result) -> str:
+    """Split the proposed blocks by what became of them, so that each counts once."""
+    blocks, consensus = result.blocks, result.consensus
+    counts = blocks["proposed_ns"].to_numpy() >= seconds(result.engine.lead_in_s or 0.0)
+    final, stale = (blocks[name].to_numpy() for name in ("final", "stale"))
+    main, beside = on_main_chain(blocks, consensus.main_chain), beside_main_chain(blocks, consensus.main_chain)
+    # At the end of a lead-in, a rival counts with the block that has beaten it.
+    heights = blocks["height"].to_numpy()
+    lost_to_lead_in = beside & np.isin(heights, heights[main & ~counts])
+    fates = {
+        "final": final & counts,
+        "not final yet on the main chain": main & ~final & counts,
+        "stale": stale,
+        "sent to nobody": beside & ~stale & ~lost_to_lead_in & counts,
+        "beaten by blocks of the lead-in": lost_to_lead_in & counts,
+        "undecided": ~main & ~beside & counts,
+    }
+    parts = [f"{mask.sum():,} {fate}" for fate, mask in fates.items() if mask.any() or fate in _USUAL_FATES]
+    early = int((stale & ~counts).sum())
+    rivals = f", and {counted(early, 'rival')} from the lead-in" if early else ""
+    return f"{consensus.proposed_blocks:,} proposed{rivals}: {', '.join(parts)}"
+
+
 def _add_blocks(table: Table, result: Result) -> None:
     consensus = result.consensus
-    unsent = int(unsent_blocks(result.blocks, consensus.main_chain).sum())
-    undecided = consensus.proposed_blocks - unsent - consensus.stale_rate.of  # `of` goes up to the last final block
-    kept_back = f"{number(unsent)} sent to nobody, " if unsent else ""
-    table.add_row(
-        "Blocks",
-        f"{number(consensus.proposed_blocks)} proposed, {number(consensus.committed_blocks)} committed, "
-        f"{number(consensus.stale_blocks)} stale, {kept_back}{number(undecided)} undecided, "
-        f"{counted(consensus.view_changes, 'view change')}",
-    )
+    table.add_row("Blocks", f"{_describe_blocks(result)}; {counted(consensus.view_changes, 'view change')}")
+    if reversed_blocks := consensus.reversed_blocks:
+        table.add_row("", f"{consensus.committed_blocks:,} were committed, but {reversed_blocks:,} of these went stale")
     for name, text in leader_rows(result):
         table.add_row(name, text)
     if consensus.reversals is not None or result.bound.fork_rate is not None:  # a longest chain
@@ -360,7 +362,7 @@ def _add_reversals(table: Table, consensus: ConsensusMetrics) -> None:
         return
     seen = [each for each in rates[:-1] if each.rate.count]
     for each in [*seen[:DEPTHS], *rates[-1:]]:
-        table.add_row(f"Reversed, {each.confirmations} deep", describe_rate(each.rate, "blocks"))
+        table.add_row(f"Reversed, {each.confirmations} deep", _describe_reversal(each.rate, consensus.stale_rate))
     table.add_row("Deepest reorganisation", counted(consensus.max_reorg_depth, "block"))
     for miner in consensus.byzantine_revenue or ():
         earned = describe_rate(miner.revenue, "final blocks")
@@ -368,6 +370,16 @@ def _add_reversals(table: Table, consensus: ConsensusMetrics) -> None:
     ratio = consensus.leader_share_ratio
     if ratio.min is not None:
         table.add_row("Revenue ÷ power", f"{number(ratio.min)} to {number(ratio.max)} over miners")
+
+
+def _describe_reversal(rate: Rate, stale: Rate) -> str:
+    """Format a rate of reversals. If it counts the blocks of the stale rate, it gets no second interval."""
+    if not rate.count or (rate.count, rate.of) != (stale.count, stale.of):
+        return describe_rate(rate, "blocks")
+    text = "the stale blocks"
+    if (rate.low, rate.high) != (stale.low, stale.high):
+        text += "; whole branches were lost, so the stale rate is less certain than its interval says"
+    return text + describe_prediction(rate)
 
 
 def _add_bound(table: Table, result: Result) -> None:

@@ -94,25 +94,31 @@ def summary_table(result: Result) -> Table:
     return table
 
 
-def _measurements(result: Result) -> Iterator[tuple[str, str]]:
+def block_rows(result: Result) -> Iterator[tuple[str, str]]:
+    """Yield (heading, text) for finality, propagation and stale blocks. The summary and the page begin with these."""
     consensus = result.consensus
+    if result.outcome.is_chainless or not consensus.committed_blocks:
+        return
     share, spread_ms = shown_propagation(result)
-    describe = _median_and_tail if result.scenario.real_chain is None else _median
     if result.running.finality_ms is not None:
-        yield "Finality", describe(result.running.finality_ms) + describe_depth(result)
+        yield "Finality", _describe_times(result, result.running.finality_ms) + describe_depth(result)
     if spread_ms is not None and len(result.replicas) > 1:
-        yield f"Propagation to {share} %", describe(spread_ms)
+        yield f"Propagation to {share} %", _describe_times(result, spread_ms)
     if consensus.reversals is None:
         yield "Stale blocks", f"{consensus.stale_blocks:,} of {consensus.stale_rate.of:,}"
     elif consensus.fork_rate.value is not None:
         yield from fork_rows(consensus, with_theory=False)
+
+
+def _measurements(result: Result) -> Iterator[tuple[str, str]]:
+    yield from block_rows(result)
     if result.running.transactions_per_s:
         overloaded = ", overloaded" if is_overloaded(result) else ""
         yield "Throughput", describe_throughput(result) + overloaded
-    if result.running.transaction_latency_ms is not None:
-        yield "Transaction latency", describe(result.running.transaction_latency_ms) + describe_pending(result)
+    if (latency_ms := result.running.transaction_latency_ms) is not None:
+        yield "Transaction latency", _describe_times(result, latency_ms) + describe_pending(result)
     if result.running.confirmation_ms is not None:
-        yield "Confirmation", describe(result.running.confirmation_ms)
+        yield "Confirmation", _describe_times(result, result.running.confirmation_ms)
     if parts := client_wait_parts(result):
         yield "Parts of the median", ", ".join(f"{label} {time_text(ms)}" for _, label, ms in parts)
     yield from client_rows(result, MOST_IN_SUMMARY)
@@ -129,11 +135,10 @@ def shown_propagation(result: Result) -> tuple[int, Summary | None]:
     return (90, result.propagation.t90_ms) if result.scenario.real_chain is None else (50, result.propagation.t50_ms)
 
 
-def _median(times_ms: Summary) -> str:
-    return f"median {time_text(times_ms.p50)}"
-
-
-def _median_and_tail(times_ms: Summary) -> str:
+def _describe_times(result: Result, times_ms: Summary) -> str:
+    """Format the median and, unless the scenario is a preset, the tail."""
+    if result.scenario.real_chain is not None:
+        return f"median {time_text(times_ms.p50)}"
     tail = f"p99 {time_text(times_ms.p99)}" if times_ms.count >= P99_SAMPLES else f"max {time_text(times_ms.max)}"
     return f"median {time_text(times_ms.p50)}, {tail}"
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -335,22 +336,33 @@ def block_tree(result: Result) -> Tree:
 def _lanes(at_s: FloatArray, parent: IntArray, main: BoolArray) -> IntArray:
     """Return each block's vertical position (lane) in the drawing of the block tree.
 
-    The main chain has lane 0. Each side branch takes the nearest lane that is free when the branch begins.
+    The main chain has lane 0. A side branch keeps its lane until its last block. Where it forks, the part that grows
+    longest stays in the lane. Parents must come before their children.
     """
+    side = np.flatnonzero(~main).tolist()
+    last = np.arange(len(at_s))  # the latest descendant of each block, or the block itself
+    for block in reversed(side):
+        if parent[block] >= 0:
+            last[parent[block]] = max(last[parent[block]], last[block])
     lane = np.zeros(len(at_s), dtype=np.int64)
     busy_until: dict[int, float] = {}
-    continued: set[int] = set()
     room_s = 0.02 * float(np.ptp(at_s)) / max(1.0, len(at_s) / MOST_IN_TREE) if len(at_s) else 0.0
-    for block in np.flatnonzero(~main).tolist():
-        parent_row = int(parent[block])
-        if parent_row >= 0 and not main[parent_row] and parent_row not in continued:
-            lane[block] = lane[parent_row]
-            continued.add(parent_row)
+    for block in side:
+        parent_lane = int(lane[parent[block]]) if parent[block] >= 0 else 0
+        if parent_lane and last[block] == last[parent[block]]:
+            lane[block] = parent_lane
         else:
-            order = (side * distance for distance in range(1, len(at_s) + 1) for side in (-1, 1))
-            lane[block] = next(each for each in order if busy_until.get(each, -1.0) <= at_s[block])
-        busy_until[int(lane[block])] = at_s[block] + room_s
+            busy_until = {each: until_s for each, until_s in busy_until.items() if until_s > at_s[block]}
+            lane[block] = _free_lane(parent_lane, {0, *busy_until})
+            busy_until[int(lane[block])] = at_s[last[block]] + room_s
     return lane
+
+
+def _free_lane(parent_lane: int, busy: set[int]) -> int:
+    """Return the nearer of the first free lanes below and above a parent's, so that few branches are crossed."""
+    below = next(each for each in itertools.count(parent_lane - 1, -1) if each not in busy)
+    above = next(each for each in itertools.count(parent_lane + 1) if each not in busy)
+    return min(below, above, key=lambda each: (abs(each - parent_lane), abs(each)))
 
 
 def forks_window(result: Result, tree: Tree, width_in: float) -> tuple[float, float]:

@@ -140,7 +140,7 @@ function controlSearch(view) {
   $("search").addEventListener("submit", (event) => {
     event.preventDefault();
     const found = find(view.scene, wanted.value);
-    if (!found) say("notice", `Nothing here is called “${wanted.value}”.`);
+    if (!found) say("notice", notFound(wanted.value));
     else if (found.block !== undefined) view.showBlock(found.block);
     else view.showPlace(found.place);
   });

@@ -1,6 +1,6 @@
 // The globe: the Earth, the links, and the marks of all places, in three or four draw calls.
 
-const ROLE = { relay: 0, member: 1, proposer: 2, ground: 3, down: 4, follower: 5 };
+const ROLE = { relay: 0, member: 1, proposer: 2, ground: 3, down: 4, follower: 5, byzantine: 6 };
 // Number of segments in a fibre link, which follows the curve of the ground.
 const FIBRE_PIECES = 10;
 

@@ -39,6 +39,11 @@ function toldOf(held, committed, finality_ms) {
   return ascending([...held, ...committed, finality_ms]).filter((time) => time <= last);
 }
 
+// Keep the honest voters' entries of values by seat. Only they count in the metrics, and others need not report.
+function ofHonest(scene, life, values) {
+  return values.filter((_, seat) => scene.honest[life.voters[seat]]);
+}
+
 function ascending(values) {
   return Float32Array.from(values).filter((value) => !Number.isNaN(value)).sort();
 }
@@ -47,16 +52,18 @@ function ascending(values) {
 function livesOf(scene, life, voters, down) {
   const lives = new Float32Array(4 * scene.names.length);
   const known = (value) => (Number.isFinite(value) ? value : NEVER_MS);
+  // A Byzantine proposer may withhold its block, and a run does not record when it sent it. So no front leaves it.
+  const hasFront = life.block < 0 || scene.honest[scene.proposer[life.block]];
   for (let place = 0; place < scene.names.length; place++) {
     const role = place < scene.satellites_shown ? ROLE.relay : ROLE.ground;
-    lives.set([known(life.light_ms[place]), -1, -1, role], 4 * place);
+    lives.set([hasFront ? known(life.light_ms[place]) : NEVER_MS, -1, -1, role], 4 * place);
   }
   for (const host of scene.followers) lives[4 * scene.member[host] + 3] = ROLE.follower;
   for (let seat = 0; seat < scene.seats; seat++) {
     const place = scene.member[voters[seat]], held = known(life.held_ms[seat]);
     // If replicas forward blocks themselves, they do so when they receive them.
-    const leaves = scene.floods ? held : lives[4 * place];
-    const role = place === life.source ? ROLE.proposer : ROLE.member;
+    const honest = scene.honest[voters[seat]], leaves = scene.floods && honest ? held : lives[4 * place];
+    const role = place === life.source ? ROLE.proposer : honest ? ROLE.member : ROLE.byzantine;
     lives.set([leaves, held, known(life.committed_ms[seat]), role], 4 * place);
   }
   for (const place of down) lives[4 * place + 3] = ROLE.down;

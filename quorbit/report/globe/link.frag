@@ -6,7 +6,8 @@ in float along, load, side, strength;
 out vec4 colour;
 
 const vec3 IDLE = vec3(.15, .36, .52), BUSY = vec3(.13, .64, .74), BUSIEST = vec3(1., .93, .62);
-const vec3 LIGHT = vec3(1., .74, .36);
+// A pulse is the lower bound, so it has that colour of the legend, and brighter.
+const vec3 LIGHT = vec3(.88, .94, 1.);
 
 void main() {
   float age_ms = now_ms - min(light.x + along * light.z, light.y + (1. - along) * light.z);

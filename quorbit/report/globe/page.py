@@ -66,6 +66,7 @@ def render_scene_page(scene: Scene, *, live: bool = False) -> str:
     return pages.get_template("page.html").render(
         title=scene.manifest["title"],
         about=list(_header_notes(scene)),
+        shown_part=_describe_shown_part(scene),
         wrong=next(map(violation_text, scene.manifest["violations"]), None),
         style=Markup(_file("page.css")),
         manifest=_script_safe_json(scene.manifest),
@@ -115,5 +116,11 @@ def _header_notes(scene: Scene) -> Iterator[str]:
         yield f"Links are left out: there are too many {'satellites' if about['satellites'] else 'hosts'} to see any."
     if about["links_s"]:
         yield f"Links are sampled every {format_duration(round(about['links_s']))}."
-    if about["shown_s"] < about["duration_s"]:
-        yield f"The first {format_duration(round(about['shown_s']))} are shown."
+
+
+def _describe_shown_part(scene: Scene) -> str:
+    """Return the note that the globe ends before the run does, or "" if it shows all of the run."""
+    shown_s = scene.manifest["shown_s"]
+    if shown_s >= scene.manifest["duration_s"]:
+        return ""
+    return f"Only the first {format_duration(round(shown_s))} are shown."

@@ -12,7 +12,7 @@ function describeBlock(scene, life) {
     discarded: "discarded: proposed after the end of its epoch",
     open: scene.goes_on ? "not final yet" : "not final when the run ended",
   }[fate];
-  const proposed = `at ${sinceStart(scene, life.at_s, 3)} by replica ${replica} (${scene.names[life.source]})`;
+  const proposed = `at ${sinceStart(scene, life.at_s, 3)} by ${scene.honest[replica] ? "" : "Byzantine "}replica ${replica} (${scene.names[life.source]})`;
   const content = `${scene.view_names[block]}, ${counted(scene.transactions[block])} transactions`;
   const parent = scene.parent[block] < 0 ? "the genesis block" : blockName(scene, scene.parent[block]);
   say("subject", ["b", fate === "discarded" ? "Block" : `Block ${scene.height[block]}`], " ", ["span", became, fate === "stale" ? "wrong" : ""],
@@ -23,12 +23,14 @@ function describeBlock(scene, life) {
 function drawCurves(scene, life) {
   const light_ms = Float32Array.from(life.voters, (host) => life.light_ms[scene.member[host]]);
   const curves = { light: scene.link_kind ? light_ms : [], held: life.held_ms, committed: life.committed_ms };
-  for (const [name, times_ms] of Object.entries(curves)) $(name).setAttribute("d", coverage(times_ms, life.axis));
-  const quorum = CURVE_HEIGHT * (1 - (scene.quorum ?? 0) / scene.seats);
-  $("quorum").setAttribute("d", scene.quorum ? `M0,${quorum}H${CURVE_WIDTH}` : "");
+  for (const [name, times_ms] of Object.entries(curves)) {
+    $(name).setAttribute("d", coverage(ofHonest(scene, life, times_ms), life.axis));
+  }
+  const held_ms = ofHonest(scene, life, life.held_ms);
+  const quorum = CURVE_HEIGHT * (1 - (scene.quorum ?? 0) / held_ms.length);
+  $("quorum").setAttribute("d", scene.quorum && quorum >= 0 ? `M0,${quorum}H${CURVE_WIDTH}` : "");
   drawAxis(life.axis);
-  const held = ascending(life.held_ms);
-  const half_ms = held[(scene.seats - 1) >> 1];
+  const half_ms = ascending(held_ms)[(held_ms.length - 1) >> 1];
   const half = half_ms === undefined ? "Fewer than half received it" : `Half received it within ${lasting(half_ms)}`;
   $("curves").querySelector("svg").setAttribute("aria-label", `Share of replicas over time. ${half}.`);
 }
@@ -62,10 +64,11 @@ function coverage(times_ms, axis) {
 }
 
 function describeMoment(scene, life, now_ms) {
-  const passed = (times_ms) => times_ms.reduce((count, time) => count + (time <= now_ms), 0);
+  const passed = (times_ms) => ofHonest(scene, life, times_ms).reduce((count, time) => count + (time <= now_ms), 0);
   const held = passed(life.held_ms), committed = passed(life.committed_ms);
+  const honest = ofHonest(scene, life, life.voters).length;
   say("moment", ["b", lasting(now_ms, pieceEndMs(life.axis, now_ms))], " after its proposal", ["br", ""],
-    "Received by ", ["b", counted(held), "held"], ` of ${counted(scene.seats)} · committed by `,
+    "Received by ", ["b", counted(held), "held"], ` of ${counted(honest)}${honest < scene.seats ? " honest" : ""} · committed by `,
     ["b", counted(committed), "committed"]);
 }
 

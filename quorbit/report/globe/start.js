@@ -2,19 +2,24 @@
 
 const ADDRESS_MS = 500;
 
+const roomIn = ({ left, right, top, bottom }) => Math.min(right - left, bottom - top) / 2;
+
+// Return the part of the canvas for the Earth. If the panel lies over the canvas, that is the larger area beside or above it.
+function freeArea({ width, height }) {
+  if (getComputedStyle($("stage")).position !== "absolute") return { left: 0, right: width, top: 0, bottom: height };
+  const [header, panel, footer] = ["header", "panel", "footer"].map((id) => $(id).getBoundingClientRect());
+  const beside = { left: panel.right, right: width, top: 0, bottom: footer.top };
+  const above = { left: 0, right: width, top: header.bottom, bottom: panel.top };
+  return roomIn(beside) > roomIn(above) ? beside : above;
+}
+
 function fit(view) {
   const { canvas } = view.globe, sharpness = Math.min(devicePixelRatio || 1, 2), page = canvas.getBoundingClientRect();
   if (!page.width) return;
   canvas.width = Math.round(page.width * sharpness);
   canvas.height = Math.round(page.height * sharpness);
-  // Centre the Earth in the larger free area, beside or above the panel.
-  const panel = $("panel").getBoundingClientRect(), footer = $("footer").getBoundingClientRect();
-  const top = $("header").getBoundingClientRect().bottom;
-  const beside = { left: panel.right, right: page.width, top: 0, bottom: footer.top };
-  const above = { left: 0, right: page.width, top, bottom: panel.top };
-  const room = ({ left, right, top: begin, bottom }) => Math.min(right - left, bottom - begin) / 2;
-  const free = room(beside) > room(above) ? beside : above;
-  view.camera.room = Math.max(40, room(free)) * sharpness;
+  const free = freeArea(page);
+  view.camera.room = Math.max(40, roomIn(free)) * sharpness;
   view.camera.centre = [((free.left + free.right) / 2) * sharpness, ((free.top + free.bottom) / 2) * sharpness];
   view.changed();
 }

@@ -55,6 +55,7 @@ class View {
     const oneBlock = document.querySelector("[name=mode][value=block]");
     oneBlock.disabled = !scene.blocks;
     oneBlock.closest("fieldset").hidden &&= !scene.blocks;
+    say("byzantine", scene.honest.includes(0) ? "Red rings are Byzantine replicas, which are not counted." : "");
     drawRun(scene);
     this.changed();
   }
@@ -260,8 +261,9 @@ class View {
     const scale = this.globe.canvas.clientWidth / this.globe.canvas.width, [x, y] = seen.map((part) => part * scale);
     say("tag", ["b", scene.names[place]], ...this.#facts(place).map((fact) => ["span", fact]));
     const { offsetWidth, offsetHeight } = $("tag");
-    const right = this.globe.canvas.clientWidth, bottom = $("below").offsetTop + $("footer").offsetTop;
-    const left = Math.min(x + 16, right - offsetWidth - 8), top = Math.min(y + 16, bottom - offsetHeight - 8);
+    const canvas = this.globe.canvas.getBoundingClientRect();
+    const bottom = Math.min(canvas.bottom, $("footer").getBoundingClientRect().top) - canvas.top;
+    const left = Math.min(x + 16, canvas.width - offsetWidth - 8), top = Math.min(y + 16, bottom - offsetHeight - 8);
     $("mark").style.transform = `translate(${x}px, ${y}px)`;
     $("tag").style.transform = `translate(${left}px, ${top}px)`;
   }

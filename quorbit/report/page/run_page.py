@@ -31,7 +31,14 @@ from quorbit.report.race_tables import RIVAL_COLUMNS, rival_rows
 from quorbit.report.races import Races
 from quorbit.report.run_tables import cells, facts_table, head, times_table
 from quorbit.report.stored_report_parts import failure_excerpt
-from quorbit.report.summary import count_checks, describe_setup, run_name, shown_propagation, untold_invalidity
+from quorbit.report.summary import (
+    block_rows,
+    count_checks,
+    describe_setup,
+    run_name,
+    shown_propagation,
+    untold_invalidity,
+)
 from quorbit.result.outcome import FINISHED, SPLIT, UNEVEN
 from quorbit.scenario import ScenarioError
 from quorbit.scenario.assumptions import list_assumptions
@@ -143,7 +150,7 @@ def _list_assumptions(result: Result) -> list[Assumption]:
 
 
 def _header_context(result: Result) -> dict[str, Any]:
-    """Return the template variables for the top of the page: title, question, verdict and warnings."""
+    """Return the template variables for the top of the page: title, question, measurements, verdict and warnings."""
     scenario, safety = result.scenario, result.safety
     lacks_blocks = not len(result.blocks) and not result.outcome.is_chainless
     no_blocks = ["No block was proposed in this run, so there are no figures of blocks."] if lacks_blocks else []
@@ -153,6 +160,7 @@ def _header_context(result: Result) -> dict[str, Any]:
         "title": run_name(result) or scenario.consensus.protocol,
         "question": scenario.question or run_name(result),
         "expectation": scenario.expectation,
+        "measured": list(block_rows(result)),
         "tone": "bad" if not result.ok or result.invalid else "neutral" if is_troubled else "good",
         "verdict": _verdict(result),
         "passed": count_checks(result),

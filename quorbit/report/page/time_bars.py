@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 _PARTS: Final = {
-    "light": ("propagation delay", "The lower bound, which the delays of the routes set."),
-    "routes": ("routes and the rest", "What remains without the limit, such as the propagation delay."),
+    "light": ("route delays", "The lower bound, from all the messages that a block needs in turn."),
+    "routes": ("routes and the rest", "What remains without the limit, such as the delays of the routes."),
     "others": ("everything else", "Its causes were not measured."),
 }
 """The label and the explanation of each part."""
