@@ -12,12 +12,19 @@ function describeBlock(scene, life) {
     discarded: "discarded: proposed after the end of its epoch",
     open: scene.goes_on ? "not final yet" : "not final when the run ended",
   }[fate];
-  const proposed = `at ${sinceStart(scene, life.at_s, 3)} by ${scene.honest[replica] ? "" : "Byzantine "}replica ${replica} (${scene.names[life.source]})`;
+  const proposed = `at ${sinceStart(scene, life.at_s, 3)} by replica ${replica} (${scene.names[life.source]})`;
   const content = `${scene.view_names[block]}, ${counted(scene.transactions[block])} transactions`;
   const parent = scene.parent[block] < 0 ? "the genesis block" : blockName(scene, scene.parent[block]);
   say("subject", ["b", fate === "discarded" ? "Block" : `Block ${scene.height[block]}`], " ", ["span", became, fate === "stale" ? "wrong" : ""],
     ["span", proposed], ["span", content], ["span", `${blockName(scene, block)}, child of ${parent}`]);
+  say("byzantine", describeByzantine(scene, life));
   drawCurves(scene, life);
+}
+
+function describeByzantine(scene, life) {
+  if (life.voters.every((host) => scene.honest[host])) return "";
+  const counts = "Counts omit Byzantine replicas (red).";
+  return scene.honest[scene.proposer[life.block]] ? counts : `${counts} The proposer is one, and may send late.`;
 }
 
 function drawCurves(scene, life) {
@@ -68,7 +75,7 @@ function describeMoment(scene, life, now_ms) {
   const held = passed(life.held_ms), committed = passed(life.committed_ms);
   const honest = ofHonest(scene, life, life.voters).length;
   say("moment", ["b", lasting(now_ms, pieceEndMs(life.axis, now_ms))], " after its proposal", ["br", ""],
-    "Received by ", ["b", counted(held), "held"], ` of ${counted(honest)}${honest < scene.seats ? " honest" : ""} · committed by `,
+    "Received by ", ["b", counted(held), "held"], ` of ${counted(honest)} · committed by `,
     ["b", counted(committed), "committed"]);
 }
 

@@ -55,7 +55,6 @@ class View {
     const oneBlock = document.querySelector("[name=mode][value=block]");
     oneBlock.disabled = !scene.blocks;
     oneBlock.closest("fieldset").hidden &&= !scene.blocks;
-    say("byzantine", scene.honest.includes(0) ? "Red rings are Byzantine replicas, which are not counted." : "");
     drawRun(scene);
     this.changed();
   }
