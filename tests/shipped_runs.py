@@ -11,6 +11,7 @@ from quorbit import Result, load_scenario, simulate
 
 folder = Path()
 """Where they are stored: `conftest.py` says it."""
+_EIGHT = f"target={[f'replica/{number}' for number in range(8)]}"
 
 
 @cache
@@ -23,6 +24,17 @@ def shipped_run(scenario: str, *overrides: str) -> Result:
         if not stored.exists():
             simulate(load_scenario(scenario, overrides)).write(stored)
         return Result.read(stored)
+
+
+def partitioned_miners() -> Result:
+    """Eight of twenty miners build a branch of their own for 30 s, which is then reversed."""
+    return shipped_run("orbit_forks", "duration_s=80", f"fault=[{{kind='partition', {_EIGHT}, window_s=[20, 50]}}]")
+
+
+def selfish_miners() -> Result:
+    """Eight of twenty miners withhold their blocks."""
+    attack = f"fault=[{{kind='byzantine', behaviour='selfish_mining', {_EIGHT}}}]"
+    return shipped_run("orbit_forks", "duration_s=80", attack)
 
 
 def demo() -> Result:

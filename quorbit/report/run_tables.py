@@ -15,6 +15,7 @@ from quorbit.measure.statistics import NORMAL_95, Rate, Summary
 from quorbit.measure.throughput import format_growth
 from quorbit.node.transactions.client_intake import KINDS
 from quorbit.report.answer.chain_sentences import real_chain_rows
+from quorbit.report.answer.chainless_sentences import has_no_chain
 from quorbit.report.answer.head_sentences import head_row
 from quorbit.report.answer.told_stalls import list_blocking_gaps
 from quorbit.report.client_rows import MOST_IN_DETAIL, client_rows
@@ -187,7 +188,7 @@ def _with_scope(rows: Mapping[str, Summary | None], reference: Summary | None) -
 def facts_table(result: Result) -> Table:
     """Build the table of all measurements other than latencies, with a label and a short text in each row."""
     table = Table(show_header=False, box=None)
-    if not result.outcome.is_chainless:
+    if not has_no_chain(result):
         for name, text in (*real_chain_rows(result), *lead_in_rows(result), *_finality_rows(result)):
             table.add_row(name, Text(text))
         _add_blocks(table, result)
@@ -264,12 +265,12 @@ def _attackers(result: Result) -> str:
     rejected = result.network.rejected
     reasons = f" ({_reasons(rejected)})" if rejected else ""
     messages = f"{counted(sum(rejected.values()), 'message')} rejected in the run{reasons}"
-    return messages if result.outcome.is_chainless else f"{blocks}; {messages}"
+    return messages if has_no_chain(result) else f"{blocks}; {messages}"
 
 
 def _downtime(found: Downtime, result: Result) -> str:
     at_once = f"at most {found.at_once:,} at once"
-    needed_no_quorum = result.outcome.is_chainless or (found.quorum_gaps_s and not list_blocking_gaps(result))
+    needed_no_quorum = has_no_chain(result) or (found.quorum_gaps_s and not list_blocking_gaps(result))
     if needed_no_quorum or not found.without_quorum_s:
         return at_once
     return f"{at_once}; no quorum for {format_seconds(found.without_quorum_s)}"
@@ -299,11 +300,11 @@ def _describe_blocks(result: Result) -> str:
     """Split the proposed blocks by what became of them, so that each counts once."""
     blocks, consensus = result.blocks, result.consensus
     counts = blocks["proposed_ns"].to_numpy() >= seconds(result.engine.lead_in_s or 0.0)
-    final, stale = (blocks[name].to_numpy() for name in ("final", "stale"))
     main, beside = on_main_chain(blocks, consensus.main_chain), beside_main_chain(blocks, consensus.main_chain)
     # At the end of a lead-in, a rival counts with the block that has beaten it.
     heights = blocks["height"].to_numpy()
     lost_to_lead_in = beside & np.isin(heights, heights[main & ~counts])
+    final, stale = blocks["final"].to_numpy(), blocks["stale"].to_numpy() & ~lost_to_lead_in
     fates = {
         "final": final & counts,
         "not final yet on the main chain": main & ~final & counts,
@@ -458,7 +459,7 @@ def _add_network(table: Table, result: Result) -> None:
         where, longest = max(network.storage.items(), key=lambda item: item[1].longest_ms)
         most = f"at most {time_text(longest.longest_ms)}, at {where}"
         table.add_row("Waits for a contact", f"{number(stays)}, {time_text(mean_ms)} on average, {most}")
-    if result.network.storage is not None and not result.outcome.is_chainless:
+    if result.network.storage is not None and not has_no_chain(result):
         table.add_row("Settings", _settings(result.scenario.consensus))
     _add_load(table, network)
     for what, counts in (("Dropped messages", network.drops), ("Rejected messages", network.rejected)):

@@ -10,6 +10,7 @@ from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderR
 from rich.table import Table
 from rich.text import Text
 
+from quorbit.report.answer.chainless_sentences import has_no_chain
 from quorbit.report.answer.compose import Answer, answer, answers_invalid, has_reversals, violation_text
 from quorbit.report.answer.limit_sentences import summarise_search
 from quorbit.report.answer.line import OPTION_LABEL
@@ -77,7 +78,7 @@ def summary_table(result: Result) -> Table:
     For a run on real processes, the table also shows how far message deliveries fell behind schedule.
     """
     table = Table(show_header=False, box=None)
-    if result.outcome.is_chainless:
+    if has_no_chain(result):
         table.add_row("Traffic", describe_traffic(result))
         add_transport(table, result.network)
     elif result.consensus.committed_blocks:
@@ -97,7 +98,7 @@ def summary_table(result: Result) -> Table:
 def block_rows(result: Result) -> Iterator[tuple[str, str]]:
     """Yield (heading, text) for finality, propagation and stale blocks. The summary and the page begin with these."""
     consensus = result.consensus
-    if result.outcome.is_chainless or not consensus.committed_blocks:
+    if has_no_chain(result) or not consensus.committed_blocks:
         return
     share, spread_ms = shown_propagation(result)
     if result.running.finality_ms is not None:

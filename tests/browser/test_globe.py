@@ -6,9 +6,11 @@ import math
 import re
 from base64 import b64encode
 from functools import cache
+from io import BytesIO
 
 import numpy as np
 import pytest
+from matplotlib.image import imread
 from playwright.sync_api import Page, expect
 
 from quorbit import Result, load_scenario
@@ -18,7 +20,7 @@ from quorbit.report.globe.scene import scene_of, why_no_globe
 from quorbit.report.globe.sky_scene import sky_scene
 from quorbit.world.build import build_world
 from tests.browser.pages import OpenedPage, OpenPage
-from tests.shipped_runs import shipped_run
+from tests.shipped_runs import selfish_miners, shipped_run
 
 pytestmark = pytest.mark.validate
 
@@ -176,6 +178,80 @@ def test_picking_and_searching_name_a_place(demo: Page) -> None:
     demo.fill("#wanted", "atlantis")
     demo.press("#wanted", "Enter")
     expect(demo.locator("#notice")).to_have_text("Nothing here is called “atlantis”.")
+
+
+def test_search_takes_the_names_that_pages_print(demo: Page) -> None:
+    result = run_of("hotstuff")
+    for number, wanted in enumerate(["replica/0", "Replica 1", result.replicas["endpoint"][2].as_py()]):
+        demo.fill("#wanted", wanted)
+        demo.press("#wanted", "Enter")
+        assert demo.evaluate("view.scene.names[view.chosen]") == result.replicas["endpoint"][number].as_py()
+    for row, prefix in enumerate(["", "block "]):
+        demo.fill("#wanted", prefix + result.blocks["block"][row].as_py()[:8])
+        demo.press("#wanted", "Enter")
+        assert demo.evaluate("view.life.block") == row
+
+
+def pixels(page: Page, **options: object) -> np.ndarray:
+    """The red, green and blue of a screenshot, from 0 to 1, once the globe has been painted."""
+    page.evaluate("new Promise((painted) => requestAnimationFrame(() => requestAnimationFrame(painted)))")
+    return imread(BytesIO(page.screenshot(**options)))[..., :3]
+
+
+def test_the_focused_globe_has_a_ring(open_page: OpenPage) -> None:
+    page = globe(open_page, "failed", device_scale_factor=1, viewport={"width": 800, "height": 700}).page
+    edge = {"x": 794, "y": 300, "width": 6, "height": 1}
+    assert pixels(page, clip=edge).max() < 0.5
+    page.keyboard.press("Tab")
+    assert (pixels(page, clip=edge) == 1).all(axis=2).sum() == 2
+
+
+@pytest.mark.parametrize(("width", "height"), [(360, 640), (320, 568), (844, 390)])
+@pytest.mark.ci_cases("320-568")
+def test_a_phone_shows_a_large_globe_that_nothing_covers(open_page: OpenPage, width: int, height: int) -> None:
+    page = globe(open_page, "failed", viewport={"width": width, "height": height}).page
+    earth = page.locator("#globe").bounding_box()
+    assert page.evaluate("2 * view.camera.room / devicePixelRatio") >= 240
+    assert page.evaluate("document.documentElement.scrollWidth") <= width
+    for name in ("#globe", "#subject b", "#moment"):
+        box = page.locator(name).bounding_box()
+        assert 0 <= box["y"] < box["y"] + box["height"] <= height
+    for name in ("h1", "#notes", "header .wrong", "#panel", "#footer"):
+        box = page.locator(name).bounding_box()
+        gaps = (
+            max(box[begin] - earth[begin] - earth[size], earth[begin] - box[begin] - box[size])
+            for begin, size in (("x", "width"), ("y", "height"))
+        )
+        assert max(gaps) > -0.5, name
+
+
+def test_a_withheld_block_does_not_spread_and_attackers_are_not_counted(open_page: OpenPage) -> None:
+    result = selfish_miners()
+    page = open_page(globe_page(result), viewport={"width": 360, "height": 640}).page
+    page.wait_for_selector("#moment b")
+    blocks, held_ns = result.blocks.to_pylist(), result.arrivals["held_ns"].to_numpy().reshape(-1, 20)
+    final = [row for row, block in enumerate(blocks) if block["final"]]
+    withheld = next(row for row in final if held_ns[row, 8:].min() > blocks[row]["proposed_ns"] + 1e9)
+    honest = next(row for row in final if blocks[row]["proposer"] >= 8)
+    show = "([row, ms]) => { view.showBlock(row); view.block_ms = ms; }"
+    earth = page.locator("#globe").bounding_box()
+
+    def brightened(row: int) -> np.ndarray:
+        """The colours of the pixels that light up in a block's first 30 ms."""
+        page.evaluate(show, [row, 0])
+        before = pixels(page, clip=earth)
+        page.evaluate(show, [row, 30])
+        after = pixels(page, clip=earth)
+        return after[(after - before).max(axis=2) > 0.3]
+
+    assert len(brightened(withheld)) == 0
+    assert "Received by 0 of 12 · committed by 0" in told(page, "#moment")
+    assert "may send late" in told(page, "#byzantine")
+    red, _, blue = np.median(brightened(honest), axis=0)
+    assert blue >= red, "the front is the lower bound, and orange means received"
+    page.evaluate(show, [withheld, 80_000])
+    expect(page.locator("#moment")).to_contain_text("Received by 12 of 12 · committed by 12")
+    assert page.get_attribute("#held", "d").endswith("V0.0H300")
 
 
 def test_keys_turn_play_step_and_scrub(demo: Page) -> None:

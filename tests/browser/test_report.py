@@ -127,6 +127,50 @@ def test_warnings_after_the_second_are_folded(open_page: OpenPage, count: int, f
     assert page.locator(".warning:visible").all_inner_texts() == warnings
 
 
+@pytest.mark.validate
+@pytest.mark.parametrize("name", ["hotstuff", "forks"])
+@pytest.mark.ci_cases("forks")
+def test_the_first_screen_of_a_phone_has_propagation_and_stale_blocks(name: str, open_page: OpenPage) -> None:
+    page = open_page(page_of(name), viewport={"width": 360, "height": 640}).page
+    shown = page.locator(".measured")
+    assert shown.evaluate("list => list.getBoundingClientRect().bottom") <= 640
+    last = ["Stale rate", "Fork rate"] if name == "forks" else ["Stale blocks"]
+    assert shown.locator("dt").all_inner_texts() == ["Finality", "Propagation to 90 %", *last]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("name", ["hotstuff", "forks"])
+def test_a_printed_page_has_its_bars_and_nothing_folded_or_cut(name: str, open_page: OpenPage) -> None:
+    page = open_page(page_of(name), viewport={"width": 718, "height": 1047}).page  # A4 within its margins
+    page.emulate_media(media="print")
+    folded = page.locator("details > :not(summary)")
+    assert set(folded.evaluate_all("all => all.map(each => each.checkVisibility())")) == {True}
+    colours = page.locator(".bar i").evaluate_all("all => all.map(each => getComputedStyle(each).printColorAdjust)")
+    assert set(colours) == ({"exact"} if name == "hotstuff" else set())
+    assert page.evaluate("document.documentElement.scrollWidth") <= 718
+    assert set(page.locator(".scroll").evaluate_all("all => all.map(each => each.scrollWidth - each.clientWidth)")) == {
+        0
+    }
+
+
+@pytest.mark.validate
+def test_the_globe_in_a_report_says_where_it_ends(open_page: OpenPage, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("quorbit.report.globe.scene.shown_s", lambda *_: 2.0)
+    page = open_page(report_page(result_of("hotstuff"), Path("runs/one")), device_scale_factor=0.25).page
+    page.locator("iframe").scroll_into_view_if_needed()
+    globe = page.frame_locator("iframe")
+    globe.locator("#moment b").first.wait_for()
+    notes = globe.locator("header").inner_text()
+    assert "Only the first 2 s are shown." in notes
+    assert "Dim satellites are in the Earth's shadow." in notes
+    wanted = f"block {max(result_of('hotstuff').blocks['height'].to_pylist())}"
+    globe.locator("#wanted").fill(wanted)
+    globe.locator("#wanted").press("Enter")
+    assert (
+        globe.locator("#notice").inner_text() == f"Only the first 2 s are shown. No block there is called “{wanted}”."
+    )
+
+
 def wide_elements(page: Page) -> list[str]:
     """What a page cuts off without a hint: whatever is wider than the window, but for boxes that scroll and show it."""
     return page.evaluate("""() => [...document.querySelectorAll("main *")].filter((element) => {
@@ -144,8 +188,9 @@ def test_on_a_phone_what_goes_on_beyond_the_edge_says_so(name: str, open_page: O
     page = opened.page
     assert wide_elements(page) == []
     assert opened.violations() == [], "keys reach all that scrolls"
-    numbers = page.locator("section", has=page.get_by_role("heading", name="Numbers")).locator("table").first
-    assert numbers.evaluate("table => table.getBoundingClientRect().right <= innerWidth")
+    for width in (390, 1280):
+        page.set_viewport_size({"width": width, "height": 800})
+        assert page.locator(".times").evaluate("({ parentNode: box }) => box.scrollWidth <= box.clientWidth")
 
 
 @pytest.mark.validate

@@ -454,7 +454,7 @@ def test_the_timers_of_gossip_are_not_called_transmission():
 def test_a_cause_that_no_rerun_removes_gets_no_name():
     compact = ["network.compact={enabled=true,misses=1}", "workload.block_bytes=5000"]
     found = shown_parts(simulate(load_scenario("smoke", [*compact, "duration_s=2"]), cross_check=True))
-    assert list(found) == ["propagation delay", "everything else"]
+    assert list(found) == ["route delays", "everything else"]
     assert found["everything else"] > 10
 
 
@@ -474,7 +474,7 @@ def test_the_bar_has_the_lower_bound_of_the_answer() -> None:
     delays = [[0, 10, 20, 45], [10, 0, 15, 70], [20, 15, 0, 30], [45, 70, 30, 0]]
     slow = {"kind": "slow", "target": "replica/1", "delay_ms": 40, "window_s": [0.25]}
     result = run_matrix("tendermint", np.array(delays) * 1_000_000, 1.5, fault=[slow])
-    assert f"its lower bound of {time_text(shown_parts(result)['propagation delay'])}" in result.answer
+    assert f"its lower bound of {time_text(shown_parts(result)['route delays'])}" in result.answer
 
 
 def test_timeouts_are_told_apart() -> None:
@@ -507,14 +507,14 @@ def test_what_a_fault_costs_that_lasts_all_the_time_is_not_said_of_links() -> No
     )
     cost_ms = cut.consensus.finality_ms.p50 - whole.consensus.finality_ms.p50
     assert cost_ms > 5
-    assert shown_parts(cut) == pytest.approx({"propagation delay": 20, "faults and everything else": cost_ms})
+    assert shown_parts(cut) == pytest.approx({"route delays": 20, "faults and everything else": cost_ms})
 
 
 def test_a_slight_fault_that_lasts_all_the_time_is_not_blamed_for_the_rest() -> None:
     slight = {"kind": "slow", "target": "replica/1", "delay_ms": 0.01}
     costs = {"signatures": "modelled", "verify_us": 2000}
     result = run_matrix("pbft", constant(4, 10), 0.5, fault=[slight], compute=costs)
-    assert list(shown_parts(result)) == ["propagation delay", "faults and everything else"]
+    assert list(shown_parts(result)) == ["route delays", "faults and everything else"]
 
 
 @pytest.mark.validate

@@ -25,8 +25,9 @@ from quorbit.report.figures.latency_curves import finality_curves, propagation_c
 from quorbit.report.figures.message_log import message_log
 from quorbit.report.figures.message_picker import message_picker
 from quorbit.report.figures.registry import FIGURES, figure_svg, figures_of
+from quorbit.report.figures.timeline import _lanes, block_tree
 from tests.ideal import make_scenario
-from tests.shipped_runs import demo
+from tests.shipped_runs import demo, partitioned_miners, selfish_miners
 
 ROOT = Path(__file__).parents[2]
 SVG = "{http://www.w3.org/2000/svg}"
@@ -220,6 +221,34 @@ def test_the_tree_has_all_stale_blocks_beside_the_final_chain() -> None:
     assert len(curve(figure, "stale")[0]) == run_of("forks").consensus.stale_blocks > 2
     assert set(curve(figure, "final")[1]) == {0}
     assert 0 not in curve(figure, "stale")[1]
+
+
+def lanes_of(*blocks: tuple[float, int]) -> list[int]:
+    """The lanes of side blocks, each given as (time, parent). Block 0 is the main chain."""
+    at_s, parent = map(np.array, zip((0.0, -1), *blocks, strict=True))
+    return _lanes(at_s, parent, parent < 0).tolist()[1:]
+
+
+def test_a_branch_keeps_its_lane_until_its_last_block() -> None:
+    slow, short, longer, later = (1, 0), (20, 0), (40, 1), (60, 0)
+    assert lanes_of(slow, short, longer, later) == [-1, 1, -1, -1]
+
+
+def test_a_fork_of_a_branch_leaves_its_lane_and_crosses_no_other() -> None:
+    first, lost, kept, last = (1, 0), (20, 1), (21, 1), (40, 3)
+    assert lanes_of(first, lost, kept, last) == [-1, -2, -1, -1]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("run", [partitioned_miners, selfish_miners])
+def test_no_block_lies_on_the_line_between_two_others(run) -> None:
+    tree = block_tree(run())
+    for child in np.flatnonzero(tree.parent >= 0):
+        parent = tree.parent[child]
+        between = (tree.lane == tree.lane[parent]) & (tree.at_s > tree.at_s[parent]) & (tree.at_s < tree.at_s[child])
+        for other in np.flatnonzero(between):
+            assert tree.lane[tree.parent[other]] == tree.lane[other], "it continues the parent's branch"
+            assert tree.lane[child] != tree.lane[parent]
 
 
 def test_a_long_tree_shows_a_part_and_says_so() -> None:

@@ -18,7 +18,7 @@ from quorbit.report.figures.scales import set_time_range, with_unit
 from quorbit.report.notebook import notebook_html
 from quorbit.report.page.run_page import report_page
 from quorbit.report.replay import RunReplayer
-from quorbit.report.run_tables import cells, head, times_table
+from quorbit.report.run_tables import cells, times_table
 from quorbit.report.summary import render_summary
 from quorbit.report.trace.excerpts import Selection, excerpt
 from quorbit.time_units import unit_of
@@ -67,12 +67,10 @@ def test_no_time_has_five_digits_before_its_unit(runs: dict[str, Result], protoc
     assert [found for text in told for found in UNREADABLE.findall(text)] == []
 
 
-def test_a_table_has_one_unit_that_its_head_names(runs: dict[str, Result]) -> None:
-    table = times_table(runs["pbft"])
-    rows = {name: values for name, *values in cells(table)}
-    assert head(table)[0] == "Latency (min)"
-    assert rows["Final at the median replica"] == ["60"] * 5
-    assert rows["Propagation to 50 %"] == ["20"] * 5
+def test_a_table_has_the_units_of_the_answer(runs: dict[str, Result]) -> None:
+    rows = {name: values for name, *values in cells(times_table(runs["pbft"]))}
+    assert rows["Final at the median replica"] == ["60 min"] * 5
+    assert rows["Propagation to 50 %"] == ["20 min"] * 5
 
 
 def test_axes_have_the_unit_of_their_range_and_ticks_of_a_clock(runs: dict[str, Result]) -> None:

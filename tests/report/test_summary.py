@@ -75,11 +75,10 @@ def test_a_run_without_blocks_prints_no_empty_table():
 
 
 @pytest.mark.parametrize("delay_ms", [0.02, 0.7, 45])
-def test_all_latencies_have_the_same_number_of_decimals(delay_ms):
+def test_short_latencies_keep_their_digits(delay_ms):
     result = run_matrix("pbft", constant(4, delay_ms), delay_ms / 50)
-    rows = {label: numbers for label, *numbers in cells(times_table(result))}
-    assert len({len(number.partition(".")[2]) for numbers in rows.values() for number in numbers}) == 1
-    assert float(rows["Propagation to all"][1]) == pytest.approx(delay_ms)
+    rows = {label: times for label, *times in cells(times_table(result))}
+    assert rows["Propagation to all"] == [f"{delay_ms} ms"] * 5
 
 
 def test_warnings_are_wrapped_only_on_a_terminal(capsys, monkeypatch):

@@ -300,7 +300,7 @@ def test_timeouts_and_the_wait_for_a_paced_block_are_timers_too():
 def test_the_page_does_not_count_a_timer_as_propagation_delay():
     parts = finality_bar(run("streamlet", 2, consensus__delta_ms=200))
     assert {each["called"]: round(each["ms"]) for each in parts if each["ms"] > 1} == {
-        "propagation delay": 40,
+        "route delays": 40,
         "timers": 400,
     }
     assert not any("lower bound" in each["meaning"] for each in parts)

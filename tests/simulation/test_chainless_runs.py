@@ -17,6 +17,7 @@ from quorbit.report.summary import render_summary
 from quorbit.report.trace.excerpts import around_failure
 from quorbit.result import build_result
 from quorbit.study.metrics.success import judge_success
+from tests.report.test_page import Text
 from tests.simulation.chainless import Shard, Staggered, crash, scenario
 
 OF_CHAINS = re.compile(r"block|final|commit(?!tee)|stall|quorum|stake|leader|safety", re.IGNORECASE)
@@ -180,6 +181,8 @@ def test_a_fork_in_a_group_is_explained_although_the_run_has_no_blocks():
     result = simulate(scenario("Shard"), protocol=Forking)
     assert result.outcome.kind == "unsafe"
     assert "FAILED agreement: in a group of 4" in str(around_failure(result))
+    words = Text(report_page(result, Path("run"))).words.partition("The scenario, with every default")[0]
+    assert re.findall("block|stale|leader|bound check", words, re.IGNORECASE) == []
 
 
 @pytest.mark.validate

@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
+from quorbit.checks.finishing import PROGRESS
 from quorbit.report.answer.line import Line
 from quorbit.report.number_format import counted, named_replicas, time_text
 from quorbit.report.value_rows import family_of
-from quorbit.result.outcome import FINISHED, PARTLY_FINISHED
+from quorbit.result.outcome import FINISHED, PARTLY_FINISHED, UNSAFE
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import format_duration
 
@@ -20,6 +21,14 @@ if TYPE_CHECKING:
 
 MOST_VALUES: Final = 6
 """Number of names, or families of names, that get a line."""
+
+
+def has_no_chain(result: Result) -> bool:
+    """Return True for the run of an algorithm without a chain, also if one of its groups has failed a safety check."""
+    if result.outcome.kind != UNSAFE:
+        return result.outcome.is_chainless
+    # That outcome does not tell. But a chain without blocks lists checks that saw none, which `without_chain` removes.
+    return not len(result.blocks) and all(each.applies or each.name == PROGRESS for each in result.safety.checks)
 
 
 def describe_finish(result: Result) -> Iterator[Line]:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import numpy as np
 
 from quorbit.bounds.run_setup import SHORT_RUN_NS
+from quorbit.report.answer.chainless_sentences import has_no_chain
 from quorbit.report.figures.block_times import is_mined
 from quorbit.report.figures.canvas import FULL_IN, HALF_IN, add_footnotes
 from quorbit.report.figures.caveat_keys import describe_briefly
@@ -52,7 +53,7 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
         "Each pass is a bar in the rows of its satellite and its station. A line follows a block from its proposer to "
         "each replica that received it by the earliest route. The top row spans each block from proposal to finality.",
         timeline,
-        lambda result: result.network.storage is not None and not result.outcome.is_chainless,
+        lambda result: result.network.storage is not None and not has_no_chain(result),
         timeline_summary,
         is_informative=lambda result: result.engine.virtual_s > SHORT_RUN_NS / 1e9,
     ),

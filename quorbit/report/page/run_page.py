@@ -13,6 +13,7 @@ from markupsafe import Markup, escape
 
 from quorbit.escaping import command_line
 from quorbit.node.protocol_registry import BUILT_IN
+from quorbit.report.answer.chainless_sentences import has_no_chain
 from quorbit.report.answer.compose import answer, has_reversals, other_violations, other_warnings, shows_overload
 from quorbit.report.answer.limit_sentences import summarise_search
 from quorbit.report.answer.line import OPTION_LABEL
@@ -146,13 +147,13 @@ def _list_assumptions(result: Result) -> list[Assumption]:
     scenario = result.scenario
     if scenario.consensus.protocol not in BUILT_IN:
         scenario = scenario.model_copy(update={"consensus": scenario.consensus.model_copy(update={"protocol": ""})})
-    return list_assumptions(scenario, chainless=result.outcome.is_chainless)
+    return list_assumptions(scenario, chainless=has_no_chain(result))
 
 
 def _header_context(result: Result) -> dict[str, Any]:
     """Return the template variables for the top of the page: title, question, measurements, verdict and warnings."""
     scenario, safety = result.scenario, result.safety
-    lacks_blocks = not len(result.blocks) and not result.outcome.is_chainless
+    lacks_blocks = not len(result.blocks) and not has_no_chain(result)
     no_blocks = ["No block was proposed in this run, so there are no figures of blocks."] if lacks_blocks else []
     loses_transactions = any(describe_lost_transactions(result))
     is_troubled = has_stalled(result) or has_reversals(result) or loses_transactions
@@ -184,7 +185,7 @@ def _verdict(result: Result) -> str:
         return "INVALID"
     if result.safety.violations:
         return "As expected"
-    if result.outcome.is_chainless:  # no check knows what safety means for it
+    if has_no_chain(result):  # no check knows what safety means for it
         return "Finished" if result.outcome.kind == FINISHED else "No check failed"
     if result.outcome.kind == SPLIT:
         return "The replicas disagree"
@@ -233,7 +234,7 @@ def _table_context(result: Result) -> dict[str, Any]:
 def _command_context(result: Result, folder: Path) -> dict[str, Any]:
     """Return the template variables for the commands that repeat or explore the run, its version and its hash."""
     scenario = folder / "scenario.toml"
-    others = " and the committee" if result.outcome.is_chainless else ", the committee and the first leader"
+    others = " and the committee" if has_no_chain(result) else ", the committee and the first leader"
     return {
         "drawn": f"the start time{others}",
         "repeat": command_line("quorbit", "run", scenario),
