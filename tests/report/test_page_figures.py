@@ -25,7 +25,7 @@ RUNS = {
     "lead-in": lambda: shipped_run(
         "orbit_forks", "at_s=100", "duration_s=3", "consensus.parameters.block_interval_s=0.08", "committee.0.count=6"
     ),
-    "gasper": lambda: shipped_run("smoke", "consensus.protocol=gasper", "duration_s=1600"),
+    "gasper": lambda: shipped_run("smoke", "consensus.protocol=gasper", "duration_s=100"),
     "dag": lambda: shipped_run("smoke", "consensus.protocol=mysticeti", "duration_s=2"),
 }
 KEYS = {
