@@ -74,7 +74,7 @@ def test_without_javascript_a_page_has_its_numbers_and_figures(name: str, open_p
         assert figure == f"{finality.p50:.0f} ms"
     assert result.ok == (name != "failed")
     assert page.get_by_text("What led to the first violation").count() == (name == "failed")
-    figures = page.locator("figure svg[role=img]")
+    figures = page.locator("figure .scroll svg[role=img]")  # without the hidden versions for phones
     assert figures.count() >= 4
     for figure in figures.all():
         assert (figure.bounding_box() or {"height": 0})["height"] > 100
