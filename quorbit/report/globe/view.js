@@ -260,8 +260,9 @@ class View {
     const scale = this.globe.canvas.clientWidth / this.globe.canvas.width, [x, y] = seen.map((part) => part * scale);
     say("tag", ["b", scene.names[place]], ...this.#facts(place).map((fact) => ["span", fact]));
     const { offsetWidth, offsetHeight } = $("tag");
-    const right = this.globe.canvas.clientWidth, bottom = $("below").offsetTop + $("footer").offsetTop;
-    const left = Math.min(x + 16, right - offsetWidth - 8), top = Math.min(y + 16, bottom - offsetHeight - 8);
+    const canvas = this.globe.canvas.getBoundingClientRect();
+    const bottom = Math.min(canvas.bottom, $("footer").getBoundingClientRect().top) - canvas.top;
+    const left = Math.min(x + 16, canvas.width - offsetWidth - 8), top = Math.min(y + 16, bottom - offsetHeight - 8);
     $("mark").style.transform = `translate(${x}px, ${y}px)`;
     $("tag").style.transform = `translate(${left}px, ${top}px)`;
   }
