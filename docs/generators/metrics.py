@@ -23,7 +23,7 @@ That order is the chain in a result:
 - A block's parent is the block that was committed before it, and its height is its number in the order. A block that
   no replica has committed has height 0, and is neither stale nor a fork.
 - `view` is the block's round, or its number among the batches of its replica.
-- Transactions go in turn to the replicas that are up and not [cut off](fault-rules.md#a-load-without-clients), and each
+- Transactions go in turn to the replicas that are up and not [cut off](../faults.md#a-load-without-clients), and each
   replica proposes its own.
 - Under `mysticeti` the zero-load bound ends when the first leader's block above this block can be final. The related
   protocols that `family` can choose have no bound. Under `autobahn` the bound is for the best case, in which a leader
@@ -43,13 +43,16 @@ A run's folder has a Parquet file for each table. In Python each table is an att
 Times are integer nanoseconds since the start of the run. The metadata of each file has the run's title, question,
 expectation and digest, the format of the run's folder (`schema`) and the release that wrote it (`quorbit`).
 """
+_ONLY_STORED: Final = "cross_check"
+"""The part of a result that no new run has. The page names it, but leaves out its keys."""
 
 
 def metrics_markdown() -> str:
     """Generate the text of `docs/reference/metrics.md`."""
-    parts = [definition for definition in definitions(Result) if is_expandable(definition.type)]
+    parts = [each for each in definitions(Result) if is_expandable(each.type) and each.key != _ONLY_STORED]
     names = tuple(f"{part.key}." for part in parts)
-    keys = [key for key in _without_repeats(list(all_keys())) if key.key not in {part.key for part in parts}]
+    current = [key for key in all_keys() if not key.key.startswith(f"{_ONLY_STORED}.")]
+    keys = [key for key in _without_repeats(current) if key.key not in {part.key for part in parts}]
     sections = [_INTRODUCTION, _format_section("The run", "", [key for key in keys if not key.key.startswith(names)])]
     for part in parts:
         own = [key for key in keys if key.key.startswith(f"{part.key}.")]

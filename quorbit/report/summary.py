@@ -10,6 +10,7 @@ from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderR
 from rich.table import Table
 from rich.text import Text
 
+from quorbit.report.answer.chainless_sentences import has_no_chain
 from quorbit.report.answer.compose import Answer, answer, answers_invalid, has_reversals, violation_text
 from quorbit.report.answer.limit_sentences import summarise_search
 from quorbit.report.answer.line import OPTION_LABEL
@@ -77,7 +78,7 @@ def summary_table(result: Result) -> Table:
     For a run on real processes, the table also shows how far message deliveries fell behind schedule.
     """
     table = Table(show_header=False, box=None)
-    if result.outcome.is_chainless:
+    if has_no_chain(result):
         table.add_row("Traffic", describe_traffic(result))
         add_transport(table, result.network)
     elif result.consensus.committed_blocks:
@@ -94,25 +95,31 @@ def summary_table(result: Result) -> Table:
     return table
 
 
-def _measurements(result: Result) -> Iterator[tuple[str, str]]:
+def block_rows(result: Result) -> Iterator[tuple[str, str]]:
+    """Yield (heading, text) for finality, propagation and stale blocks. The summary and the page begin with these."""
     consensus = result.consensus
+    if has_no_chain(result) or not consensus.committed_blocks:
+        return
     share, spread_ms = shown_propagation(result)
-    describe = _median_and_tail if result.scenario.real_chain is None else _median
     if result.running.finality_ms is not None:
-        yield "Finality", describe(result.running.finality_ms) + describe_depth(result)
+        yield "Finality", _describe_times(result, result.running.finality_ms) + describe_depth(result)
     if spread_ms is not None and len(result.replicas) > 1:
-        yield f"Propagation to {share} %", describe(spread_ms)
+        yield f"Propagation to {share} %", _describe_times(result, spread_ms)
     if consensus.reversals is None:
         yield "Stale blocks", f"{consensus.stale_blocks:,} of {consensus.stale_rate.of:,}"
     elif consensus.fork_rate.value is not None:
         yield from fork_rows(consensus, with_theory=False)
+
+
+def _measurements(result: Result) -> Iterator[tuple[str, str]]:
+    yield from block_rows(result)
     if result.running.transactions_per_s:
         overloaded = ", overloaded" if is_overloaded(result) else ""
         yield "Throughput", describe_throughput(result) + overloaded
-    if result.running.transaction_latency_ms is not None:
-        yield "Transaction latency", describe(result.running.transaction_latency_ms) + describe_pending(result)
+    if (latency_ms := result.running.transaction_latency_ms) is not None:
+        yield "Transaction latency", _describe_times(result, latency_ms) + describe_pending(result)
     if result.running.confirmation_ms is not None:
-        yield "Confirmation", describe(result.running.confirmation_ms)
+        yield "Confirmation", _describe_times(result, result.running.confirmation_ms)
     if parts := client_wait_parts(result):
         yield "Parts of the median", ", ".join(f"{label} {time_text(ms)}" for _, label, ms in parts)
     yield from client_rows(result, MOST_IN_SUMMARY)
@@ -129,11 +136,10 @@ def shown_propagation(result: Result) -> tuple[int, Summary | None]:
     return (90, result.propagation.t90_ms) if result.scenario.real_chain is None else (50, result.propagation.t50_ms)
 
 
-def _median(times_ms: Summary) -> str:
-    return f"median {time_text(times_ms.p50)}"
-
-
-def _median_and_tail(times_ms: Summary) -> str:
+def _describe_times(result: Result, times_ms: Summary) -> str:
+    """Format the median and, unless the scenario is a preset, the tail."""
+    if result.scenario.real_chain is not None:
+        return f"median {time_text(times_ms.p50)}"
     tail = f"p99 {time_text(times_ms.p99)}" if times_ms.count >= P99_SAMPLES else f"max {time_text(times_ms.max)}"
     return f"median {time_text(times_ms.p50)}, {tail}"
 

@@ -13,6 +13,7 @@ from markupsafe import Markup, escape
 
 from quorbit.escaping import command_line
 from quorbit.node.protocol_registry import BUILT_IN
+from quorbit.report.answer.chainless_sentences import has_no_chain
 from quorbit.report.answer.compose import answer, has_reversals, other_violations, other_warnings, shows_overload
 from quorbit.report.answer.limit_sentences import summarise_search
 from quorbit.report.answer.line import OPTION_LABEL
@@ -31,7 +32,14 @@ from quorbit.report.race_tables import RIVAL_COLUMNS, rival_rows
 from quorbit.report.races import Races
 from quorbit.report.run_tables import cells, facts_table, head, times_table
 from quorbit.report.stored_report_parts import failure_excerpt
-from quorbit.report.summary import count_checks, describe_setup, run_name, shown_propagation, untold_invalidity
+from quorbit.report.summary import (
+    block_rows,
+    count_checks,
+    describe_setup,
+    run_name,
+    shown_propagation,
+    untold_invalidity,
+)
 from quorbit.result.outcome import FINISHED, SPLIT, UNEVEN
 from quorbit.scenario import ScenarioError
 from quorbit.scenario.assumptions import list_assumptions
@@ -139,13 +147,13 @@ def _list_assumptions(result: Result) -> list[Assumption]:
     scenario = result.scenario
     if scenario.consensus.protocol not in BUILT_IN:
         scenario = scenario.model_copy(update={"consensus": scenario.consensus.model_copy(update={"protocol": ""})})
-    return list_assumptions(scenario, chainless=result.outcome.is_chainless)
+    return list_assumptions(scenario, chainless=has_no_chain(result))
 
 
 def _header_context(result: Result) -> dict[str, Any]:
-    """Return the template variables for the top of the page: title, question, verdict and warnings."""
+    """Return the template variables for the top of the page: title, question, measurements, verdict and warnings."""
     scenario, safety = result.scenario, result.safety
-    lacks_blocks = not len(result.blocks) and not result.outcome.is_chainless
+    lacks_blocks = not len(result.blocks) and not has_no_chain(result)
     no_blocks = ["No block was proposed in this run, so there are no figures of blocks."] if lacks_blocks else []
     loses_transactions = any(describe_lost_transactions(result))
     is_troubled = has_stalled(result) or has_reversals(result) or loses_transactions
@@ -153,6 +161,7 @@ def _header_context(result: Result) -> dict[str, Any]:
         "title": run_name(result) or scenario.consensus.protocol,
         "question": scenario.question or run_name(result),
         "expectation": scenario.expectation,
+        "measured": list(block_rows(result)),
         "tone": "bad" if not result.ok or result.invalid else "neutral" if is_troubled else "good",
         "verdict": _verdict(result),
         "passed": count_checks(result),
@@ -176,7 +185,7 @@ def _verdict(result: Result) -> str:
         return "INVALID"
     if result.safety.violations:
         return "As expected"
-    if result.outcome.is_chainless:  # no check knows what safety means for it
+    if has_no_chain(result):  # no check knows what safety means for it
         return "Finished" if result.outcome.kind == FINISHED else "No check failed"
     if result.outcome.kind == SPLIT:
         return "The replicas disagree"
@@ -225,7 +234,7 @@ def _table_context(result: Result) -> dict[str, Any]:
 def _command_context(result: Result, folder: Path) -> dict[str, Any]:
     """Return the template variables for the commands that repeat or explore the run, its version and its hash."""
     scenario = folder / "scenario.toml"
-    others = " and the committee" if result.outcome.is_chainless else ", the committee and the first leader"
+    others = " and the committee" if has_no_chain(result) else ", the committee and the first leader"
     return {
         "drawn": f"the start time{others}",
         "repeat": command_line("quorbit", "run", scenario),
