@@ -103,9 +103,9 @@ class BusyLink(ReportPart, frozen=True, kw_only=True):
     """Share of the run in which the link was transmitting, at the rate that `network.isl_busy` leaves; only for links
     with queues."""
     queueing_ms: Annotated[float | None, Unit("ms"), Beside("longest_queueing_ms")] = None
-    """Mean time that a message waited for the link; only in the `links` model."""
+    """Mean time that a message waited for the link; only in the `links` model without shortcuts."""
     longest_queueing_ms: Annotated[float | None, Unit("ms")] = None
-    """Longest time that a message waited for the link; only in the `links` model."""
+    """Longest time that a message waited for the link; only in the `links` model without shortcuts."""
 
 
 class BusyUplink(ReportPart, frozen=True, kw_only=True):
@@ -283,11 +283,11 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     delays_ms: Annotated[DelayParts | None, Unit("ms"), Source("Kurose and Ross, Computer Networking, section 1.4")] = (
         None
     )
-    """Parts of one-way delay; only in the `links` model."""
+    """Parts of one-way delay; only in the `links` model without shortcuts."""
     by_link_class: Annotated[
         Mapping[str, LinkClassLoad] | None, Source("Little 1961; Kleinrock, Queueing Systems I, 1975, chapter 2")
     ] = None
-    """Load of each class of links that carried anything; only in the `links` model."""
+    """Load of each class of links that carried anything; only in the `links` model without shortcuts."""
     gossip: Annotated[GossipLoad | None, Source("Vyzovitis et al., arXiv 2007.02754")] = None
     """Gossip messages by purpose; only if broadcasts spread by gossip."""
     transport: TransportCost | None = None

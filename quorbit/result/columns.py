@@ -59,8 +59,8 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
         "messages": "Number of transmissions over the link.",
         "bytes": "Size of these transmissions.",
         "utilisation": "Share of the run in which it was transmitting; only in the `full` and `links` models.",
-        "queued_ns": "Time that all messages together waited for the link; null in the `full` model.",
-        "longest_queued_ns": "Longest time that a message waited for it; null in the `full` model.",
+        "queued_ns": "Time that all messages together waited for the link; null in a model with shortcuts.",
+        "longest_queued_ns": "Longest time that a message waited for it; null in a model with shortcuts.",
         "dropped": "Number of messages that found its buffer full.",
     },
     "loads": {

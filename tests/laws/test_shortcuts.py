@@ -64,6 +64,11 @@ def one_ring(rng, tables):
     tables["shell"] = [SHELL | {"planes": 1, "satellites_per_plane": 36}]
 
 
+def many_broadcasters(rng, tables):
+    tables |= {"consensus": {"protocol": "mysticeti", "delta_ms": 3000}, "duration_s": 3}
+    tables["committee"][0]["count"] = 10
+
+
 def large_blocks(rng, tables):
     tables["workload"]["block_bytes"] *= rng.choice([3, 8])
 
@@ -95,7 +100,17 @@ def jitter(rng, tables):
 
 BESIDE = {
     each.__name__: each
-    for each in (as_it_is, narrow_links, narrow_uplinks, one_ring, large_blocks, faults, quic, jitter)
+    for each in (
+        as_it_is,
+        narrow_links,
+        narrow_uplinks,
+        one_ring,
+        many_broadcasters,
+        large_blocks,
+        faults,
+        quic,
+        jitter,
+    )
 }
 
 
@@ -121,6 +136,7 @@ def largest_error(found_ms, expected_ms):
     "calm_shreds-one_ring-1",
     "calm_shreds-large_blocks-1",
     "slow_start_leaders-as_it_is-1",
+    "slow_start_leaders-many_broadcasters-1",
     "slow_start_leaders-faults-1",
     "slow_start_leaders-jitter-1",
 )
@@ -139,7 +155,7 @@ def test_a_shortcut_agrees_beside_its_case(case, beside, seed, monkeypatch):
     assert abs(error) <= 0.05
 
 
-@pytest.mark.parametrize("beside", BESIDE)
+@pytest.mark.parametrize("beside", [name for name in BESIDE if name != "many_broadcasters"])
 @pytest.mark.ci_cases("as_it_is")
 @pytest.mark.timeout(1800)
 def test_shared_rehearsals_keep_the_mean_and_the_scatter_of_seeds(beside, monkeypatch):
