@@ -61,6 +61,7 @@ class LinkLoads:
     def _read_counters(self) -> IntArray:
         """Return an array with a row (messages, bytes) per link, with the link's totals so far."""
         self._wiring.settle()
+        self._wiring.has_carried = False
         links = self._wiring.made
         return np.array([[link.messages for link in links], [link.bytes for link in links]], dtype=np.int64).T
 
@@ -69,7 +70,8 @@ class LinkLoads:
             self._clock.before(end_ns, self._end)
 
     def _end(self, _: object, now_ns: int) -> None:
-        self._count(now_ns // self._window_ns - 1)
+        if self._wiring.has_carried:  # between mined blocks, most windows are silent
+            self._count(now_ns // self._window_ns - 1)
         self._await_end(now_ns + self._window_ns)
 
     def _count(self, window: int) -> None:

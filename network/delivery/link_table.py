@@ -58,6 +58,7 @@ class LinkTable(Wiring):
             assert snapshot.routes is not None, "a network of links has routes"
             self._routed = PairTraffic(snapshot.routes, snapshot.delay_ns.shape)
         self._routed.add(source, targets, size_bytes)
+        self.has_carried = True
 
     def settle(self) -> None:
         self._count_along_routes()

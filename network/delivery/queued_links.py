@@ -268,6 +268,7 @@ class Fabric:
             # The delay has fallen since the message ahead set out, and nothing overtakes: see the rules above.
             delay_ns = link.clear_ns + 1 - due_ns
         link.clear_ns = due_ns + delay_ns + rest_ns
+        self.wiring.has_carried = True
         link.messages += 1
         link.bytes += size
         begin_ns = round(start_ns) if start_ns > now_ns else now_ns

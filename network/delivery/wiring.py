@@ -44,6 +44,8 @@ class Wiring(ABC):
         """A number that rises whenever the routes may have changed."""
         self.behind = True
         """True while links still have the delays of an earlier mesh. Call `catch_up` before you use a delay."""
+        self.has_carried = False
+        """Set by all code that counts a copy on a link, and cleared by the code that reads all counters."""
         self.free_ns = array("d")
         """`Link.free_ns` of all links, by their numbers."""
         self._columns = [self.free_ns]
@@ -109,6 +111,7 @@ class Wiring(ABC):
         if (missing := len(self.free_ns) - self._uncounted.shape[1]) > 0:
             spare = self._uncounted.shape[1] // 4  # on fibre, each sender's first broadcast adds links
             self._uncounted = np.pad(self._uncounted, ((0, 0), (0, missing + spare)))
+        self.has_carried = True
         self._uncounted[0][numbers] += copies
         self._uncounted[1][numbers] += size_bytes
 

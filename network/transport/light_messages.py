@@ -260,6 +260,7 @@ class LightMessages(Channel):
             repaid_ns[number] = (owed_until_ns if owed_until_ns > clock_ns else clock_ns) + takes_ns / LIGHT_SHARE
             link.messages += 1
             link.bytes += wire_bytes
+        self._wiring.has_carried = True
         added_ns = latest_ns - clock_ns + route.relay_ns_per_byte * min(wire_bytes, self._mtu)
         added_ns += route.slowest_ns_per_byte * (wire_bytes - size_bytes)
         for link in route.links if route.jitter_ns else ():

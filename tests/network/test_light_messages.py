@@ -255,3 +255,10 @@ def test_votes_keep_the_windows_of_a_block_open():
     light = Counter(number for number, _ in Run("full", sends, FASTER).light)
     assert light[0] == N - 1
     assert light[len(sends) - 1] < N / 4
+
+
+@pytest.mark.parametrize("model", ["links", "full"])
+@pytest.mark.parametrize("targets", [[5], others(0)], ids=["one", "all"])
+def test_loads_stand_in_their_own_windows_between_silent_ones(model, targets):
+    run = Run(model, [(2 * S, 0, targets, 120), (6 * S, 0, targets, 120)])
+    assert set(run.usage.loads.window.tolist()) == {2, 6}
