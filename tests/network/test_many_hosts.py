@@ -9,7 +9,7 @@ import pytest
 from quorbit import ScenarioError, simulate
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.delay_map import MatrixDelays, Outage
-from quorbit.network.delivery import hazards, queued_links
+from quorbit.network.delivery import calm_traffic, hazards, queued_links
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.delivery.traffic import Traffic
 from quorbit.network.lazy_matrix import SharedRows, positive_quantile, weighted_entries
@@ -122,6 +122,7 @@ def test_a_run_is_the_same_with_a_link_for_every_pair(settings, monkeypatch):
     lazy = simulate(make_scenario(MINERS, settings))
     monkeypatch.setattr(queued_links, "DirectLinks", LinkTable)
     monkeypatch.setattr(hazards, "PrivateLinks", type(None))
+    monkeypatch.setattr(calm_traffic, "CALM_SHARE", -1)  # as on fibre, nothing is calm
     eager = simulate(make_scenario(MINERS, settings))
     assert len(lazy.links) > 20
     assert (lazy.digest, lazy.network, lazy.links, lazy.loads) == (
