@@ -55,8 +55,8 @@ def test_bursts_that_leave_long_after_their_message_count_too(calm):
     """The last flights of the blocks fill links a second after they were handed over."""
     votes = [(at_ns, 1, [0], 120) for at_ns in range(500 * MS, 1500 * MS, 5 * MS)]
     Run("full", [(0, 0, others(0), 6_000_000), *votes], FAST)
-    assert True in calm
-    assert False in calm[1:]
+    assert any(calm)
+    assert not all(calm[1:])
 
 
 def test_a_message_that_overflows_a_buffer_is_not_calm(calm):
