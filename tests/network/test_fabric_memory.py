@@ -28,6 +28,15 @@ def alive() -> int:
     return sum(isinstance(each, MessageInFlight | Packets) for each in gc.get_objects())
 
 
+def traced_bytes() -> int:
+    """Return what the network's code and its tests have allocated.
+
+    The total would include other threads, such as the one in which pytest-xdist rebuilds its queue of tests.
+    """
+    snapshot = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, "*/network/*")])
+    return sum(trace.size for trace in snapshot.traces)
+
+
 def waves(count: int, size: int, fabric: type[Fabric] = Fabric) -> tuple[list[int], list[int], list[int]]:
     """So many waves of so many messages, each over before the next one: after every wave, the flights that are left
     and the bytes; and the flights in the middle of it."""
@@ -43,7 +52,7 @@ def waves(count: int, size: int, fabric: type[Fabric] = Fabric) -> tuple[list[in
         assert len(net.got) == size
         net.got.clear()
         left.append(alive() - others)
-        bytes_left.append(tracemalloc.get_traced_memory()[0])
+        bytes_left.append(traced_bytes())
     tracemalloc.stop()
     return left, bytes_left, flying
 
