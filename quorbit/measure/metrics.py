@@ -6,7 +6,7 @@ and up at that moment. The proposer counts as receiving the block at time 0.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -37,9 +37,9 @@ from quorbit.measure.result_structs import (
     Source,
     Unit,
 )
-from quorbit.measure.reversals import MinerRevenue, ReversalRate
+from quorbit.measure.reversals import MinerRevenue, ReversalRate, branches_of
 from quorbit.measure.stale_shares import CommitteeShare
-from quorbit.measure.statistics import MS, Rate, Summary, proportion, reached_at, summary
+from quorbit.measure.statistics import MS, Rate, Summary, clustered_proportion, reached_at, summary
 from quorbit.network.arrays import NEVER_NS, BoolArray, FloatArray, IntArray
 from quorbit.node.transactions.mempool import FullBlocks, Pool
 
@@ -208,8 +208,8 @@ class FinalChain:
     """Rows of the blocks that `ConsensusMetrics.stale_blocks` counts."""
     heights: int
     """Number of heights up to the highest final one, or to the head of the main chain if there is one."""
-    conflicts: int
-    """Number of heights, up to the highest final one, that have two or more published blocks."""
+    fork_rows: IntArray
+    """Row of the oldest published stale block at each height that has one."""
 
     @property
     def stale(self) -> int:
@@ -337,7 +337,7 @@ class BlockMetrics:
             main_rows=main[counted[main]],
             stale_rows=np.flatnonzero(beside if self.mined else forked),
             heights=int(heights[main[-1]] - (~counted[main]).sum()) if len(main) else 0,
-            conflicts=len(np.unique(heights[forked])),
+            fork_rows=np.sort(np.flatnonzero(forked)[np.unique(heights[forked], return_index=True)[1]]),
         )
 
     @cached_property
@@ -416,6 +416,12 @@ class BlockMetrics:
         times = np.where(base & (reached != NOT_YET), reached - self.block_log.proposed_ns[rows][:, None], NEVER_NS)
         times.sort(axis=1)
         return times
+
+    def _rate_by_branch(self, rows: IntArray, of: int) -> Rate:
+        """Return the rate of some stale blocks. Those of one branch were lost together, which widens the interval."""
+        stale = self.chain.stale_rows
+        branches = branches_of(self.block_log, stale)[np.isin(stale, rows)]
+        return clustered_proportion(Counter(branches.tolist()).values(), of)
 
     def _speculation(self) -> tuple[Summary | None, int | None]:
         """Return statistics of the time to speculative finality, and the number of speculations that proved wrong.
@@ -545,8 +551,8 @@ class BlockMetrics:
             committed_blocks=chain.committed,
             pending_blocks=chain.committed - int((last_ns != NEVER_NS).sum()),
             stale_blocks=chain.stale,
-            fork_rate=proportion(chain.conflicts, chain.heights),
-            stale_rate=proportion(chain.stale, chain.stale + len(chain.main_rows)),
+            fork_rate=self._rate_by_branch(chain.fork_rows, chain.heights),
+            stale_rate=self._rate_by_branch(chain.stale_rows, chain.stale + len(chain.main_rows)),
             max_reorg_depth=block_log.max_reorg_depth,
             finality_ms=self.finality_ms,
             finality_first_ms=summary(first_ns[np.isin(chain.rows, self.finality_ns[0])] / MS),

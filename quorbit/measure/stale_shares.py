@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Annotated, Final, NamedTuple
 
@@ -11,7 +12,7 @@ import numpy as np
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.measure.head_results import HeadMetrics
 from quorbit.measure.result_structs import LESS, MORE, NEITHER, ReportPart
-from quorbit.measure.statistics import Rate, proportion, wilson
+from quorbit.measure.statistics import Rate, clustered_proportion, proportion, wilson
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 
 MOST_STALE: Final = 0.1
@@ -50,14 +51,23 @@ class CommitteeShare(ReportPart, frozen=True, kw_only=True):
 
 
 class BlockCounts(NamedTuple):
-    """The numbers of final and of stale blocks that each host proposed."""
+    """The final and the stale blocks that each host proposed."""
 
     final: IntArray
-    stale: IntArray
+    """Number of final blocks, by host."""
+    proposers: IntArray
+    """The proposer of each stale block."""
+    branches: IntArray
+    """A number for each stale block's branch."""
+
+    @property
+    def stale(self) -> IntArray:
+        """Number of stale blocks, by host."""
+        return np.bincount(self.proposers, minlength=len(self.final))
 
     def stale_rate(self, hosts: BoolArray) -> Rate:
-        stale = int(self.stale[hosts].sum())
-        return proportion(stale, stale + int(self.final[hosts].sum()))
+        lost = self.branches[hosts[self.proposers]].tolist()
+        return clustered_proportion(Counter(lost).values(), len(lost) + int(self.final[hosts].sum()))
 
 
 def committee_shares(
@@ -91,18 +101,18 @@ def find_losers(counts: BlockCounts, honest: BoolArray, tables: Sequence[int]) -
     """
     groups = [hosts & honest for hosts in _hosts_by_table(tables, len(honest)).values()]
     tests = len(groups) + int(honest.sum())
-    total = counts.stale_rate(honest)
+    total, lost = counts.stale_rate(honest), counts.stale
 
     def stands_out(stale: int, final: int) -> bool:
         return _evidence(stale, stale + final, total.count, total.of) > math.log(tests / FALSE_ALARM)
 
     alone = np.zeros(len(honest), dtype=np.bool_)
-    for host in np.flatnonzero(honest & (counts.stale > 0)):
-        alone[host] = stands_out(int(counts.stale[host]), int(counts.final[host]))
+    for host in np.flatnonzero(honest & (lost > 0)):
+        alone[host] = stands_out(int(lost[host]), int(counts.final[host]))
     losers = alone.copy()
     for hosts in groups:
         rest = hosts & ~alone  # one unlucky host does not make its table lose
-        if stands_out(int(counts.stale[rest].sum()), int(counts.final[rest].sum())):
+        if stands_out(int(lost[rest].sum()), int(counts.final[rest].sum())):
             losers |= hosts
     return losers
 

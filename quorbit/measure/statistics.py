@@ -4,7 +4,7 @@ coefficient."""
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from statistics import NormalDist
 from typing import Annotated, Final
 
@@ -108,6 +108,14 @@ def proportion(hits: int, of: int, cluster_size: float = 1.0) -> Rate:
         return Rate(value=None, low=None, high=None, count=hits, of=of)
     low, high = wilson(hits / cluster_size, of / cluster_size)
     return Rate(value=hits / of, low=low, high=high, count=hits, of=of)
+
+
+def clustered_proportion(sizes: Iterable[int], of: int) -> Rate:
+    """Return the proportion of hits that come in clusters of the given `sizes`, with its 95 % confidence interval."""
+    # A random hit is in a cluster of this mean size. For example, sizes 1 and 3 give (1·1 + 3·3) / 4 = 2.5.
+    sizes = list(sizes)
+    hits = sum(sizes)
+    return proportion(hits, of, sum(size * size for size in sizes) / hits if hits else 1.0)
 
 
 def wilson(hits: float, of: float) -> tuple[float, float]:

@@ -349,7 +349,8 @@ def _describe_most_stale_replica(result: Result) -> str | None:
     """
     honest = result.replicas["honest"].to_numpy(zero_copy_only=False)
     since_ns = seconds(result.engine.lead_in_s or 0.0)
-    kept, lost = count_blocks(result.blocks, len(honest), result.consensus.main_chain, since_ns)
+    counts = count_blocks(result.blocks, len(honest), result.consensus.main_chain, since_ns)
+    kept, lost = counts.final, counts.stale
     if honest.all() or not lost[honest].any():
         return None
     worst = int(np.where(honest, lost / np.maximum(kept + lost, 1), 0).argmax())
@@ -377,10 +378,7 @@ def _describe_reversal(rate: Rate, stale: Rate) -> str:
     """Format a rate of reversals. If it counts the blocks of the stale rate, it gets no second interval."""
     if not rate.count or (rate.count, rate.of) != (stale.count, stale.of):
         return describe_rate(rate, "blocks")
-    text = "the stale blocks"
-    if (rate.low, rate.high) != (stale.low, stale.high):
-        text += "; whole branches were lost, so the stale rate is less certain than its interval says"
-    return text + describe_prediction(rate)
+    return "the stale blocks" + describe_prediction(rate)
 
 
 def _add_bound(table: Table, result: Result) -> None:

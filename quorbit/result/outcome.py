@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from itertools import compress
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import numpy as np
@@ -10,6 +11,7 @@ import numpy as np
 from quorbit.diagnosis.stop_causes import Stop
 from quorbit.measure.metrics import is_stale
 from quorbit.measure.result_structs import LESS, NEITHER, ReportPart, Unit
+from quorbit.measure.reversals import number_branches
 from quorbit.measure.stale_shares import BlockCounts, find_losers
 from quorbit.scenario.quantities import in_short
 
@@ -158,4 +160,5 @@ def count_blocks(blocks: Table, hosts: int, main: MainChain | None = None, since
         heights = blocks["height"].to_numpy()
         final &= blocks["proposed_ns"].to_numpy() >= since_ns
         stale &= np.isin(heights, heights[final])
-    return BlockCounts(*(np.bincount(proposer[some], minlength=hosts) for some in (final, stale)))
+    names, parents = (list(compress(blocks[column].to_pylist(), stale)) for column in ("block", "parent"))
+    return BlockCounts(np.bincount(proposer[final], minlength=hosts), proposer[stale], number_branches(names, parents))

@@ -107,7 +107,10 @@ def test_reversed_blocks_are_among_the_stale_and_a_count_has_one_interval():
     ] in rows
     counts = f"{consensus.stale_blocks} of {consensus.stale_rate.of} blocks"
     assert [label for label, text in rows if counts in text] == ["Stale rate"]
-    assert "the stale rate is less certain than its interval says" in dict(rows)["Reversed, 1 deep"]
+    assert dict(rows)["Reversed, 1 deep"].startswith("the stale blocks")
+    (group,) = consensus.by_committee.values()
+    rates = [consensus.stale_rate, consensus.reversals[0].rate, group.stale_rate]
+    assert len({(rate.low, rate.high) for rate in rates}) == 1
 
 
 def test_the_table_of_lower_bounds_rounds_no_row_to_tens():

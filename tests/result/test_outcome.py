@@ -13,6 +13,7 @@ from rich.console import Console
 from quorbit import Result, load_scenario, simulate
 from quorbit.cli import main
 from quorbit.measure.stale_shares import BlockCounts, find_losers
+from quorbit.measure.statistics import wilson
 from quorbit.report.answer.compose import answer
 from quorbit.report.page.run_page import report_page
 from quorbit.report.page.time_bars import finality_bar
@@ -189,7 +190,9 @@ def test_uneven_losses_say_who_bears_them_and_each_table_has_metrics():
     assert (ground.final_share.value, alone.final_share.value, alone.power_share) == (1, 0, 0.25)
     study = analyse([row_of(result, "", "a", 1)], "consensus.by_committee.1.stale_rate.value", ())
     assert study.verdict.startswith("Some replicas lost far more blocks")
-    assert study.variants[0].start == pytest.approx(alone.stale_rate.low)
+    # A run knows which blocks were lost with one branch. A study learns that only from several repetitions.
+    independent, _ = wilson(alone.stale_rate.count, alone.stale_rate.of)
+    assert alone.stale_rate.low < independent == pytest.approx(study.variants[0].start)
     assert all(
         "at a block interval of 1 s" in text for text in (study.verdict, as_markdown(study), answer(result).text)
     )
@@ -227,7 +230,8 @@ def test_equal_miners_do_not_seem_uneven_and_a_table_of_small_ones_can():
     def losers(blocks, rates):
         mined = rng.poisson(blocks, 20)
         stale = rng.binomial(mined, np.repeat(rates, 10))
-        return np.flatnonzero(find_losers(BlockCounts(mined - stale, stale), honest, tables)).tolist()
+        counts = BlockCounts(mined - stale, np.repeat(np.arange(20), stale), np.arange(stale.sum()))
+        return np.flatnonzero(find_losers(counts, honest, tables)).tolist()
 
     assert sum(bool(losers(blocks, [rate] * 2)) for blocks in (2, 50) for rate in (0.02, 0.3) for _ in range(100)) <= 1
     assert losers(5, [0.01, 0.7]) == list(range(10, 20))
