@@ -25,7 +25,7 @@ for size in (30000, 60000):
 
 
 def _in_orbit(constellation: str, rate_gbps: float, tables: int = 1) -> list[str]:
-    """Return the settings that move a preset. The lasers get the hosts' rate, for the same work in old releases."""
+    """Return the settings that move a preset. Lasers get the hosts' rate, so that all baselines do the same work."""
     moves = [f"committee.{table}.{key}" for table in range(tables) for key in ("on=orbit", "select=random")]
     return [f"constellation={constellation}", WITHOUT_QUEUES, f"network.isl_rate_gbps={rate_gbps}", *moves]
 

@@ -15,7 +15,7 @@ from benchmarks.trees import ROOT, WORKING, Tree
 
 DEMO = ROOT / "scenarios" / "starlink_shell1_hotstuff.toml"
 WITHOUT_QUEUES = "network.model=latency"
-"""The default up to 1.10.0. Jobs write their network and load, so that every baseline does the same work."""
+"""Jobs write their network and load, so that every baseline does the same work, whatever its defaults are."""
 
 SHORT_RUNS = Path(__file__).with_name("short_runs.toml")
 _THOUSAND_BLOCKS_S = 600_000

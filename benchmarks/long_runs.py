@@ -62,6 +62,6 @@ def meetings(tree: Tree) -> dict[str, float]:
 
 def fleet_month(tree: Tree) -> dict[str, float]:
     if not (tree.root / "network/routes/link_periods.py").exists():
-        return {}  # up to 1.3.0, it takes too long
+        return {}  # a baseline without this module takes too long
     cpu_s, peak_mib, _ = timed_run(tree, _MEETINGS, *_MONTH)
     return {"fleet-month": cpu_s, "fleet-month-memory": peak_mib}

@@ -61,7 +61,7 @@ except ScenarioError:
 
 
 def _counts_blocks(tree: Tree) -> bool:
-    """Return False up to 1.4.0, in which `duration_blocks` needs a block interval."""
+    """Return False for a baseline in which `duration_blocks` needs a block interval."""
     return bool(tree.python("-c", _COUNTS_BLOCKS)[0])
 
 
@@ -110,7 +110,7 @@ def thousand_miners(tree: Tree) -> dict[str, float]:
 
 def fibre_miners(tree: Tree) -> dict[str, float]:
     if not (tree.root / "network/delivery/direct_links.py").exists():
-        return {}  # up to 1.7.0, it needs over 14 GB
+        return {}  # a baseline without this module needs over 14 GB
     scenario = tomllib.loads(Path(__file__).with_name("fibre_miners.toml").read_text(encoding="utf-8"))
     cpu_s, memory_mib, _ = timed_run(tree, scenario)
     return {"fibre-miners": cpu_s, "fibre-miners-memory": memory_mib}
@@ -118,7 +118,7 @@ def fibre_miners(tree: Tree) -> dict[str, float]:
 
 def every_satellite(tree: Tree) -> dict[str, float]:
     if not (tree.root / "network/routes/shortest_paths.py").exists():
-        return {}  # up to 1.8.0, it needs over 40 GB
+        return {}  # a baseline without this module needs over 40 GB
     scenario = tomllib.loads((ROOT / "examples/every_satellite/scenario.toml").read_text(encoding="utf-8"))
     cpu_s, memory_mib, _ = timed_run(tree, scenario, "constellation=starlink_2026")
     return {"every-satellite": cpu_s, "every-satellite-memory": memory_mib}
@@ -127,7 +127,7 @@ def every_satellite(tree: Tree) -> dict[str, float]:
 def laser_neighbours(tree: Tree, planes: int = 200, per_plane: int = 210) -> dict[str, float]:
     """Measure the example `every_satellite` on one large shell, with laser neighbours as peers, and its page."""
     if not (tree.root / "network/routes/single_hops.py").exists():
-        return {}  # up to 1.9.0, it takes quadratic time
+        return {}  # a baseline without this module takes quadratic time
     scenario = tomllib.loads((ROOT / "examples/every_satellite/scenario.toml").read_text(encoding="utf-8"))
     del scenario["constellation"]
     size = {"planes": planes, "satellites_per_plane": per_plane}

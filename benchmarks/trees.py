@@ -48,7 +48,7 @@ class Tree:
 
     @property
     def has_cross_check(self) -> bool:
-        """False up to 1.2.0, which does not know the option `--no-cross-check`."""
+        """False for a baseline that does not know the option `--no-cross-check`."""
         usage, _ = self.python("-m", "quorbit", "run", "--help")
         return "cross-check" in usage
 

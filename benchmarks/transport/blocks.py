@@ -8,7 +8,7 @@ Quorbit, so they can only be compared, and not measured again:
   late at the 99th percentile.
 - A host's uplink was the kernel's queue. Dishes, modems and downlinks were FIFO queues beyond the host.
 - Each suite ran two to six times. `linux_ms` has the figures of all runs together, `runs_p50_p90_ms` those of each run,
-  and `predicted_ms` what Quorbit 1.7.0 gave before the measurement.
+  and `predicted_ms` the prediction that was written down before the measurement.
 
 Times run from a block's proposal to its arrival at each other host, or to PBFT's finality at the median replica.
 """
