@@ -49,6 +49,8 @@ ours_within_percent = 1
 STARLINK = ("starlink_jul_2025", "starlink_nov_2026", "starlink_nov_2026_flown")
 VALIDATION_PAGE = Path(__file__).parents[2] / "docs/trust.md"
 CASES_PAGE = Path(__file__).parents[2] / "benchmarks/cases.md"
+README = Path(__file__).parents[2] / "README.md"
+NUMBER_WORDS = ("none", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten")
 
 
 def presets_section():
@@ -183,6 +185,16 @@ def test_the_page_counts_its_hits_fits_and_misses():
     fits = [each for each in hits if each.fitted]
     assert f"Of {len(targets)} targets, {len(hits)} are hit and {len(targets) - len(hits)} are missed." in page
     assert f"{len(fits)} of the hits" in page
+
+
+def test_the_readme_counts_what_reproduce_would_judge_of_the_recorded_values():
+    recorded = [Experiment.named(name).published for name in example_menu.published_names()]
+    targets = [each for each in recorded if each.judge(each.ours) != "no_target"]
+    hits = [each for each in targets if each.judge(each.ours) == "hit"]
+    fits = NUMBER_WORDS[sum(bool(each.fitted) for each in hits)]
+    readme = " ".join(README.read_text("utf-8").split())
+    assert f"compares Quorbit with {len(targets)} published measurements" in readme
+    assert f"target for {len(hits)} of them, {fits} with a fitted value" in readme
 
 
 FIRST_RUNS = Path(__file__).with_name("first_runs.json")
