@@ -23,7 +23,16 @@ from tests.test_shown_commands import WALKTHROUGH
 
 ROOT = Path(__file__).parent.parent
 WALK, VARIANTS, DECLARATIONS = "writing-a-protocol.md", "variants.md", "reference/declarations.md"
+FUZZING = "finding-bugs.md"
 STARTER = ROOT / "quorbit/starter"
+WITHOUT_SHRINKING = """
+import sys
+from quorbit.cli import main
+from quorbit.commands import fuzz_findings
+from quorbit.fuzz.steps.replay import replay
+fuzz_findings.shrink_script = lambda script, _: (script, replay(script))
+sys.exit(main(sys.argv[1:]))
+"""
 
 
 def blocks(language: str, page: str = WALK) -> list[str]:
@@ -94,6 +103,23 @@ def test_the_commands_run_and_a_mistake_is_the_sentence_that_is_shown(tmp_path: 
     done = run("quorbit run my/scenario.toml", tmp_path)
     (sentence,) = blocks("")
     assert (done.returncode, done.stdout, done.stderr) == (2, "", sentence)
+
+
+@pytest.mark.validate
+def test_the_fuzzer_finds_the_missing_lock_as_shown(tmp_path: Path) -> None:
+    """Shrinking would take 20 CPU seconds. Without it, other replicas and blocks conflict."""
+    (rule,) = re.findall(r"deleting\s`(.+?)`", (ROOT / "docs" / FUZZING).read_text("utf-8"))
+    assert run("quorbit init my", tmp_path).returncode == 0
+    file = tmp_path / "my/my_protocol.py"
+    file.write_text(file.read_text("utf-8").replace(f" {rule}", ""), encoding="utf-8")
+    words = ["fuzz", "my/scenario.toml", "--runs=1", "--twins=0", "--steps=2"]
+    done = subprocess.run(
+        [sys.executable, "-c", WITHOUT_SHRINKING, *words],
+        cwd=tmp_path, env={**os.environ, "PYTHONPATH": str(ROOT)}, capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    (shown,) = blocks("text", FUZZING)
+    printed, shown = (re.sub(r"replica \d has \w{8}", "a block", text) for text in (done.stderr, shown))
+    assert (done.returncode, printed[-len(shown) :]) == (1, shown)
 
 
 def test_a_message_of_ones_own_is_as_short_as_shown() -> None:

@@ -1,8 +1,12 @@
 """The starters in JavaScript and Go, and the example that drives the Raft library of etcd."""
 
+import re
+import subprocess
+import tomllib
 from pathlib import Path
 
 import pytest
+import tomli_w
 
 from quorbit import load_scenario, simulate
 from quorbit.cli import main
@@ -33,6 +37,35 @@ def test_init_writes_every_file_of_a_starter(tmp_path, language):
     assert {file.name: file.read_bytes() for file in tmp_path.iterdir()} == {
         file.name: file.read_bytes() for file in source.iterdir()
     }
+
+
+def shown_in_the_guide(pattern):
+    (found,) = re.findall(pattern, (ROOT / "docs/any-language.md").read_text(encoding="utf-8"), re.MULTILINE)
+    return found
+
+
+@pytest.mark.validate
+@needs_go
+def test_the_guide_runs_the_starter_and_replays_its_lines(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert main(shown_in_the_guide("^quorbit (init .*)").split()) == 0
+    monkeypatch.chdir("my")
+    for key in ("command", "command_files"):
+        assert shown_in_the_guide(rf"`({key} = .*?)`") in Path("scenario.toml").read_text(encoding="utf-8")
+    assert main([*shown_in_the_guide("^quorbit (run .* --save-lines .*)").split(), "--set=duration_s=2"]) == 0
+    assert '"proposal"' in Path("lines/output.jsonl").read_text(encoding="utf-8")
+    subprocess.run(shown_in_the_guide("^go run .*"), shell=True, check=True)
+
+
+@pytest.mark.validate
+def test_the_guide_shows_the_answer_of_the_starters_scenario(tmp_path):
+    """The starter in Python stands in for the one in Go, which has its digest and takes several times as long."""
+    tables = tomllib.loads((ROOT / "quorbit/starter/go/scenario.toml").read_text(encoding="utf-8"))
+    del tables["consensus"]["command"], tables["consensus"]["command_files"]
+    tables["consensus"]["protocol"] = "quorbit.starter.my_protocol:MyProtocol"
+    file = tmp_path / "scenario.toml"
+    file.write_text(tomli_w.dumps(tables), encoding="utf-8")
+    assert simulate(load_scenario(file)).answer == shown_in_the_guide("^```text\n(.*)")
 
 
 @pytest.mark.parametrize("language", [JAVASCRIPT, GO])

@@ -24,4 +24,9 @@ def test_the_client_that_is_shown_tells_of_blocks(
         assert shown is not None
         Path(name).write_text(shown[1], encoding="utf-8")
     assert main(["emulate", "client.toml", "--set", "duration_s=4", "--set", "mqtt.lateness_budget_ms=1000"]) == 0
-    assert re.search(r"^Heard after \d", capsys.readouterr().out, re.MULTILINE)
+    printed = capsys.readouterr().out
+    assert re.search(r"^Heard after \d", printed, re.MULTILINE)
+    # A busy machine adds to the heard times, so the page's range is compared with the column of the network's delays.
+    delays_ms = [float(each) for each in re.findall(r"^ sat/\S+ +sat/\S+ +([\d.]+) +[\d.,]+ *$", printed, re.M)]
+    (shown_ms,) = re.findall(r"^Heard after (\d+) to (\d+) ms$", PAGE.read_text("utf-8"), re.MULTILINE)
+    assert list(map(int, shown_ms)) == pytest.approx([min(delays_ms), max(delays_ms)], abs=2)
