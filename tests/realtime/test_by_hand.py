@@ -6,6 +6,7 @@ import datetime
 import ipaddress
 import json
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -34,6 +35,7 @@ from tests.realtime.nodes import (
 )
 
 HOST, GUEST = "10.203.77.1", "10.203.77.2"
+GUIDE = Path(__file__).parents[2] / "docs/large-jobs.md"
 
 
 def commands(launcher: subprocess.Popen[str], count: int) -> list[str]:
@@ -67,6 +69,8 @@ def test_nodes_join_from_other_shells_and_one_that_was_killed_goes_on(tmp_path: 
     """The run lasts until all of it has happened, however slow the machine is."""
     launcher = launch(write_scenario(tmp_path, starlink("hotstuff", 4, 300)), tmp_path, "--by-hand", "0", "2")
     zero, two = commands(launcher, 2)
+    (shown,) = re.findall(r"^quorbit node .*", GUIDE.read_text("utf-8"), re.MULTILINE)
+    assert re.findall(r" --\S+", shown) == re.findall(r" --\S+", two.partition(" node")[2])
     first, second = shell(zero, tmp_path / "a"), shell(two, tmp_path / "b")
     writes_more(tmp_path / "b")
     second.send_signal(signal.SIGKILL)
