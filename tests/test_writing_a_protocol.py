@@ -9,11 +9,13 @@ import sys
 import textwrap
 import tomllib
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from quorbit import make_scenario, protocol, simulate
+from quorbit.commands.fuzz_findings import Destination, write_failure
 from quorbit.commands.init import FILES
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.node.effect_validation import EffectValidator
@@ -120,6 +122,23 @@ def test_the_fuzzer_finds_the_missing_lock_as_shown(tmp_path: Path) -> None:
     (shown,) = blocks("text", FUZZING)
     printed, shown = (re.sub(r"replica \d has \w{8}", "a block", text) for text in (done.stderr, shown))
     assert (done.returncode, printed[-len(shown) :]) == (1, shown)
+    again = run(re.search(r"repeat with: (.*)", shown)[1], tmp_path)
+    assert (again.returncode, "agreement" in again.stdout + again.stderr) == (1, True)
+
+
+@pytest.mark.validate
+def test_a_scenario_that_the_fuzzer_saves_elsewhere_finds_the_protocol(tmp_path: Path) -> None:
+    assert run("quorbit init my", tmp_path).returncode == 0
+    tables = {
+        "duration_blocks": 2,
+        "consensus": {"protocol": "my_protocol:MyProtocol"},
+        "committee": [{"on": "laboratory", "count": 4}],
+        "network": {"model": "fixed", "delay_ms": 10},
+    }
+    campaign, trial = SimpleNamespace(protocol="mine", seed=1), SimpleNamespace(failed=(), sentences=())
+    write_failure(campaign, Destination(tmp_path / "a/b", tmp_path / "my"), "found", 0, tables, trial)
+    assert 'protocol_folder = "../../my"' in (tmp_path / "a/b/found.toml").read_text("utf-8")
+    assert run("quorbit run a/b/found.toml", tmp_path).returncode == 0
 
 
 def test_a_message_of_ones_own_is_as_short_as_shown() -> None:

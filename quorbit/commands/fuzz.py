@@ -28,6 +28,7 @@ from quorbit.commands.terminal import (
 from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
+    from quorbit.commands.fuzz_findings import Destination
     from quorbit.consensus.replica import Replica
     from quorbit.fuzz.campaign import Campaign
 
@@ -87,24 +88,28 @@ def fuzz(
     _check_length(minutes, {"--runs": runs, "--twins": twins, "--steps": steps})
     if engine and steps is not None:
         raise typer.BadParameter("cannot be used with --engine, which plays no step schedules", param_hint="--steps")
+    from quorbit.commands.fuzz_findings import Destination
+
+    code = None
     if protocol is not None and protocol.endswith(".toml"):
-        protocol = _protocol_of_scenario(Path(protocol))
+        protocol, code = _protocol_of_scenario(Path(protocol))
     if engine:
-        return _fuzz_engine(protocol, seed, runs, minutes, out, as_json)
+        return _fuzz_engine(protocol, seed, runs, minutes, Destination(out, code), as_json)
     if protocol is None:
         raise typer.BadParameter("missing; name a protocol, or use --engine", param_hint="PROTOCOL")
-    return _fuzz_protocol(protocol, seed, runs, minutes, twins, steps, out, as_json)
+    return _fuzz_protocol(protocol, seed, runs, minutes, twins, steps, Destination(out, code), as_json)
 
 
-def _protocol_of_scenario(file: Path) -> str:
-    """Load a scenario, and return the name of its protocol. Raises ScenarioError."""
+def _protocol_of_scenario(file: Path) -> tuple[str, Path | None]:
+    """Load a scenario, and return the name of its protocol and the folder of its module. Raises ScenarioError."""
     from quorbit.scenario import load_scenario
 
     consensus = load_scenario(file, to_run=False).consensus
-    if consensus.command is None and consensus.protocol_folder is not None:
-        sys.path.append(str(consensus.protocol_folder))  # worker processes import the protocol by its name alone
+    code = consensus.protocol_folder if consensus.command is None else None
+    if code is not None:
+        sys.path.append(str(code))  # worker processes import the protocol by its name alone
     warn([f"{file}: fuzz draws its own values in place of consensus.parameters"] if consensus.parameters else [])
-    return consensus.protocol
+    return consensus.protocol, code
 
 
 def _check_length(minutes: float | None, counts: Mapping[str, int | None]) -> None:
@@ -128,7 +133,7 @@ def _fuzz_protocol(
     minutes: float | None,
     schedules: int,
     steps: int | None,
-    out: Path,
+    out: Destination,
     as_json: bool,
 ) -> int:
     """Fuzz a protocol, print the results, save the shrunk first failure in `out`, and return the exit code."""
@@ -140,7 +145,7 @@ def _fuzz_protocol(
     schedules = schedules if has_schedules(replica) else 0
     if steps is None and runs is not None:
         steps = STEPS_PER_SCENARIO * runs
-    check_writable(out, "--out")
+    check_writable(out.folder, "--out")
     if (nondeterminism := find_hidden_randomness(protocol, seed)) is not None:
         return _report_nondeterminism(protocol, nondeterminism, as_json)
     seconds = None if minutes is None else 60 * minutes
@@ -177,7 +182,7 @@ def _report_nondeterminism(protocol: str, sentence: str, as_json: bool) -> int:
 
 
 def _fuzz_engine(
-    protocol: str | None, seed: int, runs: int | None, minutes: float | None, out: Path, as_json: bool
+    protocol: str | None, seed: int, runs: int | None, minutes: float | None, out: Destination, as_json: bool
 ) -> int:
     """Fuzz Quorbit itself, print the results, and return the exit code.
 
@@ -190,7 +195,7 @@ def _fuzz_engine(
 
     if protocol is not None:
         _load_fuzzable(protocol)
-    check_writable(out, "--out")
+    check_writable(out.folder, "--out")
     seconds = None if minutes is None else 60 * minutes
     protocols = [*PROTOCOLS] if protocol is None else [protocol]
     with _show_progress(runs, minutes) as watch:
@@ -199,7 +204,7 @@ def _fuzz_engine(
         found = None
         if first is not None:
             (number,) = campaign.failures
-            found = write_failure(campaign, out / f"fuzz-engine-{seed}-{number}.toml", number, *first)
+            found = write_failure(campaign, out, f"fuzz-engine-{seed}-{number}", number, *first)
         if as_json:
             print_json({**engine_report(campaign), "failure": found})
         else:

@@ -1,12 +1,14 @@
 """The output of `quorbit fuzz`: tables for the terminal, the JSON report, and the file with a shrunk failure."""
 
+import os
 import re
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypedDict
+from typing import TYPE_CHECKING, Final, NamedTuple, TypedDict
 
 import tomli_w
+from msgspec.structs import replace
 
 from quorbit.commands.step_scripts import SUFFIX
 from quorbit.consensus.byzantine import BEHAVIOURS
@@ -47,7 +49,21 @@ class Failure(TypedDict):
     scenario: str
 
 
-def first_failure(campaign: Campaign, out: Path) -> Failure | None:
+class Destination(NamedTuple):
+    """The folder for a failure's file, and that of the protocol's module, if the fuzzed scenario has one."""
+
+    folder: Path
+    code: Path | None = None
+
+    @property
+    def code_keys(self) -> dict[str, str]:
+        """The key with which the file finds the module. Its path is relative, so that it can join a repository."""
+        if self.code is None:
+            return {}
+        return {"protocol_folder": os.path.relpath(self.code.resolve(), self.folder.resolve())}
+
+
+def first_failure(campaign: Campaign, out: Destination) -> Failure | None:
     """Shrink a campaign's first failure, write it to `out`, and describe it. Return None if nothing failed."""
     kinds: dict[str, tuple[str, str, Mapping[int, Outcome | Trial | Stall]]] = {
         "twins": ("twins", "Twins schedule", campaign.twins.failures),
@@ -75,12 +91,12 @@ def first_failure(campaign: Campaign, out: Path) -> Failure | None:
         tables, trial = shrink_scenario(campaign, number)
     else:
         tables, trial = shrink_stall(campaign, number)
-    file = out / f"fuzz-{campaign.protocol.rpartition(':')[2]}-{kind}-{number}.toml"
-    found = write_failure(campaign, file, number, tables, trial)
+    stem = f"fuzz-{campaign.protocol.rpartition(':')[2]}-{kind}-{number}"
+    found = write_failure(campaign, out, stem, number, tables, trial)
     return found if trial.failed else {**found, "sentences": list(first.sentences)}
 
 
-def _script_failure(campaign: Campaign, results: StepResults, kind: str, what: str, out: Path) -> Failure:
+def _script_failure(campaign: Campaign, results: StepResults, kind: str, what: str, out: Destination) -> Failure:
     """Shrink the first failing step schedule, and write it to `out` as a script that can be replayed."""
     number = min(results.failures)
     script, first = results.failures[number]
@@ -90,17 +106,21 @@ def _script_failure(campaign: Campaign, results: StepResults, kind: str, what: s
     sentences = trial.sentences or first.sentences
     stem = f"fuzz-{campaign.protocol.rpartition(':')[2]}-{kind}-{number}"
     comment = f"Found by quorbit fuzz, seed {campaign.seed}, and shrunk. quorbit trace shows what happens."
-    file = write_scenario_file(out, stem, SUFFIX, format_script(script, "\n".join((comment, *sentences))))
+    text = format_script(replace(script, **out.code_keys), "\n".join((comment, *sentences)))
+    file = write_scenario_file(out.folder, stem, SUFFIX, text)
     return {"number": number, "checks": list(trial.failed), "sentences": list(sentences), "scenario": str(file)}
 
 
-def write_failure(campaign: Campaign, file: Path, number: int, tables: Tables, trial: Trial) -> Failure:
-    """Save a scenario that failed during fuzzing to `file`, or beside it, and return a description of the failure.
+def write_failure(
+    campaign: Campaign, out: Destination, stem: str, number: int, tables: Tables, trial: Trial
+) -> Failure:
+    """Save a scenario that failed during fuzzing under the name `stem`, or a free one like it, and describe it.
 
     `tables` is the scenario as parsed TOML, and `trial` holds the checks that failed. `number` identifies the scenario
     within the fuzzing session.
     """
-    file = write_scenario_file(file.parent, file.stem, file.suffix, _scenario_text(campaign, tables, trial))
+    tables = {**tables, "consensus": tables["consensus"] | out.code_keys}
+    file = write_scenario_file(out.folder, stem, ".toml", _scenario_text(campaign, tables, trial))
     return {
         "number": number,
         "checks": list(trial.failed),

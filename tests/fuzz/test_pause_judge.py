@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from quorbit import make_scenario, simulate
-from quorbit.commands.fuzz_findings import first_failure
+from quorbit.commands.fuzz_findings import Destination, first_failure
 from quorbit.consensus.chain import ChainReplica
 from quorbit.consensus.protocols import autobahn, mysticeti, pbft, streamlet, tendermint
 from quorbit.fuzz.attack_scenarios import ATTACKS, BY_TWO, draw_attack
@@ -91,7 +91,7 @@ def test_the_default_campaign_finds_a_missing_watermark_and_writes_its_scenario(
     assert len(tasks) == len(ATTACKS)
     task = tasks[ATTACKS.index("propose_in_advance")]
     campaign.take(0, task, task.do(*task.arguments))
-    found = first_failure(campaign, tmp_path)
+    found = first_failure(campaign, Destination(tmp_path))
     assert found["checks"] == [LONGEST_PAUSE]
     assert 'behaviour = "propose_in_advance"' in (tmp_path / found["scenario"]).read_text(encoding="utf-8")
 

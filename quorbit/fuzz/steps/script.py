@@ -11,6 +11,7 @@ import tomli_w
 
 from quorbit.fuzz.steps.mutations import CHANGE
 from quorbit.node.external.command import protocol_keys
+from quorbit.node.protocol_registry import protocol_of
 from quorbit.scenario.command_keys import resolve_command
 
 _STEP: Final = re.compile(
@@ -89,6 +90,8 @@ class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """A fuzzer run that can be replayed: a committee, its steps, and the settings for testing recovery."""
 
     protocol: str
+    protocol_folder: str | None = None
+    """The folder of the protocol's module, relative to the script's file."""
     replicas: Annotated[int, msgspec.Meta(ge=2, le=1000)]
     parameters: dict[str, Any] = {}
     seed: int = 0
@@ -115,7 +118,10 @@ def format_script(script: Script, comment: str) -> str:
 
 
 def read_script(file: Path) -> Script:
-    """Read a script from TOML. Raises `OSError` if the file is unreadable, and `ValueError` if it is invalid."""
+    """Read a script from TOML, and load the protocol from the folder that it names.
+
+    Raises `OSError` if the file is unreadable, `ValueError` if it is invalid, and `LookupError` for its protocol.
+    """
     try:
         tables = msgspec.toml.decode(file.read_bytes())
         steps = msgspec.convert(tables.pop("steps", []), list[str])
@@ -133,6 +139,8 @@ def read_script(file: Path) -> Script:
     ]
     if strangers := [each for each in named if not 0 <= each < script.replicas]:
         raise ValueError(f"there is no replica {strangers[0]}: use 0 to {script.replicas - 1}, or raise replicas")
+    if script.protocol_folder is not None:
+        protocol_of(script.protocol, (file.parent / script.protocol_folder).resolve())
     return script
 
 
