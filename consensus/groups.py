@@ -10,16 +10,12 @@ The group has its own chain. Of the facts about that chain, only commits leave t
 
 from __future__ import annotations
 
-import operator
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from functools import reduce
-from types import UnionType
-from typing import Any, Union, get_args, get_origin
+from typing import Any
 
 import msgspec
 
-from quorbit.consensus.added_messages import with_added
 from quorbit.consensus.effects import (
     Broadcast,
     CancelTimer,
@@ -54,13 +50,6 @@ class Within[Inner: Message](Message, frozen=True, array_like=True):
     """The message of the subgroup's protocol."""
     signers: tuple[ReplicaId, ...] = ()
     """The global numbers of the signers of the certificates in `message`, which uses the subgroup's own numbers."""
-
-    def __class_getitem__(cls, inner: Any) -> Any:
-        """Extend the listed message types by those that their protocol has gained. A type variable stays as it is."""
-        listed = get_args(inner) if get_origin(inner) in (Union, UnionType) else (inner,)
-        if all(isinstance(kind, type) and issubclass(kind, Message) for kind in listed):
-            inner = reduce(operator.or_, with_added(listed))
-        return super().__class_getitem__(inner)  # type: ignore[misc]  # mypy does not know that `Generic` has it
 
     @property
     def kind(self) -> str:

@@ -26,8 +26,8 @@ def is_cheap_to_repeat(block: Block, committee: Committee) -> bool:
 
 
 def needs_reminder(replica: Replica, block: Block) -> bool:
-    """Return True if `replica` should name `block`, and not repeat it. A variant's `messages` may lack `Reminder`."""
-    return Reminder in replica.messages and not is_cheap_to_repeat(block, replica.committee)
+    """Return True if `replica` should name `block`, and not repeat it."""
+    return not is_cheap_to_repeat(block, replica.committee)
 
 
 class ReminderPace:

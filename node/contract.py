@@ -3,7 +3,7 @@
 A protocol or an attack may be third-party code. Any failure in it ends the run with one `ProtocolError` that names the
 protocol, the replica, the handler and the time. A failure in Quorbit's own code remains an ordinary exception. The
 checks are almost free: only the first value of each type that a protocol sends or persists is validated, and any other
-only after a failure.
+only after a failure. Of a wrapped message, only the type is checked each time.
 """
 
 from __future__ import annotations
@@ -18,12 +18,13 @@ from contextlib import contextmanager
 from traceback import FrameSummary
 from typing import NoReturn
 
-from quorbit.consensus.effects import Effect
+from quorbit.consensus.effects import Broadcast, Effect, Persist, Send
 from quorbit.consensus.epochs.messages import wire_messages
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.effect_validation import EffectValidator, short_repr
+from quorbit.node.own_messages import WRAPPERS
 from quorbit.node.protocol_source import is_ours
 from quorbit.node.value_limit import ValueLimit
 
@@ -96,7 +97,8 @@ class Contract:
         self.n = n
         self.voters = n if membership is None else len(membership.committees[0])
         self.checked: set[type] = set()
-        """The types of messages and persisted values of which one instance has been validated."""
+        """The types of messages and persisted values of which one instance has been validated, except wrappers."""
+        self._checked_wrappers: set[type] = set()
         self.value_limit = ValueLimit()
         self._name = name
         self._grammar = EffectValidator(wire_messages(protocol.messages, membership), n)
@@ -117,6 +119,17 @@ class Contract:
         fault = self.fault_in(effect)
         if fault is not None:
             raise BreachError(fault)
+
+    def check_type(self, kind: type, effect: Persist | Send | Broadcast) -> None:
+        """Validate an `effect` that sends or persists a `kind` which is not in `checked`. Raises `BreachError`.
+
+        A wrapper never enters `checked`, because each instance may hold another type, which nodes could not decode.
+        """
+        if isinstance(effect, Persist) or kind not in self._checked_wrappers:
+            self.check(effect)
+            (self._checked_wrappers if issubclass(kind, WRAPPERS) else self.checked).add(kind)
+        elif fault := self._grammar.fault_in_wrapped(effect.message):
+            raise BreachError(f"emitted {short_repr(effect)}, {fault}")
 
     def error(self, me: ReplicaId, handler: str, now_ns: int, fault: str) -> ProtocolError:
         """Build a `ProtocolError` that names the protocol, the replica `me`, the handler, the time and the `fault`."""

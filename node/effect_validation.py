@@ -30,7 +30,9 @@ from quorbit.consensus.effects import (
     Settled,
     Speculated,
 )
+from quorbit.consensus.epochs.messages import InEpoch
 from quorbit.consensus.messages import Block, Message
+from quorbit.node.own_messages import WRAPPERS, wrapped_types
 from quorbit.node.wire import decoder, encode
 
 _SHOWN = 120
@@ -45,6 +47,8 @@ class EffectValidator:
         self._decode = decoder(messages).decode
         self._last_valid: Message | None = None
         """An attack may send one message to many replicas, and each of its effects is checked."""
+        self._wrapped: dict[type, frozenset[type]] = {}
+        """The `wrapped_types` of each wrapper that has been sent."""
 
     def fault_in(self, effect: object) -> str | None:
         """Return a clause such as "whose delay is negative" that says why `effect` is invalid; None if it is valid."""
@@ -69,6 +73,19 @@ class EffectValidator:
             case _:
                 return "which is not an effect"
 
+    def fault_in_wrapped(self, message: Message) -> str | None:
+        """Return a clause that names a type inside `message` which its wrapper does not list; None if there is none."""
+        while isinstance(message, WRAPPERS):
+            wrapper, message = type(message), message.message
+            if wrapper not in self._wrapped:
+                self._wrapped[wrapper] = frozenset(wrapped_types(wrapper))
+            if type(message) in self._wrapped[wrapper]:
+                continue
+            if issubclass(wrapper, InEpoch):
+                return _describe_undeclared(message)
+            return f"but {_kind(message)} is not among the types in the `Within[…]` of {wrapper.__name__}; add it there"
+        return None
+
     def _fault_in_target(self, to: object) -> str | None:
         if type(to) is int and 0 <= to < self._n:
             return None
@@ -80,7 +97,9 @@ class EffectValidator:
         if message is self._last_valid:
             return None
         if type(message) not in self._messages:
-            return f"but {_kind(message)} is not among the `messages` that the protocol declares"
+            return _describe_undeclared(message)
+        if (fault := self.fault_in_wrapped(message)) is not None:
+            return fault
         try:
             arrived = self._decode(encode(message))
         except Exception as error:  # msgspec's, or whatever a __post_init__ raises
@@ -98,6 +117,10 @@ class EffectValidator:
         if not isinstance(value, msgspec.Struct):
             return f"whose value must be a msgspec.Struct, not {_kind(value)}"
         return _fault_in_copy(value)
+
+
+def _describe_undeclared(message: object) -> str:
+    return f"but {_kind(message)} is not among the `messages` that the protocol declares"
 
 
 def short_repr(value: object) -> str:

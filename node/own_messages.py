@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple, get_args
+from types import UnionType
+from typing import Any, Final, NamedTuple, TypeAliasType, get_args, get_origin
 
 import msgspec
 
@@ -12,9 +13,24 @@ from quorbit.consensus.groups import Within
 from quorbit.consensus.messages import Block, Certificate, Message, parts_of
 from quorbit.node.protocol_source import is_ours
 
-_WRAPPERS = (InEpoch, Within)
+WRAPPERS: Final = (InEpoch, Within)
+"""The types whose field `message` holds another message."""
 _BUILT_IN: set[type[Message]] = set()
 """The built-in types seen so far that wrap no other message. Looking them up saves time for each message sent."""
+
+
+def wrapped_types(wrapper: type[Message]) -> tuple[type[Message], ...]:
+    """Return the types that `wrapper` declares for its field `message`."""
+    return _alternatives(next(field.type for field in msgspec.structs.fields(wrapper) if field.name == "message"))
+
+
+def _alternatives(annotation: Any) -> tuple[type[Message], ...]:
+    """Return the classes that an annotation allows, looking through unions, aliases and type arguments."""
+    if isinstance(annotation, TypeAliasType):
+        return _alternatives(annotation.__value__)
+    if isinstance(annotation, UnionType):
+        return tuple(kind for each in get_args(annotation) for kind in _alternatives(each))
+    return _alternatives(annotation.__origin__) if get_origin(annotation) else (annotation,)
 
 
 def signatures_in_fields(message: Message) -> list[bytes]:
@@ -25,7 +41,7 @@ def signatures_in_fields(message: Message) -> list[bytes]:
     """
     if type(message) in _BUILT_IN:
         return []
-    inner = message.message if isinstance(message, _WRAPPERS) else None
+    inner = message.message if isinstance(message, WRAPPERS) else None
     found = [] if inner is None else signatures_in_fields(inner)
     if is_ours(message.__module__):
         if inner is None:
@@ -75,8 +91,7 @@ def _with_wrapped(messages: Iterable[type[Message]]) -> Iterator[type[Message]]:
             continue
         yield kind
         if issubclass(kind, Within):
-            inner = next(field.type for field in msgspec.structs.fields(kind) if field.name == "message")
-            yield from _with_wrapped(each for each in get_args(inner) or (inner,) if each is not kind)
+            yield from _with_wrapped(each for each in wrapped_types(kind) if each is not kind)
 
 
 def _is_defined_by_user(kind: type[Message], name: str) -> bool:

@@ -18,7 +18,6 @@ from typing import Any, ClassVar, Final, cast
 
 import msgspec
 
-from quorbit.consensus.added_messages import with_added
 from quorbit.consensus.effects import Effect
 from quorbit.consensus.membership import Membership, epoch_of, timestamp_ns
 from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block, Evidence, Message, Vote, nested_blocks
@@ -287,7 +286,7 @@ def wrapper_type(inner: tuple[type[Message], ...], committees: tuple[tuple[Repli
     """Create the message class that labels a protocol's messages with their epoch."""
     wrapper: Any = msgspec.defstruct(
         "InEpoch",
-        [("message", reduce(operator.or_, with_added(inner)))],
+        [("message", reduce(operator.or_, inner))],
         bases=(InEpoch,),
         namespace={"committees": committees},
         tag="E",  # short, because every message of the protocol carries it
@@ -302,6 +301,6 @@ def wire_messages(inner: tuple[type[Message], ...], membership: Membership | Non
     None.
     """
     if membership is None:
-        return with_added(inner)
+        return inner
     wrapper = wrapper_type(inner, membership.committees)
     return wrapper, Attestation, Proven, FinalBlocks, BlockRange, StateSnapshot, StatePart, SyncRequest

@@ -51,7 +51,6 @@ from typing import Annotated, ClassVar
 import msgspec
 from msgspec.structs import replace
 
-from quorbit.consensus.added_messages import declare_added
 from quorbit.consensus.effects import (
     Broadcast,
     CancelTimer,
@@ -210,9 +209,6 @@ def _latest_view_with_votes(said: Iterable[tuple[View, ReplicaId]], committee: C
         if committee.votes(counted) >= votes:
             return view
     return None
-
-
-declare_added(Reminder, beside=Car)
 
 
 class Autobahn(LaneReplica):

@@ -30,7 +30,6 @@ from typing import Annotated, Any, ClassVar, Final
 
 import msgspec
 
-from quorbit.consensus.added_messages import declare_added
 from quorbit.consensus.chain import ChainReplica, blocks_in
 from quorbit.consensus.checkpoints import ATTESTATION, Attestation
 from quorbit.consensus.effects import Adopted, Broadcast, Persist, Reason, SetTimer
@@ -115,9 +114,6 @@ class ProposerSignature(msgspec.Struct, frozen=True):
 
     block: BlockId
     signature: bytes
-
-
-declare_added(PeerTip, beside=BeaconBlock)
 
 
 class Gasper(ChainReplica):

@@ -32,7 +32,6 @@ from typing import Annotated, ClassVar, Literal
 
 import msgspec
 
-from quorbit.consensus.added_messages import declare_added
 from quorbit.consensus.chain import ChainReplica, blocks_in
 from quorbit.consensus.effects import Adopted, Broadcast, Committed, Proposed, Reason, SetTimer
 from quorbit.consensus.float_sums import sum_in_order
@@ -89,9 +88,6 @@ class LongestChainParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=
                 raise ValueError(f"`{name}` must not be negative")
         if self.slot_ms and self.tie_break != "first_seen":
             raise ValueError("`tie_break` has no use with slots, where the lowest draw wins; leave it out")
-
-
-declare_added(PeerTip, beside=Mined)
 
 
 _last_sum: tuple[tuple[float, ...], float] = (), 0.0

@@ -15,7 +15,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import ClassVar
 
-from quorbit.consensus.added_messages import declare_added
 from quorbit.consensus.effects import Held, Persist, Reason, Send, SetTimer
 from quorbit.consensus.fetcher import Fetcher, block_bytes
 from quorbit.consensus.fetching import AnswerQuota
@@ -64,9 +63,6 @@ class _Wanted:
 
 def _vertex_bytes(vertex: Vertex) -> int:
     return block_bytes(vertex.block) + REFERENCE_BYTES * len(vertex.references)
-
-
-declare_added(FetchRounds, Reminder, beside=FetchVertices)
 
 
 class DagReplica(Replica):

@@ -116,17 +116,6 @@ def test_a_burst_of_reminders_causes_one_request(name):
     assert [[effect.to for effect in effects] for effects in answers] == [[1], [], [], [1]]
 
 
-def test_a_variant_that_lists_its_messages_without_reminders_sends_none():
-    raft = load_protocol("raft")
-
-    class Listing(raft):
-        messages = tuple(kind for kind in raft.messages if kind is not Reminder)
-
-    result, _ = run("raft", {"duration_s": 4, "consensus.delta_ms": 300}, protocol=Listing)
-    assert result.ok
-    assert result.consensus.committed_blocks > 1
-
-
 @pytest.mark.parametrize(("n", "is_cheap"), [(4, True), (5, False)])
 def test_the_copies_for_all_peers_decide_whether_a_block_is_large(n, is_cheap):
     block = Block(GENESIS.id, 1, 1, 0, Payload(0, 1, 10_000))

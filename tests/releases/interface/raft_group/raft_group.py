@@ -1,16 +1,16 @@
-"""A user's protocol around a `Group` of Raft. It lists Raft's messages without `Reminder`, as was right for 1.5.0."""
+"""A user's protocol around a `Group` of Raft."""
+
+from typing import Union
 
 from msgspec.structs import replace
 
 from quorbit.consensus.protocols import raft
-from quorbit.protocol import Ancestors, Committed, Fetch, Group, Held, Replica, Settled, Vote, Within
+from quorbit.protocol import Committed, Group, Held, Replica, Settled, Within
 
 NAME = b"everyone"
-Replication = raft.AppendEntries | raft.LeaderHeartbeat | Vote | raft.Behind | Fetch | Ancestors
-Election = raft.RequestVote | raft.Granted | raft.Outdated | raft.TimeoutNow | raft.TransferVote
 
 
-class InGroup(Within[Replication | Election], frozen=True, array_like=True, tag=True):
+class InGroup(Within[Union[raft.Raft.messages]], frozen=True, array_like=True, tag=True):
     def proposes(self):
         return self.message.proposes()
 
