@@ -209,7 +209,7 @@ def test_clients_and_faults_follow_a_relay(at, gateways):
 def test_plain_worlds_ends_with_the_command_for_the_relay(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     Path("my chain.toml").write_text(make_scenario(CHAIN).toml())
-    quick = ["--repeat", "1", "--workers", "1", "--no-cross-check"]
+    quick = ["--repeat", "1", "--workers", "1"]
     assert main(["compare", "my chain.toml", "--worlds", *quick, "--set", "duration_s=2"]) == 0
     command = shlex.split(capsys.readouterr().err.splitlines()[-1].partition(": ")[2])
     assert command == ["quorbit", "compare", "my chain.toml", "--worlds", "--relay", "--set", "duration_s=2"]

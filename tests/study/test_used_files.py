@@ -49,7 +49,7 @@ READERS = {
     "TABLE = pq.read_table(f'{HERE}/data/del{chr(97)}y.parquet')\ndef read(): return TABLE['ms'][0].as_py()",
     "from a template": "def read(): return int((HERE / 'data' / f'del{chr(97)}y.txt').read_text())",
 }
-STUDY = "quorbit sweep lab.toml --over chance --repeat 2 --workers 1 --no-cross-check --out study"
+STUDY = "quorbit sweep lab.toml --over chance --repeat 2 --workers 1 --out study"
 
 
 @pytest.fixture(scope="module")

@@ -68,11 +68,8 @@ def test_a_narrow_uplink_is_not_taken_for_slow_start():
 
 
 def test_a_study_makes_no_reruns_and_has_no_footnote_on_slow_start(command):
-    code, out, (warning,) = command(
-        "sweep", TURNS, "--vary", "workload.block_bytes=1000,500000", "--cross-check", *ONCE
-    )
-    assert (code, "slow start" in out) == (0, False)
-    assert "--cross-check has no effect" in warning
+    code, out, warnings = command("sweep", TURNS, "--vary", "workload.block_bytes=1000,500000", *ONCE)
+    assert (code, "slow start" in out, warnings) == (0, False, [])
     assert Path("study/runs.jsonl").read_text().count('"digest":') == len(load_study("study").runs) == 2
 
 

@@ -38,4 +38,4 @@ assert Result.read("1.3.0/stored/run_of_preset").scenario.real_chain.preset == "
 for preset in ("bitcoin", "cardano", "ethereum"):
     assert load_scenario(preset).real_chain.preset == preset
 
-assert len(run_study("1.3.0/study.toml", cross_check=True, workers=1).runs) == 2
+assert len(run_study("1.3.0/study.toml", workers=1).runs) == 2
