@@ -111,6 +111,25 @@ def test_light_is_never_later_than_the_plan(demo: Page) -> None:
         assert late_ms.min() > -1.0
 
 
+def test_no_block_arrives_before_its_front_where_delays_are_seldom_updated(open_page: OpenPage) -> None:
+    slow = ["duration_s=600", "consensus.parameters.block_interval_s=100", "network.update_interval_s=3000"]
+    page = open_page(
+        globe_page(shipped_run("orbit_forks", *slow, "committee.0.count=5")), device_scale_factor=0.25
+    ).page
+    page.wait_for_selector("#moment b")
+    lives = page.evaluate(LIVES)
+    assert len(lives) > 3
+    assert np.nanmax([np.subtract(life["first_ms"], life["held_ms"]) for life in lives]) <= LATEST_MS
+
+
+def test_only_the_results_stale_blocks_are_called_stale(open_page: OpenPage) -> None:
+    """A DAG's open blocks have no height, and a longest chain's stale ones have that of a final block."""
+    for result in (shipped_run("smoke", "consensus.protocol=mysticeti", "duration_s=0.5"), selfish_miners()):
+        page = open_page(globe_page(result), device_scale_factor=0.25).page
+        page.wait_for_selector("#moment b")
+        assert page.get_attribute("#stale", "d").count("M") == result.consensus.stale_blocks
+
+
 def test_its_numbers_are_those_of_the_result(demo: Page) -> None:
     result = run_of("hotstuff")
     row = next(row for row, final in enumerate(result.blocks["final"].to_pylist()) if final)

@@ -74,7 +74,30 @@ def test_scene_and_figure_show_the_epochs() -> None:
     (marks,) = (each for each in timeline.blocks(result).axes[0].collections if each.get_label() == "new epoch")
     assert [line[0, 0] for line in marks.get_segments()] == [epoch.began_s for epoch in schedule[1:]]
     discarded = sum(epoch.handover.discarded_blocks for epoch in schedule[1:])
-    assert f"; {discarded} discarded at the end of an epoch" in timeline.blocks_summary(result)
+    assert f" {discarded} discarded at the end of an epoch" in timeline.blocks_summary(result)
+
+
+def test_uncommitted_blocks_of_a_dag_are_not_stale() -> None:
+    made = scene_of(simulate(load_scenario("smoke", ["consensus.protocol=mysticeti", "duration_s=0.5"])))
+    assert 0 < column(made, "final").sum() < len(column(made, "final"))
+    assert not column(made, "stale").any()
+    assert not column(made, "unsent").any()
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        ["duration_s=50"],
+        ["duration_s=50", "network.update_interval_s=3000"],
+        ["duration_s=50", "network.update_interval_s=inf", "network.reconfiguration_interval_s=inf"],
+        ["duration_blocks=20", "at_s=97", "network.update_interval_s=10"],
+        ["duration_blocks=20", "at_s=2990", "network.update_interval_s=3000"],
+    ],
+)
+def test_the_front_has_the_delays_of_the_last_update_or_choice_of_links(settings: list[str]) -> None:
+    world, times_ns = build_world(load_scenario("smoke", settings)), np.arange(0, 50 * SECOND_NS, SECOND_NS // 2)
+    last_ns = np.array([max(world.delays.changes_ns(at_ns), default=0) for at_ns in times_ns.tolist()])
+    assert drawn_network.DrawnNetwork(world, 50 * SECOND_NS).updated_s(times_ns) == pytest.approx(last_ns / SECOND_NS)
 
 
 def test_blocks_say_what_their_protocol_calls_their_views() -> None:

@@ -16,6 +16,7 @@ from quorbit.network.routes.mesh import LinkClass, Mesh, MeshSource
 from quorbit.network.space.constants import propagation_ns
 from quorbit.network.space.endpoint_names import Endpoints
 from quorbit.network.space.ground import positions_itrs_km
+from quorbit.scenario.merge.run_length import joins_flight
 from quorbit.world.build import World
 from quorbit.world.network_objects import stations_of
 
@@ -86,6 +87,9 @@ class DrawnNetwork:
         places = [stations[name.partition("/")[2]] for name in self.names[self.satellites :]]
         self._ground_km = positions_itrs_km(places)
         self.every_s = 0.0
+        self._changes_ns = [0]
+        self._update_s = world.scenario.network.update_interval_s
+        self._flown_s = world.scenario.flown_s if joins_flight(world.scenario) else 0.0
         self.relays: BoolArray = np.arange(len(self.names)) < self.satellites
         too_many = len(self.names) > MOST_ON_FIBRE if self._constellation is None else self.satellites > MOST_LINKED
         self.links = None if too_many else self._link_lifetimes(source, world.all_delays, until_ns)
@@ -105,11 +109,19 @@ class DrawnNetwork:
         flying = self._constellation if all_of_them else self._constellation.subset(satellites)
         return lambda at_s: np.concatenate((flying.positions_itrs_km(at_s), ground_km))
 
+    def updated_s(self, at_ns: IntArray) -> FloatArray:
+        """Return when the simulator last updated the delays before each time: regularly, or as links were chosen."""
+        changed_ns = np.array(self._changes_ns)[np.searchsorted(self._changes_ns, at_ns, side="right") - 1]
+        at_s = at_ns / SECOND_NS
+        updated_s: FloatArray = np.maximum(changed_ns / SECOND_NS, at_s - (at_s + self._flown_s) % self._update_s)
+        return updated_s
+
     def _link_lifetimes(self, source: MeshSource, delays: DelayMap, until_ns: int) -> LinkLifetimes:
         """Find when each link is up until `until_ns`, by sampling the network whenever its links may change."""
         moments: list[tuple[int, _LinkSnapshot]] = []
         positions_km = self.position_function(np.arange(len(self.names)))
         choices_ns = [0, *sorted(at_ns for at_ns in delays.link_changes_ns(until_ns) if at_ns < until_ns)]
+        self._changes_ns = choices_ns
         if len(choices_ns) > MOST_CHOICES:
             every_ns = -(-until_ns // MOST_CHOICES)
             self.every_s = every_ns / SECOND_NS

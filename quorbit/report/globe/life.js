@@ -4,7 +4,7 @@ const NEVER_MS = 1e9;
 
 function lifeOf(scene, block) {
   const at_s = scene.proposed_s[block], source = scene.member[scene.proposer[block]];
-  const links = linksAt(scene, at_s), delays = delaysOf(scene, links, at_s);
+  const links = linksAt(scene, at_s), delays = delaysOf(scene, links, scene.updated_s[block]);
   const light_ms = scene.contacts_ms ? contactFront(scene, block) : lightFront(scene, links, delays, source);
   const held_ms = ofBlock(scene, scene.held_ms, block), committed_ms = ofBlock(scene, scene.committed_ms, block);
   const held = ascending(held_ms), committed = ascending(committed_ms);

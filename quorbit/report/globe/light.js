@@ -12,10 +12,9 @@ function linksAt(scene, at_s) {
   return standing;
 }
 
-// Return the delays in ms of these links. Like the simulator, this updates them every `update_s`.
+// Return the delays in ms of these links, from the positions at a time.
 function delaysOf(scene, links, at_s) {
-  const since_update_s = (at_s + scene.update_phase_s) % scene.update_s;
-  const km = positionsAt(scene, Math.max(0, at_s - since_update_s));
+  const km = positionsAt(scene, at_s);
   return Float32Array.from(links, (row) => {
     if (scene.link_kind[row] === FIBRE) return scene.link_extra_ms[row];
     const one = 3 * scene.link[2 * row], other = 3 * scene.link[2 * row + 1];

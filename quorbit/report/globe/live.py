@@ -24,6 +24,7 @@ import pyarrow as pa
 
 from quorbit.consensus.membership import epoch_of
 from quorbit.measure.block_log import NOT_YET, BlockLog
+from quorbit.measure.metrics import is_stale
 from quorbit.network.arrays import SECOND_NS
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.report.globe.page import render_scene_page
@@ -255,6 +256,7 @@ class LiveView:
         last_blocks = [
             row for row, block in enumerate(blocks) if membership and block.height and membership.closes_epoch(block)
         ]
+        final = (committed_ns != NOT_YET).any(axis=1)
         return SceneRun(
             until_s=self._until_s,
             honest=self._honest,
@@ -266,7 +268,8 @@ class LiveView:
                     **columns,
                     "transactions": [block.payload.count for block in blocks],
                     "proposed_ns": proposed_ns,
-                    "final": (committed_ns != NOT_YET).any(axis=1),
+                    "final": final,
+                    "stale": is_stale(np.array(columns["height"]), final),
                     "finality_ns": pa.nulls(len(blocks), pa.int64()),
                 }
             ),

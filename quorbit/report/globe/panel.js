@@ -9,6 +9,7 @@ function describeBlock(scene, life) {
   const became = {
     final: Number.isNaN(finality) ? "final" : `final after ${lasting(finality)}`,
     stale: "stale: another block took its place",
+    unsent: "sent to nobody",
     discarded: "discarded: proposed after the end of its epoch",
     open: scene.goes_on ? "not final yet" : "not final when the run ended",
   }[fate];

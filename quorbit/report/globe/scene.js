@@ -6,8 +6,6 @@ async function unpackScene(manifest, base64) {
   scene.replicas = scene.honest.length;
   scene.seats = scene.epoch_voters.length / scene.epoch_s.length;
   scene.blocks = scene.proposed_s.length;
-  // Not Math.max(...heights): a long run has more blocks than a call may have arguments.
-  scene.highest_final = scene.height.reduce((top, height, block) => (scene.final[block] ? Math.max(top, height) : top), -1);
   return scene;
 }
 

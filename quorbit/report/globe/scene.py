@@ -29,7 +29,7 @@ from quorbit.report.number_format import format_targets
 from quorbit.report.stored_report_parts import ProtocolNotes, stored_notes, voting_of
 from quorbit.report.summary import run_name
 from quorbit.result.columns import COLUMNS
-from quorbit.scenario.merge.run_length import joins_flight
+from quorbit.result.outcome import unsent_blocks
 from quorbit.scenario.quantities import seconds
 from quorbit.world.build import World
 from quorbit.world.fault_windows import Episodes, active_intervals, outages_of
@@ -37,6 +37,7 @@ from quorbit.world.fault_windows import Episodes, active_intervals, outages_of
 if TYPE_CHECKING:
     from pyarrow import ChunkedArray, Table
 
+    from quorbit.measure.head_results import MainChain
     from quorbit.result.model import Result
     from quorbit.scenario import Fault, Scenario
 
@@ -80,8 +81,9 @@ class Scene:
     # window    `window_s`, its start, plus the end of the last window; `busiest_mbps`; `loads`, its number of loads
     # load      `load_link`, the link's row, delta-encoded within each window; `load`, see `LOAD_STEPS`
     # block     `block_name`, 8 hexadecimal digits as a number; `proposed_s`, `parent` (a row, or -1), `height`,
-    #           `view_names` (one UTF-8 line each), `proposer`, `transactions`, `final`, `finality_ms`; `held_ms` and
-    #           `committed_ms` by seat, from the proposal; `voters`, the host in each seat, if the committee changes;
+    #           `view_names` (one UTF-8 line each), `proposer`, `transactions`, `final`, `stale`, `unsent`,
+    #           `finality_ms`; `held_ms` and `committed_ms` by seat, from the proposal; `voters`, the host in each seat,
+    #           if the committee changes; `updated_s`, the time of the positions that gave the delays at the proposal;
     #           `contacts_ms`, the earliest possible arrival, if messages wait for contacts
     # outage    `down`, an endpoint; `down_begin_s`, `down_end_s`
     # others    `view_change_s`, one row per abandoned view; `coast` and `coast_points`, see land.json
@@ -114,6 +116,7 @@ class SceneRun(NamedTuple):
     """The time at which each epoch began, for the epochs that the chain has reached."""
     warm_up_s: float = 0.0
     """The globe opens with a typical block from after this time."""
+    main_chain: MainChain | None = None
 
     @classmethod
     def of(cls, result: Result) -> SceneRun:
@@ -127,6 +130,7 @@ class SceneRun(NamedTuple):
             result.safety.violations,
             epoch_starts_s(result),
             result.counts_from_s,
+            result.consensus.main_chain,
         )
 
 
@@ -194,7 +198,7 @@ class SceneBuilder:
         seats = _add_committees(columns, run, self._world)
         if network.links is not None:
             _add_loads(columns, run, network.links, network.names)
-        _add_blocks(columns, run, seats, self._until_s, self._view_name, self._model)
+        _add_blocks(columns, run, seats, self._until_s, self._view_name, self._model, network)
         _add_disturbances(columns, run, self._world, network, self._drawn)
         about = {"duration_s": run.until_s, "violations": list(run.violations), "columns": columns.manifest}
         return Scene(self._about | about, columns.blob())
@@ -226,14 +230,11 @@ def _scenario_manifest(world: World, quorum: float | None) -> dict[str, Any]:
         for fault, episodes in zip(world.faults, world.episodes, strict=True)
         for window_s in _times_s(fault, episodes, seconds(scenario.run_s))
     ]
-    has_phase = joins_flight(scenario) and scenario.network.update_interval_s <= scenario.run_s
     return {
         "schema": SCENE_SCHEMA,
         "protocol": scenario.consensus.protocol,
         "quorum": quorum,
         "has_epochs": scenario.consensus.epochs is not None,
-        "update_s": min(scenario.network.update_interval_s, float(scenario.run_s) + 1),
-        "update_phase_s": scenario.flown_s % scenario.network.update_interval_s if has_phase else 0.0,
         "floods": scenario.network.dissemination == "flood",
         "faults": faults,
     }
@@ -355,7 +356,13 @@ def _add_committees(columns: PackedColumns, run: SceneRun, world: World) -> int:
 
 
 def _add_blocks(
-    columns: PackedColumns, run: SceneRun, seats: int, until_s: float, name_of: ViewNames, model: NetworkModel
+    columns: PackedColumns,
+    run: SceneRun,
+    seats: int,
+    until_s: float,
+    name_of: ViewNames,
+    model: NetworkModel,
+    network: DrawnNetwork,
 ) -> None:
     """Add the blocks proposed up to `until_s` to the globe's data (`columns`), with their reception and commit times.
 
@@ -368,12 +375,15 @@ def _add_blocks(
     row_of = {name: row for row, name in enumerate(names)}
     columns.add("block_name", np.array([int(name[:8], 16) for name in names], dtype="u4"))
     columns.add("proposed_s", proposed_ns[rows] / SECOND_NS)
+    columns.add("updated_s", network.updated_s(proposed_ns[rows]))
     columns.add("warm_up_s", np.array([run.warm_up_s]))
     columns.add_counts("parent", np.array([row_of.get(name, -1) for name in blocks["parent"].to_pylist()], dtype="i8"))
     for name in ("height", "proposer", "transactions"):
         columns.add_counts(name, blocks[name].to_numpy().astype(np.int64))
     columns.add("view_names", _lines(map(name_of, blocks["view"].to_pylist())))
-    columns.add("final", blocks["final"].to_numpy(zero_copy_only=False).astype("u1"))
+    for name in ("final", "stale"):
+        columns.add(name, blocks[name].to_numpy(zero_copy_only=False).astype("u1"))
+    columns.add("unsent", unsent_blocks(run.blocks, run.main_chain)[rows].astype("u1"))
     columns.add("finality_ms", _milliseconds(blocks["finality_ns"]).astype("f4"))
     shape = len(run.blocks), seats
     if len(run.epochs_s) > 1:

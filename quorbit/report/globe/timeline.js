@@ -1,10 +1,11 @@
 // The timeline below the globe: blocks, faults and view changes.
 
-// Return a block's state at the end of the run: "final", "stale", "discarded" or "open".
+// Return a block's state at the end of the run: "final", "stale", "unsent", "discarded" or "open".
 function fateOf(scene, block) {
   if (scene.final[block]) return "final";
-  if (scene.has_epochs && !scene.height[block]) return "discarded";
-  return scene.height[block] <= scene.highest_final ? "stale" : "open";
+  if (scene.stale[block]) return "stale";
+  if (scene.unsent[block]) return "unsent";
+  return scene.has_epochs && !scene.height[block] ? "discarded" : "open";
 }
 
 const RUN_WIDTH = 1000;
@@ -20,9 +21,9 @@ function drawRun(scene) {
   const width = Math.max(0.8, Math.min(5, (0.6 * RUN_WIDTH) / scene.blocks));
   const paths = { final: "", open: "", stale: "", faults: "", epochs: "", "view-changes": "" };
   for (let block = 0; block < scene.blocks; block++) {
-    const fate = fateOf(scene, block), lost = fate === "stale" || fate === "discarded";
+    const fate = fateOf(scene, block), lost = fate !== "final" && fate !== "open";
     // Draw lost blocks lower, so that they differ in position as well as colour.
-    paths[fate === "discarded" ? "open" : fate] += `M${x(scene.proposed_s[block])},${lost ? 17 : 4}h${width}v11h${-width}z`;
+    paths[fate in paths ? fate : "open"] += `M${x(scene.proposed_s[block])},${lost ? 17 : 4}h${width}v11h${-width}z`;
   }
   for (const { window_s: [begin_s, end_s = scene.duration_s] } of scene.faults) {
     paths.faults += `M${x(begin_s)},0H${x(Math.min(end_s, scene.shown_s))}V30H${x(begin_s)}z`;
