@@ -98,6 +98,12 @@ def test_a_study_file_compares_its_first_value_with_each_other_and_tells_its_fir
     ]
 
 
+def test_the_values_beside_a_factor_have_its_digits_though_the_table_has_fewer():
+    study = study_of([PROTOCOLS], (0.355, 1.42, 5.68), (200, 257, 330))
+    assert "| 1 " in as_markdown(study)
+    assert study.sentences[0].startswith("Raft is slower than PBFT: 257 against 1.42 ms, a factor of 181 ")
+
+
 def test_a_range_says_on_what_it_depends_and_a_condition_comes_first():
     study = study_of([PROTOCOLS, SIZES], BASE, BASE, BASE, CLOSE, DOUBLE, [3 * each for each in BASE])
     assert study.sentences[0] == (

@@ -352,7 +352,7 @@ class _Analyst:
     def _describe_size(self, effect: Effect) -> str:
         if self.pairs[effect.variants[0]].is_endless:
             return ENDLESS
-        (ratio,), value = effect.ratios, self.writer.format_means(effect.variants) + self.writer.unit.suffix
+        (ratio,), value = effect.ratios, self.writer.range_of_means(effect.variants).text + self.writer.unit.suffix
         return value if ratio is None else f"{value}, {format_ratio(ratio[0])} times"
 
     def _describe_verdicts(self, written: Effect, by: ByOutcome, tried: int) -> Iterator[str]:

@@ -157,8 +157,8 @@ class _Line:
         size = templates.SIZES[self.by].format(size=spread.text)
         is_one_trend = self._choose_templates() is templates.TRENDS and len(sizes) == 1  # ranges have a "to" too
         template = templates.FROM_TO if is_one_trend else templates.AGAINST
-        values = template.format(a=self.writer.format_means(self.a), b=self.writer.format_means(self.b))
-        values += self.writer.unit.suffix
+        a, b = (self.writer.range_of_means(names, precise=self.first.word.is_clear).text for names in (self.a, self.b))
+        values = template.format(a=a, b=b) + self.writer.unit.suffix
         if len(sizes) > 1:
             size = self._with_keys(size) if spread.is_range else size
             return f"{values}, {size}" if self.role is Role.LEADING else size

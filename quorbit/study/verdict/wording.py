@@ -65,13 +65,16 @@ class Writer:
         found = {name: (finite(each.mean) or 0.0, finite(each.low), finite(each.high)) for name, each in known.items()}
         return format_estimates(found, self.unit)
 
-    def format_means(self, names: Sequence[str]) -> str:
-        """Format the range of some variants' means with the digits of the table, and without a unit."""
-        return self.range_of_means(names).text
+    def range_of_means(self, names: Sequence[str], *, precise: bool = False) -> Ends:
+        """Format the range of some variants' means with the digits of the table, and without a unit.
 
-    def range_of_means(self, names: Sequence[str]) -> Ends:
+        `precise` means keep three significant digits, so that they agree with a factor or a difference beside them.
+        """
         ordered = sorted(names, key=lambda name: self.estimates[name].mean)
-        return Ends(self._cells[ordered[0]][0], self._cells[ordered[-1]][0])
+        ends = [
+            (self._cells[name][0], self.estimates[name].mean / self.unit.size) for name in (ordered[0], ordered[-1])
+        ]
+        return Ends(*(max(text, three_digits(mean), key=len) if precise else text for text, mean in ends))
 
     def format_margin(self, pairs: Sequence[Pair]) -> str:
         """Give the largest difference that the intervals allow. Beside a rate, a bare percentage would be ambiguous."""
