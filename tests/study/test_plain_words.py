@@ -148,6 +148,17 @@ def test_a_run_and_a_study_that_are_too_short_for_finality_show_their_propagatio
 
 
 @pytest.mark.validate
+@pytest.mark.parametrize(("protocol", "has_failed"), [("longest_chain", False), ("pbft", True)])
+def test_a_run_that_was_only_too_short_has_not_failed(protocol, has_failed, tmp_path, capsys):
+    crash = ['fault=[{kind="crash", target=["replica/0", "replica/1"], window_s=[0]}]'] * has_failed
+    settings = [f"consensus.protocol={protocol}", "duration_s=2", *crash]
+    main(["sweep", "smoke", "--set", *settings, "--repeat", "1", "--workers", "1", "--out", str(tmp_path)])
+    printed = capsys.readouterr()
+    assert ("repeat a failed run" in printed.err) == any(tmp_path.glob("failed-*.toml")) == has_failed
+    assert ("try --set duration_s=" in printed.out) != has_failed
+
+
+@pytest.mark.validate
 def test_the_suggested_study_of_a_chain_with_slots_judges_propagation(monkeypatch, tmp_path, capsys):
     monkeypatch.chdir(tmp_path)
     assert main(["run", "ethereum", "--set", *SHORT_ETHEREUM]) == 0
