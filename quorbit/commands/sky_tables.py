@@ -20,6 +20,9 @@ _LABELS: Final = {
     "per_satellite_per_hour": "acquisitions per satellite and hour",
     "mean_hold_s": "mean link lifetime, s",
     "isl": "ISLs",
+    "members": "replicas",
+    "least_members": "least replicas",
+    "most_members": "most replicas",
 }
 """Display labels for result keys whose names do not read well."""
 _UNITS: Final = ("s", "ms", "km", "deg")

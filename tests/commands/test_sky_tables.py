@@ -37,6 +37,13 @@ def cities(tmp_path: Path) -> str:
     return str(tmp_path / "cities.toml")
 
 
+def test_the_tables_say_replicas(cities: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["sky", cities, "--at", "0"]) == 0
+    printed = capsys.readouterr().out
+    assert "replicas  least replicas  most replicas" in printed
+    assert "member" not in printed
+
+
 def test_the_way_between_two_places_is_a_table_of_exactly_those(
     cities: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
