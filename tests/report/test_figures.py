@@ -27,7 +27,7 @@ from quorbit.report.figures.message_picker import message_picker
 from quorbit.report.figures.registry import FIGURES, figure_svg, figures_of
 from quorbit.report.figures.timeline import _lanes, block_tree
 from tests.ideal import make_scenario
-from tests.shipped_runs import demo, partitioned_miners, selfish_miners
+from tests.shipped_runs import demo, partitioned_miners, selfish_miners, shipped_run
 
 ROOT = Path(__file__).parents[2]
 SVG = "{http://www.w3.org/2000/svg}"
@@ -189,7 +189,7 @@ def test_blocks_that_lost_to_a_rival_are_stale_whether_they_spread_or_not() -> N
     double = {"kind": "byzantine", "target": "replica/3", "behaviour": "equivocate"}
     result = laboratory(fault=[double], consensus={"protocol": "tendermint", "delta_ms": 100})
     assert marked_blocks(result)["stale"] == result.consensus.stale_blocks > 1
-    assert f"; {result.consensus.stale_blocks} went stale" in FIGURES["blocks"].summary(result)
+    assert f"; the others: {result.consensus.stale_blocks} stale" in FIGURES["blocks"].summary(result)
 
 
 def test_faults_and_view_changes_are_marked() -> None:
@@ -221,6 +221,14 @@ def test_the_tree_has_all_stale_blocks_beside_the_final_chain() -> None:
     assert len(curve(figure, "stale")[0]) == run_of("forks").consensus.stale_blocks > 2
     assert set(curve(figure, "final")[1]) == {0}
     assert 0 not in curve(figure, "stale")[1]
+
+
+@pytest.mark.validate
+def test_the_two_counts_of_final_blocks_differ_by_the_lead_in() -> None:
+    result = shipped_run("small_pbft")
+    early = sum(result.blocks["final"].to_pylist()) - 20
+    assert FIGURES["finality"].summary(result).startswith("Half of the 20 final blocks")
+    assert f" ms, {early} of them from the lead-in; " in FIGURES["blocks"].summary(result)
 
 
 def lanes_of(*blocks: tuple[float, int]) -> list[int]:

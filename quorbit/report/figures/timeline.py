@@ -234,24 +234,29 @@ def blocks_summary(result: Result) -> str:
 
 
 def _describe_blocks(result: Result) -> str:
-    _, took_ms = block_durations(result)
-    discarded = _is_discarded(result)
-    known, stale = took_ms[np.isfinite(took_ms)], block_tree(result).stale[np.isinf(took_ms) & ~discarded]
+    at_s, took_ms = block_durations(result)
+    known = took_ms[np.isfinite(took_ms)]
     outcome = "reached 90 % of the replicas" if is_mined(result) else "became final"
     if not len(known):
         return f"None of the {len(took_ms):,} blocks {outcome}."
-    rest = f"; {stale.sum():,} went stale" if stale.any() else ""
-    if discarded.any():
-        rest += f"; {discarded.sum():,} discarded at the end of an epoch"
-    if not stale.all():
-        rest += f"; {(~stale).sum():,} did not by the end of the run"
+    early = (np.isfinite(took_ms) & (at_s < result.counts_from_s)).sum()
+    rest = f", {early:,} of them from the {'warm-up' if result.running.warm_up_s else 'lead-in'}" if early else ""
+    tree, discarded = block_tree(result), _is_discarded(result)
+    fates = {
+        "stale": tree.stale,
+        "sent to nobody": tree.unsent,
+        "discarded at the end of an epoch": discarded & ~tree.unsent,
+        "still open at the end of the run": ~tree.stale & ~discarded,
+    }
+    others = [f"{count:,} {fate}" for fate, mask in fates.items() if (count := mask[np.isinf(took_ms)].sum())]
+    rest += f"; the others: {', '.join(others)}" if others else ""
     handovers = len(epoch_starts_s(result)) - 1
     faults = len(result.active_faults)
     disturbed = {"handover": handovers, "view change": result.consensus.view_changes, "fault": faults}
     there = " and ".join(counted(count, what) for what, count in disturbed.items() if count)
     return (
         f"{len(known):,} blocks {outcome} after {format_time_range(float(known.min()), float(known.max()))}"
-        f"{rest}{f', with {there}' if there else ''}."
+        f"{rest}.{f' The run had {there}.' if there else ''}"
     )
 
 
@@ -268,7 +273,7 @@ class Tree(NamedTuple):
     """The block's vertical position. Lane 0 holds the main chain."""
     final: BoolArray
     stale: BoolArray
-    """True if the block is not final and is no higher than the highest final block, as in `consensus.stale_blocks`."""
+    """True if the block is marked as stale in the result's table `blocks`."""
     unsent: BoolArray
     """True if the block would be stale if it had been sent to another replica."""
 
