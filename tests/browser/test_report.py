@@ -10,13 +10,19 @@ from msgspec.structs import replace
 from playwright.sync_api import Page
 
 from quorbit import simulate
+from quorbit.emulate.emulation_result import EmulationResult
+from quorbit.emulate.event_times import event_times, event_ways, log_events_table
+from quorbit.report.page.emulation_page import emulation_page
 from quorbit.report.page.run_page import report_page
 from quorbit.result.model import Result
 from quorbit.study.output.study_page import study_page
+from quorbit.world.build import build_world
 from tests.browser.pages import OpenPage
+from tests.emulate.test_log_events import rows_of
 from tests.ideal import make_scenario
 from tests.report.test_names import study_of
 from tests.shipped_runs import demo, shipped_run
+from tests.study.test_templates import study_of as study_of_values
 
 TRAITORS = [
     {"kind": "byzantine", "behaviour": behaviour, "target": ["replica/0", "replica/1"]}
@@ -151,6 +157,39 @@ def test_a_printed_page_has_its_bars_and_nothing_folded_or_cut(name: str, open_p
     assert set(page.locator(".scroll").evaluate_all("all => all.map(each => each.scrollWidth - each.clientWidth)")) == {
         0
     }
+
+
+def emulation_with_logs(folder: Path, question: str = "") -> str:
+    """The page of a stored emulation, as if its programs had logged three events, and a long line at the end."""
+    result = EmulationResult.read(folder)
+    events = ("proposal_received", "precommit_received", "committed")
+    rows = rows_of(*((event, 1, member, 30 * member) for event in events for member in range(4)))
+    logged = replace(
+        result,
+        scenario=result.scenario.model_copy(update={"question": question}),
+        log_events=log_events_table(rows),
+        events=list(event_times(rows)),
+        event_ways=list(event_ways(rows, build_world(result.scenario).delays)),
+        programs=[replace(each, printed="9F3A" * 40) for each in result.programs],
+    )
+    return emulation_page(logged, folder)
+
+
+@pytest.mark.validate
+def test_a_printed_study_and_emulation_fit_the_paper(open_page: OpenPage, unpacked) -> None:
+    keys = ["consensus.protocol=pbft,raft,simplex,jolteon,hotstuff,minimmit", "committee.count=4,7,10,13,16,19"]
+    study = study_of_values(keys, *[(1000, 1500, 2900)] * 36)
+    for text in (study_page(study), emulation_with_logs(unpacked("1.10.0/stored/emulation"))):
+        page = open_page(text, viewport={"width": 718, "height": 1047}).page
+        page.emulate_media(media="print")
+        assert page.evaluate("document.documentElement.scrollWidth") <= 718
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("question", ["", "How fast?"])
+def test_an_emulation_explains_its_headline_only_if_that_has_latencies(question: str, unpacked) -> None:
+    text = emulation_with_logs(unpacked("1.10.0/stored/emulation"), question)
+    assert ("<h1>Proposal_received after" in text) == ("The headline gives" in text) == bool(question)
 
 
 @pytest.mark.validate
