@@ -96,7 +96,7 @@ def test_uncommitted_blocks_of_a_dag_are_not_stale() -> None:
 )
 def test_the_front_has_the_delays_of_the_last_update_or_choice_of_links(settings: list[str]) -> None:
     world, times_ns = build_world(load_scenario("smoke", settings)), np.arange(0, 50 * SECOND_NS, SECOND_NS // 2)
-    last_ns = np.array([max(world.delays.changes_ns(at_ns), default=0) for at_ns in times_ns.tolist()])
+    last_ns = np.array([max(0, world.delays._step(at_ns)[1]) for at_ns in times_ns.tolist()])
     assert drawn_network.DrawnNetwork(world, 50 * SECOND_NS).updated_s(times_ns) == pytest.approx(last_ns / SECOND_NS)
 
 

@@ -87,7 +87,7 @@ class DrawnNetwork:
         places = [stations[name.partition("/")[2]] for name in self.names[self.satellites :]]
         self._ground_km = positions_itrs_km(places)
         self.every_s = 0.0
-        self._changes_ns = [0]
+        self._delays, self._changes_ns = world.all_delays, [0]
         self._update_s = world.scenario.network.update_interval_s
         self._flown_s = world.scenario.flown_s if joins_flight(world.scenario) else 0.0
         self.relays: BoolArray = np.arange(len(self.names)) < self.satellites
@@ -113,7 +113,11 @@ class DrawnNetwork:
         """Return when the simulator last updated the delays before each time: regularly, or as links were chosen."""
         changed_ns = np.array(self._changes_ns)[np.searchsorted(self._changes_ns, at_ns, side="right") - 1]
         at_s = at_ns / SECOND_NS
-        updated_s: FloatArray = np.maximum(changed_ns / SECOND_NS, at_s - (at_s + self._flown_s) % self._update_s)
+        regular_s = np.maximum(0.0, at_s - (at_s + self._flown_s) % self._update_s)
+        # At some of those times, no link was being acquired. Finding out is slow, so ask only where it matters.
+        later = changed_ns / SECOND_NS > regular_s
+        changed_ns[later] = [self._delays.same_links_ns(each) for each in changed_ns[later].tolist()]
+        updated_s: FloatArray = np.maximum(changed_ns / SECOND_NS, regular_s)
         return updated_s
 
     def _link_lifetimes(self, source: MeshSource, delays: DelayMap, until_ns: int) -> LinkLifetimes:
