@@ -164,3 +164,10 @@ def test_a_study_says_if_only_some_of_its_variants_get_tcp(load, tmp_path):
     assert f'there is no TCP with dissemination "multicast"; to compare without it, add --set {advice}' in answer()
     assert "transports differ" not in answer(advice)
     assert "transports differ" not in answer(IDEAL)
+
+
+@pytest.mark.parametrize(("others", "whose"), [({}, "some hosts'"), ({"uplink_mbps": 5}, "each host's")])
+def test_the_assumptions_say_whether_all_hosts_have_an_uplink(others, whose):
+    groups = [{"on": "orbit", "count": 1, "uplink_mbps": 5}, {"on": "orbit", "count": 3, **others}]
+    texts = [each.text for each in list_assumptions(make_scenario(ORBIT | {"committee": groups}))]
+    assert f"{whose} uplink 5 Mbit/s" in " ".join(texts)

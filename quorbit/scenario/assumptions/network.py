@@ -147,7 +147,8 @@ def _host_rates(scenario: Scenario) -> tuple[list[str], list[Alternative]]:
         uplinks = {_FIBRE_RATE: network.terrestrial_rate_gbps, **uplinks}
         mbps.append(usual_mbps)
     if uplinks:
-        phrases.append(f"each host's uplink {_format_range(_UPLINK, mbps)}")
+        have_all = _FIBRE_RATE in uplinks or all(table.uplink_mbps for table in scenario.committee)
+        phrases.append(f"{"each host's" if have_all else "some hosts'"} uplink {_format_range(_UPLINK, mbps)}")
         others += _scale_rates("the hosts' uplink", uplinks)
     return phrases, others
 
