@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 import tomllib
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Literal, Self
 
@@ -165,6 +165,7 @@ class Experiment:
         if not self.published.cases:
             # As in every study, a positive metric has a geometric mean, unless it is a chain's output.
             is_arithmetic = self.published.statistic is not None or Metric(self.study.metric).is_output
-            return estimate(values, geometric=not is_arithmetic and not (values <= 0).any()), []
+            found = estimate(values, geometric=not is_arithmetic and not (values <= 0).any())
+            return replace(found, low=max(found.low, 0.0)), []  # times, rates and shares are not negative
         errors = 100 * (values / [case.value for case in self.published.cases] - 1)
         return estimate(values.mean(keepdims=True)), [None if math.isnan(each) else each for each in errors.tolist()]

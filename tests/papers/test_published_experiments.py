@@ -4,6 +4,7 @@ import json
 import os
 import re
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -251,6 +252,13 @@ def test_a_wrong_file_is_a_sentence(papers: Path, capsys: pytest.CaptureFixture[
     (papers / "wrong.toml").write_text(f"{STUDY}value = 0")
     assert main(["reproduce"]) == 2
     assert "wrong.toml: [published]: " in capsys.readouterr().err
+
+
+def test_the_interval_of_a_rare_share_begins_at_zero():
+    experiment = Experiment.named("ethereum_orphans")
+    rows = [SimpleNamespace(ok=True, numbers={experiment.study.metric: share}) for share in (0, 0, 0.009)]
+    found, _ = experiment.summarise(rows)
+    assert (found.low, found.mean) == (0, pytest.approx(0.3))
 
 
 def test_a_median_from_buckets_is_interpolated():
