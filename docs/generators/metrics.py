@@ -30,8 +30,9 @@ That order is the chain in a result:
   can propose the block as soon as it has the block.
 
 A *summary* is {{count, mean, p50, p90, p99, max}}; a percentile of m values is the ⌈p·m⌉-th smallest. A *rate* is
-{{value, low, high, count, of}}. `low` and `high` are the ends of its 95 % interval (Wilson's). The stale blocks
-of one branch count as one event, which widens it, and more than needed if a scheduled fault made the branch. If theory expects a
+{{value, low, high, count, of}}. `low` and `high` are the ends of its 95 % interval (Wilson's). A stale branch
+and the blocks that beat it count as one event. That can widen the interval, and more than needed if a scheduled
+fault made the branch. If theory expects a
 value, the rate also has `predicted`. A longest chain's stale rates and fork rate also have `estimated`: what a long run
 would count, [judged by the delays of blocks](../trust.md#estimated-stale-rates).
 The column *better* says whether studies rank lower or higher values first.

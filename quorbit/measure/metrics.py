@@ -6,7 +6,7 @@ and up at that moment. The proposer counts as receiving the block at time 0.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -37,9 +37,9 @@ from quorbit.measure.result_structs import (
     Source,
     Unit,
 )
-from quorbit.measure.reversals import MinerRevenue, ReversalRate, branches_of
-from quorbit.measure.stale_shares import CommitteeShare
-from quorbit.measure.statistics import MS, Rate, Summary, clustered_proportion, reached_at, summary
+from quorbit.measure.reversals import MinerRevenue, ReversalRate
+from quorbit.measure.stale_shares import CommitteeShare, number_races
+from quorbit.measure.statistics import MS, Rate, Summary, design_effect, proportion, reached_at, summary
 from quorbit.network.arrays import NEVER_NS, BoolArray, FloatArray, IntArray
 from quorbit.node.transactions.mempool import FullBlocks, Pool
 
@@ -208,8 +208,8 @@ class FinalChain:
     """Rows of the blocks that `ConsensusMetrics.stale_blocks` counts."""
     heights: int
     """Number of heights up to the highest final one, or to the head of the main chain if there is one."""
-    fork_rows: IntArray
-    """Row of the oldest published stale block at each height that has one."""
+    forked_heights: IntArray
+    """The heights, up to the highest final one, that have two or more published blocks."""
 
     @property
     def stale(self) -> int:
@@ -337,7 +337,7 @@ class BlockMetrics:
             main_rows=main[counted[main]],
             stale_rows=np.flatnonzero(beside if self.mined else forked),
             heights=int(heights[main[-1]] - (~counted[main]).sum()) if len(main) else 0,
-            fork_rows=np.sort(np.flatnonzero(forked)[np.unique(heights[forked], return_index=True)[1]]),
+            forked_heights=np.unique(heights[forked]),
         )
 
     @cached_property
@@ -417,11 +417,16 @@ class BlockMetrics:
         times.sort(axis=1)
         return times
 
-    def _rate_by_branch(self, rows: IntArray, of: int) -> Rate:
-        """Return the rate of some stale blocks. Those of one branch were lost together, which widens the interval."""
-        stale = self.chain.stale_rows
-        branches = branches_of(self.block_log, stale)[np.isin(stale, rows)]
-        return clustered_proportion(Counter(branches.tolist()).values(), of)
+    def _fork_and_stale_rates(self) -> tuple[Rate, Rate]:
+        """Return both rates, with intervals that allow for the blocks that won or lost together."""
+        chain, blocks, kept = self.chain, self.block_log.blocks, len(self.chain.main_rows)
+        heights = np.array([blocks[row].height for row in (*chain.main_rows, *chain.stale_rows)], dtype=np.int64)
+        lost = [(blocks[row].id, blocks[row].parent, blocks[row].height) for row in chain.stale_rows]
+        races, is_forked = number_races(heights, lost), np.isin(heights[:kept], chain.forked_heights)
+        return (
+            proportion(len(chain.forked_heights), chain.heights, design_effect(is_forked, races[:kept])),
+            proportion(chain.stale, len(heights), design_effect(np.arange(len(heights)) >= kept, races)),
+        )
 
     def _speculation(self) -> tuple[Summary | None, int | None]:
         """Return statistics of the time to speculative finality, and the number of speculations that proved wrong.
@@ -546,13 +551,14 @@ class BlockMetrics:
         if self._seating is not None:  # a host's fair share follows from the number of blocks for which it voted
             honest_hosts = self._seating.honest
             host_weights = np.bincount(self.hosts[chain.rows].ravel(), minlength=len(endpoints)).astype(np.float64)
+        fork_rate, stale_rate = self._fork_and_stale_rates()
         return ConsensusMetrics(
             proposed_blocks=int(self.counted.sum()),
             committed_blocks=chain.committed,
             pending_blocks=chain.committed - int((last_ns != NEVER_NS).sum()),
             stale_blocks=chain.stale,
-            fork_rate=self._rate_by_branch(chain.fork_rows, chain.heights),
-            stale_rate=self._rate_by_branch(chain.stale_rows, chain.stale + len(chain.main_rows)),
+            fork_rate=fork_rate,
+            stale_rate=stale_rate,
             max_reorg_depth=block_log.max_reorg_depth,
             finality_ms=self.finality_ms,
             finality_first_ms=summary(first_ns[np.isin(chain.rows, self.finality_ns[0])] / MS),

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
 
 from quorbit.measure.block_log import BlockLog
 from quorbit.measure.result_structs import ReportPart
-from quorbit.measure.statistics import Rate, clustered_proportion, proportion
+from quorbit.measure.statistics import Rate, mean_cluster_size, proportion
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 
 MAX_UNREACHED_DEPTH: Final = 1000
@@ -73,8 +72,9 @@ def _confirmations(block_log: BlockLog, final: IntArray) -> tuple[IntArray, IntA
 
     `final` has the indices in `block_log` of the blocks on the final chain.
     """
+    # A branch is identified by the block log row of its first block; -1 means none.
     # The number of confirmations is the highest at any replica, and 0 for a block that is higher than the final chain.
-    # A block has the branch -1 if it is on the final chain, or was never on any replica's chain.
+    # A block has no branch if it is on the final chain, or was never on any replica's chain.
     blocks = block_log.blocks
     heights = np.array([block.height for block in blocks], dtype=np.int64)
     tips = np.zeros(len(blocks), dtype=np.int64)
@@ -83,25 +83,14 @@ def _confirmations(block_log: BlockLog, final: IntArray) -> tuple[IntArray, IntA
         while row >= 0 and not tips[row]:
             tips[row] = heights[end]
             row = block_log.row(blocks[row].parent)
-    branch = np.full(len(blocks), -1, dtype=np.int64)
-    abandoned = np.setdiff1d(np.flatnonzero(tips), final)
-    branch[abandoned] = branches_of(block_log, abandoned)
+    branch = np.full(len(blocks) + 1, -1, dtype=np.int64)
+    on_chain = np.zeros(len(blocks) + 1, dtype=bool)
+    on_chain[final] = on_chain[-1] = True
+    for row in np.flatnonzero((tips > 0) & ~on_chain[:-1]).tolist():
+        parent = block_log.row(blocks[row].parent)
+        branch[row] = row if on_chain[parent] else branch[parent]
     decided = (tips > 0) & (heights <= len(final))
-    return np.where(decided, tips - heights + 1, 0), branch
-
-
-def number_branches[Name](blocks: Sequence[Name], parents: Sequence[Name]) -> IntArray:
-    """Return a number for each abandoned block, which the blocks of one branch share. Older blocks must come first."""
-    numbers: dict[Name, int] = {}
-    for number, (block, parent) in enumerate(zip(blocks, parents, strict=True)):
-        numbers[block] = numbers.get(parent, number)
-    return np.array([numbers[block] for block in blocks], dtype=np.int64)
-
-
-def branches_of(block_log: BlockLog, rows: IntArray) -> IntArray:
-    """Return the number of each block's branch. `rows` has the abandoned blocks, oldest first."""
-    blocks = [block_log.blocks[row] for row in rows]
-    return number_branches([block.id for block in blocks], [block.parent for block in blocks])
+    return np.where(decided, tips - heights + 1, 0), branch[:-1]
 
 
 def miner_revenues(proposers: IntArray, weights: FloatArray, honest: BoolArray) -> list[MinerRevenue]:
@@ -120,4 +109,4 @@ def revenue(own: BoolArray) -> Rate:
     """Return the share of the final chain that some miners mined. `own` marks their blocks, by height."""
     # A secret branch is published as a whole.
     edges = np.flatnonzero(np.diff(own, prepend=False, append=False))
-    return clustered_proportion((edges[1::2] - edges[::2]).tolist(), len(own))
+    return proportion(int(own.sum()), len(own), mean_cluster_size(edges[1::2] - edges[::2]))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Annotated, Final, NamedTuple
 
@@ -12,7 +11,7 @@ import numpy as np
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.measure.head_results import HeadMetrics
 from quorbit.measure.result_structs import LESS, MORE, NEITHER, ReportPart
-from quorbit.measure.statistics import Rate, clustered_proportion, proportion, wilson
+from quorbit.measure.statistics import Rate, design_effect, mean_cluster_size, proportion, wilson
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 
 MOST_STALE: Final = 0.1
@@ -51,23 +50,41 @@ class CommitteeShare(ReportPart, frozen=True, kw_only=True):
 
 
 class BlockCounts(NamedTuple):
-    """The final and the stale blocks that each host proposed."""
+    """The final and the stale blocks of `hosts` hosts. Each array has one element per block."""
 
-    final: IntArray
-    """Number of final blocks, by host."""
+    hosts: int
     proposers: IntArray
-    """The proposer of each stale block."""
-    branches: IntArray
-    """A number for each stale block's branch."""
+    is_stale: BoolArray
+    races: IntArray
+    """The result of `number_races`."""
+
+    @property
+    def final(self) -> IntArray:
+        """Number of final blocks, by host."""
+        return np.bincount(self.proposers[~self.is_stale], minlength=self.hosts)
 
     @property
     def stale(self) -> IntArray:
         """Number of stale blocks, by host."""
-        return np.bincount(self.proposers, minlength=len(self.final))
+        return np.bincount(self.proposers[self.is_stale], minlength=self.hosts)
 
     def stale_rate(self, hosts: BoolArray) -> Rate:
-        lost = self.branches[hosts[self.proposers]].tolist()
-        return clustered_proportion(Counter(lost).values(), len(lost) + int(self.final[hosts].sum()))
+        own = hosts[self.proposers]
+        is_stale, races = self.is_stale[own], self.races[own]
+        size = design_effect(is_stale, races)
+        if not own.all():  # some hosts may lose a whole race, and their few races understate that variance
+            size = max(size, mean_cluster_size(np.bincount(races[is_stale])))
+        return proportion(int(is_stale.sum()), len(is_stale), size)
+
+
+def number_races[Name](heights: IntArray, stale: Sequence[tuple[Name, Name, int]]) -> IntArray:
+    """Return a number for each of the `heights`. Those that a stale branch spans were decided together, and share it.
+
+    `stale` has the name, the parent and the height of each stale block.
+    """
+    names = {name for name, _, _ in stale}
+    continued = sorted({height for _, parent, height in stale if parent in names})
+    return heights - np.searchsorted(continued, heights, side="right")
 
 
 def committee_shares(
@@ -101,18 +118,18 @@ def find_losers(counts: BlockCounts, honest: BoolArray, tables: Sequence[int]) -
     """
     groups = [hosts & honest for hosts in _hosts_by_table(tables, len(honest)).values()]
     tests = len(groups) + int(honest.sum())
-    total, lost = counts.stale_rate(honest), counts.stale
+    total, lost, kept = counts.stale_rate(honest), counts.stale, counts.final
 
     def stands_out(stale: int, final: int) -> bool:
         return _evidence(stale, stale + final, total.count, total.of) > math.log(tests / FALSE_ALARM)
 
     alone = np.zeros(len(honest), dtype=np.bool_)
     for host in np.flatnonzero(honest & (lost > 0)):
-        alone[host] = stands_out(int(lost[host]), int(counts.final[host]))
+        alone[host] = stands_out(int(lost[host]), int(kept[host]))
     losers = alone.copy()
     for hosts in groups:
         rest = hosts & ~alone  # one unlucky host does not make its table lose
-        if stands_out(int(lost[rest].sum()), int(counts.final[rest].sum())):
+        if stands_out(int(lost[rest].sum()), int(kept[rest].sum())):
             losers |= hosts
     return losers
 

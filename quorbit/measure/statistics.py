@@ -4,14 +4,14 @@ coefficient."""
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from statistics import NormalDist
 from typing import Annotated, Final
 
 import numpy as np
 
 from quorbit.measure.result_structs import NEITHER, ReportPart
-from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 
 MS: Final = 1e6
 """Nanoseconds per millisecond. Engines count in nanoseconds, and results are in milliseconds."""
@@ -110,12 +110,24 @@ def proportion(hits: int, of: int, cluster_size: float = 1.0) -> Rate:
     return Rate(value=hits / of, low=low, high=high, count=hits, of=of)
 
 
-def clustered_proportion(sizes: Iterable[int], of: int) -> Rate:
-    """Return the proportion of hits that come in clusters of the given `sizes`, with its 95 % confidence interval."""
-    # A random hit is in a cluster of this mean size. For example, sizes 1 and 3 give (1·1 + 3·3) / 4 = 2.5.
-    sizes = list(sizes)
-    hits = sum(sizes)
-    return proportion(hits, of, sum(size * size for size in sizes) / hits if hits else 1.0)
+def mean_cluster_size(sizes: IntArray) -> float:
+    """Return the mean size of the cluster that a random item is in, or 1 if there are no clusters.
+
+    For example, clusters of sizes 1 and 3 give (1·1 + 3·3) / 4 = 2.5.
+    """
+    return float((sizes**2).sum() / sizes.sum()) if sizes.any() else 1.0
+
+
+def design_effect(is_hit: BoolArray, clusters: IntArray) -> float:
+    """Return the `cluster_size` of a proportion whose trials depend on each other only within numbered `clusters`.
+
+    It is the variance of the ratio over that of independent trials, but at least 1: few clusters understate it.
+    """
+    hits, of = int(is_hit.sum()), len(is_hit)
+    if hits in (0, of):
+        return 1.0
+    excess = np.bincount(clusters[is_hit], minlength=clusters.max() + 1) - hits / of * np.bincount(clusters)
+    return max(1.0, float(np.square(excess).sum()) * of / (hits * (of - hits)))
 
 
 def wilson(hits: float, of: float) -> tuple[float, float]:

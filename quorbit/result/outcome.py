@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import compress
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import numpy as np
@@ -11,8 +10,7 @@ import numpy as np
 from quorbit.diagnosis.stop_causes import Stop
 from quorbit.measure.metrics import is_stale
 from quorbit.measure.result_structs import LESS, NEITHER, ReportPart, Unit
-from quorbit.measure.reversals import number_branches
-from quorbit.measure.stale_shares import BlockCounts, find_losers
+from quorbit.measure.stale_shares import BlockCounts, find_losers, number_races
 from quorbit.scenario.quantities import in_short
 
 if TYPE_CHECKING:
@@ -156,9 +154,10 @@ def count_blocks(blocks: Table, hosts: int, main: MainChain | None = None, since
     """
     proposer = np.array(blocks["proposer"].to_pylist(), dtype=np.int64)
     final, stale = on_main_chain(blocks, main), np.array(blocks["stale"].to_pylist(), dtype=np.bool_)
+    heights = np.array(blocks["height"].to_pylist(), dtype=np.int64)
     if since_ns:
-        heights = blocks["height"].to_numpy()
         final &= blocks["proposed_ns"].to_numpy() >= since_ns
         stale &= np.isin(heights, heights[final])
-    names, parents = (list(compress(blocks[column].to_pylist(), stale)) for column in ("block", "parent"))
-    return BlockCounts(np.bincount(proposer[final], minlength=hosts), proposer[stale], number_branches(names, parents))
+    names, parents = blocks["block"].to_pylist(), blocks["parent"].to_pylist()
+    lost, counted = [(names[row], parents[row], int(heights[row])) for row in np.flatnonzero(stale)], final | stale
+    return BlockCounts(hosts, proposer[counted], stale[counted], number_races(heights[counted], lost))

@@ -132,23 +132,37 @@ def test_a_block_that_was_sent_to_nobody_is_no_fork(mined: bool, stale: list[int
     reported = Block(b.id, Height(3), View(32), ReplicaId(2), b.payload)
     story.block_log.proposed(32 * MS, ReplicaId(2), reported, UnsentProposal(reported))
     chain = BlockMetrics(story.block_log, np.ones(4, dtype=bool), np.ones(4), ONE_SECOND_NS, mined=mined).chain
-    assert (len(chain.fork_rows), chain.heights) == (2, 3)
+    assert (len(chain.forked_heights), chain.heights) == (2, 3)
     assert chain.stale_rows.tolist() == stale
 
 
-def test_blocks_that_were_lost_with_one_branch_widen_the_intervals() -> None:
-    """A branch of three blocks is lost, and two single blocks: one beside that branch, and one above it."""
-    story, main, branch = Story(), [GENESIS], [GENESIS]
-    for height in range(1, 7):
+def with_lost_branches(heights: int, *branches: range) -> dict:
+    story, main = Story(), [GENESIS]
+    for height in range(1, heights + 1):
         main.append(story.proposed(10 * height, by=0, parent=main[-1]))
-        if height <= 3:
-            branch.append(story.proposed(10 * height + 1, by=1, parent=branch[-1]))
-        if height in (2, 5):
-            story.proposed(10 * height + 2, by=2, parent=main[-2])
-    story.committed(main[-1], {0: 90})
-    found = story.consensus()
-    assert found["stale_rate"] == proportion(5, 11, cluster_size=(9 + 1 + 1) / 5).to_dict()
-    assert found["fork_rate"] == proportion(4, 6, cluster_size=(9 + 1) / 4).to_dict()
+    for number, branch in enumerate(branches):
+        tip = main[branch.start - 1]
+        for height in branch:
+            tip = story.proposed(10 * height + 1 + number, by=1, parent=tip)
+    story.committed(main[-1], {0: 10 * heights + 9})
+    return story.consensus()
+
+
+def test_blocks_that_were_lost_with_one_branch_widen_the_intervals() -> None:
+    """Of 17 races, one has four stale and four final blocks, and the others have one final block."""
+    found = with_lost_branches(20, range(3, 7))
+    stale = ((4 - 8 / 6) ** 2 + 16 / 6**2) / (24 * 1 / 6 * 5 / 6)
+    forks = ((4 - 4 / 5) ** 2 + 16 / 5**2) / (20 * 1 / 5 * 4 / 5)
+    assert found["stale_rate"] == pytest.approx(proportion(4, 24, stale).to_dict())
+    assert found["fork_rate"] == pytest.approx(proportion(4, 20, forks).to_dict())
+    singly = with_lost_branches(20, *(range(at, at + 1) for at in range(3, 7)))
+    assert singly["fork_rate"] == pytest.approx(proportion(4, 20).to_dict())
+
+
+def test_frequent_branches_do_not_widen_the_stale_rate() -> None:
+    """Each comes with as many final blocks, so near 50 % its length hardly moves the rate."""
+    found = with_lost_branches(20, range(1, 5), range(6, 12), range(13, 19))
+    assert found["stale_rate"] == proportion(16, 36).to_dict()
 
 
 def test_an_empty_block_log_reports_nothing() -> None:
@@ -292,7 +306,7 @@ def test_fork_and_stale_counts_stop_at_the_highest_final_height() -> None:
     story.committed(one, {0: 100})
     story.committed(two, {0: 100})
     chain = story.metrics().chain
-    assert (chain.rows.tolist(), chain.stale, chain.heights, len(chain.fork_rows)) == ([0, 3], 3, 2, 2)
+    assert (chain.rows.tolist(), chain.stale, chain.heights, len(chain.forked_heights)) == ([0, 3], 3, 2, 2)
     assert story.consensus()["fork_rate"] == proportion(2, 2).to_dict()
     assert story.consensus()["stale_rate"]["value"] == 0.6
 

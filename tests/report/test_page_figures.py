@@ -109,8 +109,7 @@ def test_reversed_blocks_are_among_the_stale_and_a_count_has_one_interval():
     assert [label for label, text in rows if counts in text] == ["Stale rate"]
     assert dict(rows)["Reversed, 1 deep"].startswith("the stale blocks")
     (group,) = consensus.by_committee.values()
-    rates = [consensus.stale_rate, consensus.reversals[0].rate, group.stale_rate]
-    assert len({(rate.low, rate.high) for rate in rates}) == 1
+    assert (group.stale_rate.low, group.stale_rate.high) == (consensus.stale_rate.low, consensus.stale_rate.high)
 
 
 def test_the_table_of_lower_bounds_rounds_no_row_to_tens():

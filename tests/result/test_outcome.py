@@ -230,7 +230,8 @@ def test_equal_miners_do_not_seem_uneven_and_a_table_of_small_ones_can():
     def losers(blocks, rates):
         mined = rng.poisson(blocks, 20)
         stale = rng.binomial(mined, np.repeat(rates, 10))
-        counts = BlockCounts(mined - stale, np.repeat(np.arange(20), stale), np.arange(stale.sum()))
+        is_stale = np.concatenate([np.arange(own) < lost for own, lost in zip(mined, stale, strict=True)])
+        counts = BlockCounts(20, np.repeat(np.arange(20), mined), is_stale, np.arange(mined.sum()))
         return np.flatnonzero(find_losers(counts, honest, tables)).tolist()
 
     assert sum(bool(losers(blocks, [rate] * 2)) for blocks in (2, 50) for rate in (0.02, 0.3) for _ in range(100)) <= 1
