@@ -25,7 +25,7 @@ from quorbit.report.figures.latency_curves import finality_curves, propagation_c
 from quorbit.report.figures.message_log import message_log
 from quorbit.report.figures.message_picker import message_picker
 from quorbit.report.figures.registry import FIGURES, figure_svg, figures_of
-from quorbit.report.figures.timeline import _lanes, block_tree
+from quorbit.report.figures.timeline import _lanes, block_durations, block_tree
 from tests.ideal import make_scenario
 from tests.shipped_runs import demo, partitioned_miners, selfish_miners, shipped_run
 
@@ -190,6 +190,23 @@ def test_blocks_that_lost_to_a_rival_are_stale_whether_they_spread_or_not() -> N
     result = laboratory(fault=[double], consensus={"protocol": "tendermint", "delta_ms": 100})
     assert marked_blocks(result)["stale"] == result.consensus.stale_blocks > 1
     assert f"; the others: {result.consensus.stale_blocks} stale" in FIGURES["blocks"].summary(result)
+
+
+def test_a_final_block_without_a_latency_is_not_called_open() -> None:
+    """Few replicas with most of the stake go on alone, and so do most miners while one in five is cut off."""
+    committee = [{"on": "laboratory", "count": 2, "weight": 10}, {"on": "laboratory", "count": 3}]
+    for protocol, parameters, cut_off, fate in (
+        ("pbft", {}, ["replica/0", "replica/1"], "final at fewer than half of the replicas"),
+        ("longest_chain", {"block_interval_s": 0.1, "confirmations": 2}, "replica/4", "final all the same"),
+    ):
+        result = laboratory(
+            committee=committee,
+            consensus={"protocol": protocol, "delta_ms": 100, "parameters": parameters},
+            fault=[{"kind": "partition", "target": cut_off, "window_s": [1]}],
+        )
+        count = (block_tree(result).final & np.isinf(block_durations(result)[1])).sum()
+        assert count > 5
+        assert f" {count} {fate}" in FIGURES["blocks"].summary(result)
 
 
 def test_faults_and_view_changes_are_marked() -> None:

@@ -240,13 +240,15 @@ def _describe_blocks(result: Result) -> str:
     if not len(known):
         return f"None of the {len(took_ms):,} blocks {outcome}."
     early = (np.isfinite(took_ms) & (at_s < result.counts_from_s)).sum()
-    rest = f", {early:,} of them from the {'warm-up' if result.running.warm_up_s else 'lead-in'}" if early else ""
+    period = "warm-up" if result.running.warm_up_s == result.counts_from_s else "lead-in"
+    rest = f", {early:,} of them from the {period}" if early else ""
     tree, discarded = block_tree(result), _is_discarded(result)
     fates = {
         "stale": tree.stale,
         "sent to nobody": tree.unsent,
         "discarded at the end of an epoch": discarded & ~tree.unsent,
-        "still open at the end of the run": ~tree.stale & ~discarded,
+        "final all the same" if is_mined(result) else "final at fewer than half of the replicas": tree.final,
+        "still open at the end of the run": tree.undecided & ~discarded,
     }
     others = [f"{count:,} {fate}" for fate, mask in fates.items() if (count := mask[np.isinf(took_ms)].sum())]
     rest += f"; the others: {', '.join(others)}" if others else ""
