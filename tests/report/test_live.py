@@ -18,10 +18,13 @@ import pytest
 
 from quorbit import load_scenario, simulate
 from quorbit.cli import main
+from quorbit.consensus.messages import GENESIS
 from quorbit.report.globe import live
 from quorbit.report.globe.live import LiveView
+from quorbit.result.outcome import unsent_blocks
 from quorbit.virtual.event_loop import Progress
 from quorbit.world.build import World, build_world
+from tests.measure.test_metrics import Story
 from tests.report.columns import unpack
 
 
@@ -100,6 +103,38 @@ def test_it_shows_the_run_grow_and_the_run_does_not_notice(
             unpack(scene["manifest"]["columns"], b64decode(scene["columns"]), name)[0] for scene in (early[-1], last)
         )
         np.testing.assert_allclose(then, now, rtol=1e-3)
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        ["consensus.protocol=tendermint", "fault=[{kind='byzantine', behaviour='silent_leader', target='replica/1'}]"],
+        [
+            "consensus={protocol='longest_chain', parameters={block_interval_s=0.1, confirmations=2}}",
+            "fault=[{kind='partition', target=['replica/0', 'replica/1'], window_s=[0.5, 2.5]}]",
+        ],
+    ],
+    ids=["sent to nobody", "reversed"],
+)
+def test_the_last_snapshot_has_the_fates_of_the_result(settings: list[str]) -> None:
+    cheap = ["duration_s=4", "network.model=latency", "compute.signatures=modelled"]
+    world, reports = build_world(load_scenario("smoke", [*settings, *cheap])), []
+    result = simulate(world.scenario, sky=world, progress=reports.append)
+    assert result.consensus.reversed_blocks or unsent_blocks(result.blocks, None).any()
+    with LiveView(world) as view:
+        seen = view._seen(reports[-1].watch.block_log, [])
+    for fate in ("final", "stale"):
+        assert seen.blocks[fate].to_pylist() == result.blocks[fate].to_pylist()
+
+
+def test_blocks_stay_final_below_one_that_its_node_has_yet_to_report() -> None:
+    story = Story()
+    first = story.proposed(10, by=0, parent=GENESIS)
+    third = story.proposed(30, by=2, parent=Story().proposed(20, by=1, parent=first))
+    story.committed(first, {0: 40})
+    story.committed(third, {0: 50})
+    final, stale = live._final_and_stale(story.block_log, mined=False)
+    assert (final.tolist(), stale.tolist()) == ([True, True], [False, False])
 
 
 @pytest.mark.validate

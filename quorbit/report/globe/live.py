@@ -34,6 +34,7 @@ from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
     from quorbit.measure.message_recorder import Disturbance
+    from quorbit.network.arrays import BoolArray
     from quorbit.result.model import Result
     from quorbit.world.build import World
 
@@ -184,6 +185,7 @@ class LiveView:
             self._prepare_until(float(world.scenario.run_s))
         setup = Setup(world, load_protocol(world.scenario.consensus.protocol))
         self._honest = np.array([replica in setup.honest for replica in range(setup.hosts)])
+        self._is_mined = setup.facts.reverts
         self._began_s = self._next_s = 0.0
         self._server = SceneServer()
         self.address = f"http://{self._server.host}{self._server.path}"
@@ -256,7 +258,7 @@ class LiveView:
         last_blocks = [
             row for row, block in enumerate(blocks) if membership and block.height and membership.closes_epoch(block)
         ]
-        final = (committed_ns != NOT_YET).any(axis=1)
+        final, stale = (mask[:most] for mask in _final_and_stale(block_log, mined=self._is_mined))
         return SceneRun(
             until_s=self._until_s,
             honest=self._honest,
@@ -269,7 +271,7 @@ class LiveView:
                     "transactions": [block.payload.count for block in blocks],
                     "proposed_ns": proposed_ns,
                     "final": final,
-                    "stale": is_stale(np.array(columns["height"]), final),
+                    "stale": stale,
                     "finality_ns": pa.nulls(len(blocks), pa.int64()),
                 }
             ),
@@ -288,3 +290,19 @@ class LiveView:
 
 _NO_LINKS: Final = pa.table({name: pa.array([], pa.string()) for name in ("from", "to")})
 _NO_LOADS: Final = pa.table({name: pa.array([], pa.int64()) for name in ("link", "begin_ns", "bytes")})
+
+
+def _final_and_stale(block_log: BlockLog, *, mined: bool) -> tuple[BoolArray, BoolArray]:
+    """Return masks of the final and the stale blocks of a run in progress, by the rules of its result."""
+    blocks, commits = block_log.blocks, (block_log.committed_ns != NOT_YET).sum(axis=1)
+    heights, final = np.array([block.height for block in blocks], dtype=np.int64), commits > 0
+    rows = {block.id: row for row, block in enumerate(blocks)}
+    # A longest chain may have reversed a commit. The walk ends early at a block that its node has yet to report.
+    chain, row = [], int(np.lexsort((-commits, -heights, ~final))[0]) if final.any() else None
+    while row is not None:
+        chain.append(row)
+        row = rows.get(blocks[row].parent)
+    if chain:
+        final &= heights < heights[chain[-1]]
+        final[chain] = True
+    return final, is_stale(heights, final) & (block_log.published | mined)
