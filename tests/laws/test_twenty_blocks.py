@@ -149,5 +149,6 @@ def compare(tables):
 def test_twenty_blocks_give_the_rates_of_a_long_run(name):
     tables = DRAWS[name]()
     for estimate, count, allowed in compare(tables):
+        print(f"{name}: estimated / counted = {estimate:.1%} / {count:.1%} = {estimate / count:.2f}")
         commands = "quorbit sweep FILE --vary duration_blocks=20,300"
         assert abs(estimate - count) <= allowed, f"{commands}\n{tomli_w.dumps(tables)}"
