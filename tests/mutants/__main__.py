@@ -53,6 +53,15 @@ def left_out(folder: str, names: list[str]) -> set[str]:
     return OUTPUTS(folder, names) if Path(folder) == ROOT else set()
 
 
+def copy_checkout(copy: Path) -> Path:
+    """Copy the working tree. It shares the history, if there is one, because some tests check out earlier releases."""
+    shutil.copytree(ROOT, copy, symlinks=True, ignore=left_out)
+    if (ROOT / ".git").exists():
+        subprocess.run(["git", "clone", "--quiet", "--shared", "--bare", ROOT, copy / ".git"], check=True)
+        subprocess.run(["git", "config", "core.bare", "false"], cwd=copy, check=True)
+    return copy
+
+
 def run(command: Sequence[str], root: Path, **settings: str) -> tuple[int, str, float]:
     """Run Python in a checkout; returns exit code, output and CPU seconds, with those of its children."""
     environment = Tree(root).environment | settings  # so that the processes which tests start have the mutant too
@@ -138,7 +147,7 @@ def main() -> int:
     found: list[Found] = []
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(os.cpu_count()) as pool:
         for number in range(os.cpu_count() or 1):
-            copies.put(Path(shutil.copytree(ROOT, Path(folder, str(number)), symlinks=True, ignore=left_out)))
+            copies.put(copy_checkout(Path(folder, str(number))))
         print("CPU-s  noticed by", flush=True)
         for mutant, (tests, fuzz) in zip(mutants, pool.map(seen, mutants), strict=True):
             found.append(tests)

@@ -194,8 +194,9 @@ def test_the_times_of_a_swapped_preset_still_follow_once_it_is_stored(tmp_path, 
 @pytest.mark.validate
 def test_a_stored_preset_keeps_its_number_of_blocks_at_another_pace(tmp_path):
     preset = load_scenario("bitcoin", ["committee.1.count=2"])
-    faster = load_scenario(stored(preset, tmp_path), ["consensus.parameters.block_interval_s=60"])
-    assert faster.duration_s == preset.duration_s / 10
+    for store in (stored, as_in_1_2):
+        faster = load_scenario(store(preset, tmp_path), ["consensus.parameters.block_interval_s=60"])
+        assert faster.duration_s == preset.duration_s / 10
 
 
 @pytest.mark.validate

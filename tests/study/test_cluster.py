@@ -14,7 +14,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -30,6 +30,7 @@ from quorbit import load_scenario
 from quorbit.cli import main
 from quorbit.launch.dask_client import worker_command
 from quorbit.node.protocol_source import unload_modules
+from quorbit.study.runs import portable_jobs
 from quorbit.study.runs.cluster import _wait_until, on_cluster, split_groups
 from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.portable_jobs import pack, run_portable_jobs
@@ -314,8 +315,17 @@ def test_studies_with_modules_of_one_name_share_a_worker_with_threads(write_stud
         parcels.append([pack(job) for job in jobs])
     unload_modules(tmp_path)
     monkeypatch.chdir(tmp_path)
+    both_inside, run_in = threading.Barrier(2, timeout=0.3), portable_jobs._run_in
+
+    def wait_for_the_other(*arguments):
+        with suppress(threading.BrokenBarrierError):
+            both_inside.wait()
+        run_in(*arguments)
+
+    monkeypatch.setattr(portable_jobs, "_run_in", wait_for_the_other)
     with ThreadPoolExecutor(2) as threads:
         there = [row for rows in threads.map(run_portable_jobs, parcels) for row in rows]
+    assert both_inside.broken, "two runs shared the process"
     assert comparable(there) == comparable(here)
     for row, name in zip(there, "ab", strict=True):
         assert f"ValueError: of {name} (late_import.py:7" in row.error
