@@ -213,10 +213,11 @@ def test_small_committees_are_near_the_prediction_for_large_ones() -> None:
 # What is reported
 
 
-def interval(found: dict[str, Any]) -> dict[str, float]:
-    """The 95 % interval of a reported rate."""
+def interval(found: dict[str, Any]) -> dict[str, Any]:
+    """The 95 % interval of a reported rate. It is nearly Wilson's if few lost branches have more than one block."""
     low, high = wilson(found["count"], found["of"])
-    return {"low": low, "high": high}
+    tolerance = 0.02 * (high - low)
+    return {"low": pytest.approx(low, abs=tolerance), "high": pytest.approx(high, abs=tolerance)}
 
 
 @pytest.mark.validate
