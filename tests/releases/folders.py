@@ -10,6 +10,7 @@ from pathlib import Path, PurePosixPath
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 import tomli_w
+from packaging.version import Version
 
 from tests.releases.upgrade_steps import upgraded
 
@@ -41,12 +42,12 @@ def find(pattern):
     found = sorted(RELEASES.glob(f"[0-9]*/{pattern}"))
     if not found:
         raise LookupError(f"no release has {pattern}")
-    return sorted(found, key=_version_numbers)
+    return sorted(found, key=lambda path: Version(path.relative_to(RELEASES).parts[0]))
 
 
-def _version_numbers(path):
-    version = path.relative_to(RELEASES).parts[0]
-    return [*map(int, version.split("."))]
+def list_versions():
+    """Return the versions that have been released, oldest first."""
+    return [file.parent.name for file in find("stored.zip")]
 
 
 def find_stored(pattern):
@@ -80,12 +81,12 @@ def unpack_once(root, path):
     return root / inside
 
 
-def copy_upgraded(folder, copy):
+def copy_upgraded(folder, copy, until=None):
     """Copy a release's folder without its archive, and take the upgrade steps in its scenarios and study files."""
     shutil.copytree(folder, copy, ignore=shutil.ignore_patterns("stored.zip"))
     for file in copy.rglob("*.toml"):
         text = file.read_text(encoding="utf-8")
-        tables = upgraded(tomllib.loads(text))
+        tables = upgraded(tomllib.loads(text), folder.name, until)
         if tables != tomllib.loads(text):
             file.write_text(tomli_w.dumps(tables), encoding="utf-8")
 

@@ -15,9 +15,9 @@ from pyarrow import parquet
 from benchmarks.trees import WORKING
 from quorbit import load_scenario
 from quorbit.emulate.emulation_result import EmulationResult
-from tests.releases.folders import COMMITS, RELEASES, find
+from tests.releases.folders import COMMITS, RELEASES, list_versions
 
-VERSIONS = [file.parent.name for file in find("stored.zip")]
+VERSIONS = list_versions()
 EARLIER = VERSIONS[VERSIONS.index("1.1.0") : -1]
 ETHEREUM = "ethereum --set committee.producers.count=4 duration_s=250 consensus.parameters.slots_per_epoch=4"
 SWEEP = "--vary consensus.delta_ms=4000,5000 --repeat 1 --workers 1"

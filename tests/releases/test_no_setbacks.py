@@ -8,7 +8,7 @@ import pytest
 
 from benchmarks.trees import ROOT, WORKING
 from tests.cases import SEED, sized
-from tests.releases.folders import COMMITS
+from tests.releases.folders import COMMITS, list_versions
 from tests.releases.honest_scenarios import draw
 from tests.releases.upgrade_steps import upgraded
 
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.validate
 
 def progress(tree, scenarios, folder):
     if tree is WORKING:
-        scenarios = [upgraded(deepcopy(tables)) for tables in scenarios]
+        scenarios = [upgraded(deepcopy(tables), list_versions()[-1]) for tables in scenarios]
     (folder / "scenarios.json").write_text(json.dumps(scenarios), encoding="utf-8")
     printed, _ = tree.python(str(Path(__file__).with_name("progress_of.py")), "scenarios.json", folder=folder)
     return json.loads(printed.splitlines()[-1])

@@ -6,11 +6,12 @@ import shutil
 import pytest
 
 from tests.releases import folders
-from tests.releases.folders import COMMITS, RELEASES, copy_for_user, find, find_stored, pack
+from tests.releases.folders import COMMITS, RELEASES, copy_for_user, find, find_stored, list_versions, pack
+from tests.releases.upgrade_steps import upgraded
 
 
 def test_each_release_before_the_newest_has_its_commit():
-    versions = [file.parent.name for file in find("stored.zip")]
+    versions = list_versions()
     assert [*COMMITS] in (versions, versions[:-1])
 
 
@@ -26,10 +27,19 @@ def test_a_search_that_finds_nothing_fails(unpacked):
 
 
 def test_upgrade_steps_reach_scenarios_and_study_files_but_no_stored_data(tmp_path, monkeypatch):
-    monkeypatch.setattr(folders, "upgraded", lambda tables: {"upgraded": True})
+    monkeypatch.setattr(folders, "upgraded", lambda *_: {"upgraded": True})
     copy_for_user(tmp_path, "quorbit sweep 1.10.0/study.toml")
     files = [file for file in tmp_path.rglob("*.toml") if file.read_text(encoding="utf-8") == "upgraded = true\n"]
     assert {file.stem for file in files} == {"study", "large_signatures_hotstuff", "pool_longest_chain"}
+
+
+@pytest.mark.parametrize(
+    ("since", "until", "taken"),
+    [("1.9.0", None, True), ("1.10.0", "2.0.0", True), ("1.9.0", "1.10.0", False), ("2.0.0", "2.0.0", False)],
+)
+def test_a_file_takes_only_the_steps_between_two_releases(since, until, taken):
+    tables = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 10}}
+    assert ("mqtt" in upgraded(tables, since, until)) == taken
 
 
 def test_an_archive_depends_only_on_names_and_content(tmp_path):

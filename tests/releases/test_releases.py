@@ -15,12 +15,12 @@ from quorbit import Result, load_scenario, load_study, simulate
 from quorbit.study.output.stored_study import read_stored_study
 from quorbit.study.output.tables import as_csv
 from tests.cases import SHARE
-from tests.releases.folders import INTERFACE, RELEASES, copy_for_user, copy_upgraded, find, find_stored
+from tests.releases.folders import INTERFACE, RELEASES, copy_for_user, copy_upgraded, find, find_stored, list_versions
 from tests.releases.forked_commands import command_server
 from tests.releases.outcomes import SEEDS, outcome, write_by_line
 from tests.releases.played_commands import check, check_program, parts_of
 
-OLDEST, NEWEST = "0.1.0", "1.10.0"
+OLDEST, *_, NEWEST = list_versions()
 PINS = RELEASES / "first_seeds.json"
 """Today's numbers with the first seed, for the scenarios in which they differ from the release's."""
 

@@ -24,9 +24,10 @@ from quorbit.scenario.transport_keys import TransportTable
 from quorbit.scenario.unused.keys import idle_keys
 from quorbit.scenario.unused.used_parts import UsedParts
 from quorbit.scenario.workload import Workload
-from tests.releases.folders import COMMITS, RELEASES, copy_upgraded, find, find_stored
+from tests.releases.folders import COMMITS, RELEASES, copy_upgraded, find_stored, list_versions
 from tests.releases.store_scenarios import parameters_of
 
+VERSIONS = list_versions()
 ANOTHER_SEED = {"seed": 77}
 """An override makes loading choose anew what follows from other keys."""
 
@@ -84,25 +85,27 @@ def test_the_current_format_stands_for_todays_defaults_of_the_parameters():
         assert known.items() <= defaults.items(), f"a default of {name} has changed: see the releases' README"
 
 
-@pytest.fixture(scope="module")
-def stored_by_last_release(release, tmp_path_factory):
-    """For each scenario of a release: its copy with the upgrade steps, its stored form, and its parameters."""
-    folder, versions = tmp_path_factory.mktemp("scenarios"), [file.parent for file in find("outcomes.json")]
+@pytest.fixture(scope="module", params=["1.10.0", VERSIONS[-1]], ids=["first_format", "last"])
+def stored_by_release(request, release, tmp_path_factory):
+    """For each scenario that a release knew: its copy with the upgrade steps, its stored form, and its parameters."""
+    folder, storing = tmp_path_factory.mktemp("scenarios"), request.param
+    versions = VERSIONS[: VERSIONS.index(storing) + 1]
     for version in versions:
-        shutil.copytree(version / "scenarios", folder / version.name / "scenarios")
+        copy_upgraded(RELEASES / version, folder / version, until=storing)
     files = sorted(folder.glob("*/scenarios/*.toml"))
-    printed, _ = release().python(str(RELEASES / "store_scenarios.py"), str(folder), *map(str, files))
+    tree = release(COMMITS.get(storing))
+    printed, _ = tree.python(str(RELEASES / "store_scenarios.py"), str(folder), *map(str, files))
     for version in versions:  # in the same place, so that both name the same data files and modules
-        shutil.rmtree(folder / version.name)
-        copy_upgraded(version, folder / version.name)
+        shutil.rmtree(folder / version)
+        copy_upgraded(RELEASES / version, folder / version)
     stored = [folder / f"{number}.toml" for number in range(len(files))]
     return list(zip(files, stored, json.loads(printed), strict=True))
 
 
-def changed_meanings(stored_by_last_release):
+def changed_meanings(stored_by_release):
     """Return how stored scenarios differ from the upgraded files, which `test_releases.py` holds to their outcomes."""
     found = {}
-    for upgraded, stored, parameters in stored_by_last_release:
+    for upgraded, stored, parameters in stored_by_release:
         plain = load_scenario(stored)
         wrong = dict.fromkeys(keys_from_todays_defaults(stored), "missing")
         wrong |= {key: (was, now) for key, was in parameters.items() if was != (now := parameters_of(plain)[key])}
@@ -113,15 +116,16 @@ def changed_meanings(stored_by_last_release):
 
 
 @pytest.mark.validate
-def test_what_the_last_release_stores_means_what_it_meant(stored_by_last_release):
-    assert changed_meanings(stored_by_last_release) == {}
+def test_what_a_release_stores_means_what_it_meant(stored_by_release):
+    assert changed_meanings(stored_by_release) == {}
 
 
 @pytest.mark.validate
-def test_a_changed_parameter_without_its_entry_is_found(stored_by_last_release, monkeypatch):
+@pytest.mark.parametrize("stored_by_release", ["1.10.0"], indirect=True)
+def test_a_changed_parameter_without_its_entry_is_found(stored_by_release, monkeypatch):
     change_parameter(monkeypatch)
     monkeypatch.delitem(PARAMETERS, "tendermint")
-    found = changed_meanings([each for each in stored_by_last_release if "tendermint" in each[0].stem])
+    found = changed_meanings([each for each in stored_by_release if "tendermint" in each[0].stem])
     assert {key.rpartition(".")[2] for _, key in found} == {"timeout_commit_ms", "fetch_on_restart"}
 
 

@@ -5,14 +5,26 @@ Stored data takes none of them: `quorbit/migrations/` must do that.
 
 import re
 
+from packaging.version import Version
+
 from quorbit.example_menu import Example
 from quorbit.scenario.merge.conflicts import PROTOCOL
 from quorbit.scenario.merge.layers import table_at, tables_at, value_at
 from tests.ideal import ideal_keys, with_keys, with_spread_hosts
 
 
-def upgraded(tables):
-    """Return a parsed file after the steps, which make it mean what it meant. A study file has the table `study`."""
+def upgraded(tables, since, until=None):
+    """Return a parsed file of release `since` after the steps to release `until`, or to the working tree.
+
+    The steps make it mean what it meant. A study file has the table `study`.
+    """
+    for version, take_steps in STEPS.items():
+        if Version(since) < Version(version) <= Version(until or version):
+            tables = take_steps(tables)
+    return tables
+
+
+def _to_2_0(tables):
     if "committee" not in tables and "chain" not in tables:
         return tables
     tables = with_keys(with_spread_hosts(tables), ideal_keys(tables))
@@ -60,3 +72,7 @@ def _upgrade_fault(fault):
 
 def _at_ends(target):
     return re.sub(r"^link/((?:sat|plane)/.*)~((?:sat|plane)/.*)", r"link/replicas/\1~replicas/\2", target)
+
+
+STEPS = {"2.0.0": _to_2_0}
+"""The steps that lead to each version, oldest first. The last version may be unreleased."""
