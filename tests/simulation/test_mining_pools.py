@@ -234,6 +234,12 @@ def test_an_attacker_that_is_down_at_the_end_earns_nothing_from_its_lead(window_
     assert "leaves out an unpublished lead of 4 blocks, whose branch would replace 6 of the 11" in result.answer
 
 
+def test_an_attacker_earns_nothing_from_its_lead_if_all_miners_are_down():
+    result = play_lead([0], *(crash(miner, 252) for miner in range(10)))
+    total = result.consensus.byzantine_revenue_total
+    assert (total.count, total.of) == (0, 11)
+
+
 @pytest.mark.parametrize("kind", ["outage", "partition"])
 @pytest.mark.parametrize(("window_s", "earned"), [([252], 0), ([252, 255], 0), ([251, 252], 6)], ids=str)
 def test_an_attacker_that_is_cut_off_at_the_end_earns_nothing_from_its_lead(kind, window_s, earned):
