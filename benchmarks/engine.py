@@ -94,7 +94,7 @@ def command_cost(tree: Tree, folder: Path, *words: str) -> tuple[float, float]:
 def short_runs(tree: Tree) -> dict[str, float]:
     with TemporaryDirectory() as folder:
         # A baseline's studies may make reruns, which would flatter the comparison.
-        plain = ["--no-cross-check"] if tree.has_cross_check else []
+        plain = tree.without_reruns("sweep")
         cpu_s, _ = command_cost(tree, Path(folder), "sweep", str(SHORT_RUNS), "--workers", "1", *plain)
     return {"short-runs": cpu_s}
 

@@ -23,7 +23,7 @@ def _run(tree: Tree, *words: str) -> tuple[str, float]:
 
 def presets(tree: Tree) -> dict[str, float]:
     # The cross-check would add the same time to both runs, and so flatter the ratio.
-    plain = ["--no-cross-check"] if tree.has_cross_check else []
+    plain = tree.without_reruns("run")
     ratios = {}
     for name in PRESETS:
         digest, stepped_s = _run(tree, name, *plain, "--bus", "mqtt", "--clock", "stepped")

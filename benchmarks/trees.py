@@ -46,11 +46,10 @@ class Tree:
         """The variables with which Python imports this tree, whichever is installed, and keeps its bytecode."""
         return os.environ | {"PYTHONPATH": str(self.root), "PYTHONDONTWRITEBYTECODE": ""}
 
-    @property
-    def has_cross_check(self) -> bool:
-        """False for a baseline that does not know the option `--no-cross-check`."""
-        usage, _ = self.python("-m", "quorbit", "run", "--help")
-        return "cross-check" in usage
+    def without_reruns(self, command: str) -> list[str]:
+        """Return the options that turn off a command's reruns. It has none in some releases."""
+        usage, _ = self.python("-m", "quorbit", command, "--help")
+        return ["--no-cross-check"] if "--no-cross-check" in usage else []
 
     def python(self, *words: str, folder: Path | None = None) -> tuple[str, float]:
         """Run Python, and return its output and CPU seconds."""

@@ -94,6 +94,12 @@ def test_the_baseline_runs_its_own_code(tmp_path):
 
 
 @pytest.mark.validate
+def test_reruns_are_turned_off_only_in_commands_that_have_them():
+    assert trees.WORKING.without_reruns("run") == ["--no-cross-check"]
+    assert trees.WORKING.without_reruns("sweep") == []
+
+
+@pytest.mark.validate
 def test_the_last_release_is_the_commit_that_added_its_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     git("init")
