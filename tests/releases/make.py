@@ -14,7 +14,10 @@ from tests.releases.outcomes import outcomes, write_by_line
 from tests.releases.public_surface import listing, surface
 
 STORED = {
-    "run_with_signatures": "run scenarios/large_signatures_hotstuff.toml",
+    "run_with_client": "run scenarios/default_network_pbft.toml",
+    "run_without_chain": "run scenarios/chainless_auction.toml",
+    "served_chain": "serve scenarios/served_ledger_tendermint.toml --port 0 --no-live"
+    " --set duration_s=10 mqtt.lateness_budget_ms=1000",
     "study": "sweep study.toml --workers 1",
     "emulation": "emulate smoke --set duration_s=2 network.model=full -- true",
 }
@@ -38,7 +41,8 @@ def store(folder):
         shutil.copytree(folder, copy, dirs_exist_ok=True)
         for name, command in STORED.items():
             words, dashes, program = command.partition(" -- ")
-            quorbit(copy, f"{words} --out stored/{name}{dashes}{program}")
+            run = serve_and_pay if words.startswith("serve") else quorbit
+            run(copy, f"{words} --out stored/{name}{dashes}{program}")
         left_out = shutil.ignore_patterns("files", "__pycache__")
         shutil.copytree(Path(copy) / "stored", kept, dirs_exist_ok=True, ignore=left_out)
         pack(Path(kept), folder / "stored.zip")
@@ -52,6 +56,16 @@ def quorbit(folder, command):
     print(f"quorbit {command}: exit code {done.returncode}")
     if done.returncode == 2:
         sys.exit(done.stderr)
+
+
+def serve_and_pay(folder, command):
+    """Serve a ledger and pay on it, because a served chain has no simulated clients."""
+    words = [sys.executable, "-m", "quorbit", *shlex.split(command)]
+    with subprocess.Popen(words, cwd=folder, stdout=subprocess.PIPE, text=True) as chain:
+        _, _, url, *_ = chain.stdout.readline().split()
+        quorbit(folder, f"transfer alice bob 5 --node {url}")
+        chain.communicate()
+    print(f"quorbit {command}: exit code {chain.returncode}")
 
 
 if __name__ == "__main__":

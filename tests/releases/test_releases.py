@@ -132,7 +132,7 @@ PARTS = parts_of((INTERFACE / "commands.txt").read_text(encoding="utf-8"))
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases("what_fails", "a_run_and_its_workbook", "the_size_of_signatures", "a_group_of_Raft_on_nodes")
+@pytest.mark.ci_cases("what_fails", "a_run_and_its_workbook", "a_study_on_nodes*", "a_group_of_Raft_on_nodes")
 @pytest.mark.parametrize("steps", PARTS.values(), ids=[title.replace(" ", "_") for title in PARTS])
 def test_commands_do_what_they_did(steps, as_user, play):
     as_user(str(steps))
@@ -141,7 +141,7 @@ def test_commands_do_what_they_did(steps, as_user, play):
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases("modules_of_before", "derived_protocols", "hooks", "sizes_of_signatures")
+@pytest.mark.ci_cases("modules_of_before", "derived_protocols", "hooks", "transactions_and_finishing")
 @pytest.mark.parametrize("program", sorted(INTERFACE.glob("programs/*.py")), ids=lambda program: program.stem)
 def test_a_program_runs(program, as_user):
     as_user(program.read_text(encoding="utf-8"))
@@ -250,12 +250,14 @@ from quorbit import Result, simulate
 Result.read(sys.argv[1]).write("copy")
 stored = Result.read("copy")
 again = simulate(stored.scenario)
-assert again.ok and again.consensus.committed_blocks == stored.consensus.committed_blocks > 0
+assert again.ok and again.consensus.committed_blocks == stored.consensus.committed_blocks
+assert again.outcome.done_ms == stored.outcome.done_ms
+assert again.consensus.committed_blocks or again.outcome.done_ms
 """
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases("*-run_of_own_protocol-*", "1.8.0-stored-run_with_attack-*")
+@pytest.mark.ci_cases("*-run_of_own_protocol-*", "1.8.0-stored-run_with_attack-*", "*-run_without_chain-*")
 @pytest.mark.parametrize("protocol", cases(find_stored("*/protocol")))
 def test_a_stored_run_is_repeated_with_the_protocol_that_it_keeps(protocol, as_user):
     if any(protocol.rglob("*.js")):
@@ -267,7 +269,7 @@ def test_a_stored_run_is_repeated_with_the_protocol_that_it_keeps(protocol, as_u
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases(f"{OLDEST}-stored-run-*", f"{NEWEST}-stored-run_with_signatures-*")
+@pytest.mark.ci_cases(f"{OLDEST}-stored-run-*", f"{NEWEST}-stored-run_with_client-*", f"{NEWEST}-stored-served_chain-*")
 @pytest.mark.parametrize("run", cases(find_stored("*/result.json")))
 def test_commands_take_a_stored_run(run, as_user, play):
     folder = folder_of(run)
