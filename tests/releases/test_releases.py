@@ -132,7 +132,9 @@ PARTS = parts_of((INTERFACE / "commands.txt").read_text(encoding="utf-8"))
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases("what_fails", "a_run_and_its_workbook", "a_study_on_nodes*", "a_group_of_Raft_on_nodes")
+@pytest.mark.ci_cases(
+    "what_fails", "a_run_and_its_workbook", "the_size_of_signatures", "a_study_on_nodes*", "a_group_of_Raft_on_nodes"
+)
 @pytest.mark.parametrize("steps", PARTS.values(), ids=[title.replace(" ", "_") for title in PARTS])
 def test_commands_do_what_they_did(steps, as_user, play):
     as_user(str(steps))
@@ -141,7 +143,9 @@ def test_commands_do_what_they_did(steps, as_user, play):
 
 
 @pytest.mark.validate
-@pytest.mark.ci_cases("modules_of_before", "derived_protocols", "hooks", "transactions_and_finishing")
+@pytest.mark.ci_cases(
+    "modules_of_before", "derived_protocols", "hooks", "sizes_of_signatures", "transactions_and_finishing"
+)
 @pytest.mark.parametrize("program", sorted(INTERFACE.glob("programs/*.py")), ids=lambda program: program.stem)
 def test_a_program_runs(program, as_user):
     as_user(program.read_text(encoding="utf-8"))
