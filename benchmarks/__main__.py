@@ -3,8 +3,6 @@
 The exit code is 1 if a figure has regressed, and 2 if a job or the baseline could not run.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

@@ -5,8 +5,6 @@ and finally two nodes mine at once. The table gives three times until each node 
 time in a simulation where blocks are announced and then requested as in Bitcoin, and bcoin's time.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """Benchmarks of real chains in orbit, whose time goes to links and routes."""
 
-from __future__ import annotations
-
 from benchmarks.engine import WITHOUT_QUEUES, run_command
 from benchmarks.realistic import STARLINK
 from benchmarks.trees import Tree

@@ -5,8 +5,6 @@ Signatures are Ed25519 from libsodium, as replicas use, and hashes are BLAKE2b f
 which is decoded and applied to two balances.
 """
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections.abc import Callable, Iterator, Sequence

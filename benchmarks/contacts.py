@@ -1,7 +1,5 @@
 """Benchmarks of store and forward. The times of commands include their start-up."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from random import Random

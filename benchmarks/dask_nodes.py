@@ -3,15 +3,16 @@
 `python -m benchmarks.dask_nodes` prints only this row of `python -m benchmarks.nodes`.
 """
 
-from __future__ import annotations
-
 from importlib.util import find_spec
+
+lazy from distributed import LocalCluster
 
 from benchmarks.links import SHELL
 from quorbit.launch.launcher import Options, simulate_on_nodes
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
+lazy from quorbit.launch.cluster import Cluster
 
 NAME = "16 replicas on two Dask workers"
 
@@ -20,10 +21,6 @@ def dask_row(duration_s: float = 60.0) -> str:
     """Run the benchmark, and describe its validity, lateness, finality and clock offsets in one line."""
     if find_spec("distributed") is None:
         return f"{NAME}: not run, because Dask is not installed"
-    from distributed import LocalCluster
-
-    from quorbit.launch.cluster import Cluster
-
     tables = {
         "consensus": {"protocol": "hotstuff", "delta_ms": 250},
         "committee": [{"on": "s1", "select": "spread", "count": 16}],

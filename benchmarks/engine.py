@@ -1,7 +1,5 @@
 """Benchmarks of whole commands. They use only what releases promise, so the same jobs run on any baseline."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

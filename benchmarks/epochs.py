@@ -9,8 +9,6 @@ misses its goal.
 - followers: CPU time and memory when all satellites follow a committee of 16 for 60 s.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator

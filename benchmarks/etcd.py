@@ -8,8 +8,6 @@ Replica 0 leads in all of them. It needs etcd (Debian: etcd-server).
 minutes. It replaces the stored measurement.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

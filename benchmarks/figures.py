@@ -1,7 +1,5 @@
 """The performance figures, and the rule that tells a regression from noise."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import median
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@
 `python -m benchmarks.findings claims/reversals` prints a study as ratios to its first row.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

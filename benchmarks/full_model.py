@@ -3,8 +3,6 @@
 The goal is 1.5 times the ideal network. The targets are 0.45 times `links` for large blocks, and 1.2 where links fill.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from benchmarks.engine import run_for_result

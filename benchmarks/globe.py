@@ -1,7 +1,5 @@
 """Benchmarks of the globe page in a browser without a GPU: its size, and the CPU time to open and to animate it."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory

@@ -1,7 +1,5 @@
 """Benchmark of a replica program: the JavaScript starter against the Python starter, with 64 replicas."""
 
-from __future__ import annotations
-
 import os
 from importlib.resources import files
 from pathlib import Path

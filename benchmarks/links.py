@@ -1,7 +1,5 @@
 """Benchmarks of the link model with queues: floods, hop-by-hop forwarding, and a long run of mining satellites."""
 
-from __future__ import annotations
-
 import gc
 import random
 import time

@@ -7,8 +7,6 @@ simulation then mines at the times at which the real miners did, so that the two
 measurement.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import sys

@@ -1,7 +1,5 @@
 """Benchmarks of long runs with moving satellites, as whole commands."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final

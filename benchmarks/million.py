@@ -3,8 +3,6 @@
 All five take about ten minutes. Give table names as arguments to print only those.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence

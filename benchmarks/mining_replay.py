@@ -1,7 +1,5 @@
 """Simulates `longest_chain` with the miners and mining times of a measurement."""
 
-from __future__ import annotations
-
 import json
 import tomllib
 from collections.abc import Iterator, Sequence

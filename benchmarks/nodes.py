@@ -4,8 +4,6 @@
 and `--seconds` shortens the runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Callable, Iterator

@@ -8,8 +8,6 @@ plane by plane. That replica tries each built-in behaviour, and the worst habits
 no CPU cost. The tables show the behaviour with the highest mean cost.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 from math import inf, sqrt

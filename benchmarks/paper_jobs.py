@@ -1,7 +1,5 @@
 """Benchmarks of a paper's size under the full model, as whole commands."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import time

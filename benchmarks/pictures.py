@@ -1,7 +1,5 @@
 """The README's picture, made from `starlink_shell1_hotstuff`: `make pictures`."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory

@@ -1,7 +1,5 @@
 """Writes measured figures into the table of `benchmarks/README.md`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from statistics import median
 from typing import Final

@@ -1,7 +1,5 @@
 """Benchmarks of whole commands with the settings that findings use: transports, gossip, DAGs and faults in transit."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from benchmarks.engine import peak_mib, run_command

@@ -1,7 +1,5 @@
 """Benchmark of the speed of Twins schedules, over all protocols whose smallest committee has four replicas."""
 
-from __future__ import annotations
-
 import math
 import time
 from itertools import islice

@@ -4,8 +4,6 @@
 one, `python -m benchmarks.serve 8` measures only the latency, with real time slowed by that factor.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -8,8 +8,6 @@ reference data and its method are in `tests/reference`.
 blocks, and Quorbit in turn, and compares the CPU time of both.
 """
 
-from __future__ import annotations
-
 import csv
 import json
 import math

@@ -3,15 +3,15 @@
 `python -m benchmarks.sky million/1m` prints the figures of one scenario as JSON.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys
 from pathlib import Path
 from time import process_time
 
+from quorbit.analysis.block_propagation import delays_from
 from quorbit.scenario import load_scenario
+from quorbit.world.build import build_world
 
 _LATER_S = range(15, 90, 15)
 _BLOCKS = 3
@@ -42,9 +42,6 @@ def costs(scenario: str) -> dict[str, float]:
 
 
 def _costs(name: str) -> dict[str, float]:
-    from quorbit.analysis.block_propagation import delays_from
-    from quorbit.world.build import build_world
-
     scenario = load_scenario(name).model_copy(update={"committee": ()})
     began_s = process_time()
     world = build_world(scenario)

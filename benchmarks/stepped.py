@@ -1,7 +1,5 @@
 """What the presets cost on stepped nodes, as a multiple of their wall time in virtual time. The target is at most 5."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

@@ -4,8 +4,6 @@ It runs the first repetition of each study, and the others only if the stamp in 
 are already stored in `studies/` are reused.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

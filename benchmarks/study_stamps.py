@@ -3,8 +3,6 @@
 The keys of stored runs cannot show that, because they change with any edit of the source.
 """
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Benchmark of a study's overhead per run, beyond the simulation itself, in a worker that is already running."""
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

@@ -3,9 +3,11 @@
 It needs `pip install aep8`. That package is not a dependency of Quorbit, because it requires astropy.
 """
 
-from __future__ import annotations
-
 import numpy as np
+lazy from aep8 import model
+lazy from astropy import units
+lazy from astropy.coordinates import EarthLocation
+lazy from astropy.time import Time
 
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.radiation import BELT
@@ -19,11 +21,6 @@ LONGITUDE_DEG = np.arange(-180, 181, 10)
 
 def flux(position_itrs_km):
     """Return the AP8 model's flux of protons above 30 MeV, per cm² and second, at the positions float64[n, 3]."""
-    from aep8 import model
-    from astropy import units
-    from astropy.coordinates import EarthLocation
-    from astropy.time import Time
-
     places = EarthLocation.from_geocentric(*(position_itrs_km.T * units.km))
     # aep8 asks for a time, but evaluates AP8 MIN in the magnetic field of 1960 whatever the time is.
     found = model("p", "min").integral_flux(places, Time("2026-01-01"), 30 * units.MeV)

@@ -1,7 +1,5 @@
 """Runs and times commands with the code of the working tree or of an earlier commit, and the same libraries."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

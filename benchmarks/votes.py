@@ -10,8 +10,6 @@ v at which PBFT becomes slower than hierarchical agreement within and then betwe
 over 100 ms or more and are verified meanwhile, so finality stays below the formula.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Iterator
 from itertools import pairwise

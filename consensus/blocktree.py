@@ -1,7 +1,5 @@
 """A replica's block store: the final chain indexed by height, and the blocks above it indexed by id."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """A dictionary of limited size."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 
 

@@ -1,7 +1,5 @@
 """The ways in which a protocol can declare which validators have signed a block. Runs count missed signatures by it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -13,8 +13,6 @@ missing parent inherits its child's fetch and the peers that named the child. Bl
 postpone a fetch by at most Δ in all, and do not make the entry look like their sender's alone.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 A run checks such votes against the slashing rules of Casper FFG, and counts those that name a wrong head.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

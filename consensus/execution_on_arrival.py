@@ -8,8 +8,6 @@ parents are executed first, and each block once, in whichever messages it came. 
 A proposer executes its own block while it builds it, for which the protocols have parameters.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 
@@ -21,6 +19,8 @@ from quorbit.consensus.fetcher import Fetcher
 from quorbit.consensus.messages import Block
 from quorbit.consensus.replica import Recovered, Replica, Seat
 from quorbit.consensus.types import Height, ReplicaId
+lazy from quorbit.consensus.protocols.gasper import Gasper
+lazy from quorbit.consensus.protocols.longest_chain import LongestChain
 
 
 class ExecutionMark(msgspec.Struct, frozen=True):
@@ -31,10 +31,6 @@ class ExecutionMark(msgspec.Struct, frozen=True):
 
 def can_execute_on_arrival(protocol: type[Replica]) -> bool:
     """Return True if `protocol` acts on a block only in `on_held`. Others expect it in the tree right after `hold`."""
-    # Imported here, so that most runs load only their own protocol.
-    from quorbit.consensus.protocols.gasper import Gasper
-    from quorbit.consensus.protocols.longest_chain import LongestChain
-
     return issubclass(protocol, LongestChain | Gasper)
 
 

@@ -25,8 +25,6 @@ A protocol keeps one `Fetcher` for each gap, and one timer:
 It drops the fetcher when the gap is closed, or when the fetcher is `exhausted`. `ChainReplica` does this for blocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from copy import copy
 from typing import Final, NamedTuple

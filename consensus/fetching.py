@@ -5,8 +5,6 @@
   that the answer does not cross play no part.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from quorbit.consensus.fetcher import MAX_ANSWER_BYTES

@@ -1,7 +1,5 @@
 """What a replica may know about the network in advance: where the replicas are, and the delays between them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

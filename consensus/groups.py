@@ -8,8 +8,6 @@ the group's name, so that its signature is invalid in any other group.
 The group has its own chain. Of the facts about that chain, only commits leave the group, as `Settled`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any

@@ -5,8 +5,6 @@ an answer unseen. The role of a table applies to those of its keys that have non
 can be switched off also declares what it `Needs`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import lru_cache

@@ -4,8 +4,6 @@ A *host* is any participant, and has one number for the whole run. The *voters* 
 an epoch, the protocol knows each voter only by its *seat*: its index in the committee. All committees have one size.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 
 import msgspec

@@ -8,8 +8,6 @@ without knowing its protocol. They give:
 - the size of the transactions that travel with it, in addition to its encoding
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, fields, is_dataclass, replace

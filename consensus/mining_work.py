@@ -4,8 +4,6 @@ By the time that the timer fires, the replica has handled every block that was i
 knew none of them before its check had ended.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from quorbit.consensus.messages import GENESIS, Block

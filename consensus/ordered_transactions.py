@@ -1,7 +1,5 @@
 """The rule by which protocols with parallel chains of blocks avoid ordering a transaction twice."""
 
-from __future__ import annotations
-
 from quorbit.consensus.messages import Block
 
 

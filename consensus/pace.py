@@ -4,8 +4,6 @@ A protocol marks the parameters that set that time with `PACE`. Its shape or `Pr
 number.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from math import inf

@@ -14,8 +14,6 @@ Deviations:
 - Where replicas have different stakes, f counts votes, and a replica with more of them is drawn more often.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterable
 from functools import lru_cache

@@ -5,8 +5,6 @@ next block, which would then time out too, so the queue would grow without end. 
 block on the same connection. A peer that gets it without the block has therefore lost that block, and fetches it.
 """
 
-from __future__ import annotations
-
 from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block, Message
 from quorbit.consensus.replica import Replica, Seat
 from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View

@@ -5,8 +5,6 @@ implement `on_start`, `on_message` and `on_timer`, and call `emit`. No handler i
 itself come back through `receive` as separate events.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ has a quota in proportion to its hash power, and its lowest blocks go first. A f
 therefore displaces only the blocks in the same miner's name, and what was built on them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """The collections in which a replica keeps data that grows with the chain, such as old blocks for peers that lag."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Any, Final, Protocol
 

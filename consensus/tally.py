@@ -1,7 +1,5 @@
 """Counting votes: a certificate is handed out exactly once, when the quorum is reached."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Basic types of all protocols: replica ids, views, heights, the committee with its quorum, and leader rotation."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Collection
 from dataclasses import dataclass

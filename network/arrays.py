@@ -4,8 +4,6 @@ Several sentinels equal -1, but do not rely on that: always compare a value with
 dropped message has a negative arrival time that encodes the reason: see `delivery.channel.Drop`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

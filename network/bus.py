@@ -1,7 +1,5 @@
 """The bus: the interface through which hosts send unicast and broadcast messages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol, runtime_checkable
 

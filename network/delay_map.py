@@ -4,8 +4,6 @@ All code outside the geometry sees the network through these types. A delay map 
 kilometres or degrees.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from bisect import bisect_right
 from collections.abc import Callable, Collection, Sequence

@@ -5,8 +5,6 @@ From these declarations, `quorbit.scenario` derives types, validation, the schem
 reads them too.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import linecache

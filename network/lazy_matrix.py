@@ -1,7 +1,5 @@
 """Read-only matrices of pairs of hosts that do not store an entry for every pair."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from functools import cached_property

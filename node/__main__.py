@@ -1,7 +1,5 @@
 """`quorbit node` (also `python -m quorbit.node`): runs one or more replicas in one process, over an MQTT broker."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os
@@ -19,6 +17,7 @@ from quorbit.node.process.hosted_replica import NodeError, ReplicaAssignment
 from quorbit.node.process.lifecycle import Node, NodeAssignment
 from quorbit.node.signing import SigningKey
 from quorbit.node.watchdog import patience_s
+lazy from quorbit.node.stepped.node import SteppedNode
 
 DONE, FAILED, MISTAKE = 0, 1, 2
 MAX_CLOCK_OFFSET_MS = 100 * 365 * 86_400_000
@@ -40,8 +39,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
     code = FAILED
     try:
         if given.stepped:
-            from quorbit.node.stepped.node import SteppedNode
-
             SteppedNode(assignment).run()
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
             return runner.run(_run_node(assignment))

@@ -1,7 +1,5 @@
 """Loading of a user's Byzantine behaviour, an attack, as `"package.module:Class"`. It is found as a protocol is."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import sys

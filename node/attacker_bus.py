@@ -4,10 +4,8 @@ An attack splits a broadcast into single messages, which gossip would not touch.
 apart, and passes on every new block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.consensus.groups import Within
 from quorbit.network.arrays import IntArray
@@ -17,11 +15,9 @@ from quorbit.network.spreading.dissemination import Dissemination
 from quorbit.network.spreading.gossip import Gossip, Rumour
 from quorbit.node.keys import fingerprint
 from quorbit.node.wire import Envelope, encode
-
-if TYPE_CHECKING:
-    from quorbit.consensus.byzantine import Adversary
-    from quorbit.node.host import Host
-    from quorbit.node.run_config import RunConfig
+lazy from quorbit.consensus.byzantine import Adversary
+lazy from quorbit.node.host import Host
+lazy from quorbit.node.run_config import RunConfig
 
 _REMEMBERED: Final = 1024
 """Number of an attacker's recent proposals that its peers recognise. An older one would spread again."""

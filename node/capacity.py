@@ -41,7 +41,7 @@ def free_bytes(root: Path = Path("/"), mapped_bytes: float = 0) -> float:
     """
     found = _free_for_all_processes(root)
     try:
-        import resource
+        import resource  # noqa: PLC0415
     except ImportError:  # Windows
         pass
     else:
@@ -67,7 +67,7 @@ def mapped_and_resident_bytes() -> tuple[int, int]:
 def peak_memory_bytes() -> float | None:
     """Return the peak resident memory of this process, or None if it is unavailable, as on Windows."""
     try:
-        import resource
+        import resource  # noqa: PLC0415
     except ImportError:
         return None
     # On Linux, `ru_maxrss` begins at the peak of the process that started this one.

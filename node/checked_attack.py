@@ -4,8 +4,6 @@ The honest replica's other effects, such as its commits and persisted state, byp
 the enclosing code acts on them, so an attack that could forge them would break more than its own replica.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence, Set
 from functools import lru_cache
 from typing import Any, Final

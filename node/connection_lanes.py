@@ -1,7 +1,5 @@
 """Chooses the connection (lane) for each message when `network.transport.lanes` is "by_type"."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorbit.consensus.epochs.messages import InEpoch, StateSnapshot

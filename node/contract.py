@@ -6,8 +6,6 @@ checks are almost free: only the first value of each type that a protocol sends 
 only after a failure. Of a wrapped message, only the type is checked each time.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import sys

@@ -21,8 +21,6 @@ Four rules are our own and from no paper:
   on several statements costs the same as a certificate on one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 from typing import Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """What follows from hosts' downtimes: which are up, which take a load, and which connections are lost."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Not every effect is checked. A check runs when carrying out an effect fails, and
 value first appears. Whatever a user's attack changes is checked too.
 """
 
-from __future__ import annotations
-
 import re
 import reprlib
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """A forecast as rows at regular times: computed on demand in virtual time, and in advance for real nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Final

@@ -4,8 +4,6 @@ A module may fail at its second import, as when it registers a name with a libra
 process, and the cross-check makes no reruns. If the scenario names a class in `__main__`, nothing is imported anew.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The time limit on a protocol's handlers, and the exception with which the watchdog enforces it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Makes a run with its own import of the user's modules."""
 
-from __future__ import annotations
-
 import gc
 import io
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 `Notary` caches results, so that a signature is verified once per process and not once per receiver.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from hashlib import blake2b
 from typing import Protocol

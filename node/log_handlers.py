@@ -3,8 +3,6 @@
 Loggers belong to the process. So each import adds its handlers to those of the earlier ones, and may close them.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """What the message types of a user's protocol pay for without declaring it, and where that is ambiguous."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from types import UnionType
 from typing import Any, Final, NamedTuple, TypeAliasType, get_args, get_origin

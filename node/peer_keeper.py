@@ -3,8 +3,6 @@
 Only protocols that list `PeerTip` among their messages take part in that exchange.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 

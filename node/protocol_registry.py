@@ -1,8 +1,6 @@
 """The protocol registry. It loads a protocol by built-in name, by `"package.module:Class"`, or through the entry-point
 group `quorbit.protocols`. For the name of a replica program, it starts that program."""
 
-from __future__ import annotations
-
 import operator
 import os
 import re
@@ -31,6 +29,7 @@ from quorbit.node.protocol_source import (
     locate,
     module_file,
 )
+lazy from quorbit.node.external.protocol import protocol_of_command, was_started
 
 PROTOCOLS = {
     "pbft": "quorbit.consensus.protocols.pbft:Pbft",
@@ -88,8 +87,6 @@ def protocol_of(name: str, folder: Path | None) -> type[Replica]:
     has already loaded different code under the same module name.
     """
     if isinstance(name, CommandName):
-        from quorbit.node.external.protocol import protocol_of_command
-
         return protocol_of_command(name.command)
     path = _path(name, folder)
     protocol = _load(name, path, folder)
@@ -168,12 +165,8 @@ def load_protocol(name: str) -> type[Replica]:
     Raises `LookupError`, with a one-sentence message, if the name is unknown or the class is not a complete protocol.
     """
     if isinstance(name, CommandName):
-        from quorbit.node.external.protocol import was_started
-
         if name.stored and not was_started(name.command):
             raise LookupError(f"protocol {name!r} is the program of a stored run, and was not started")
-        from quorbit.node.external.protocol import protocol_of_command
-
         return protocol_of_command(name.command)
     return _load(name, _path(name), None)
 
@@ -181,8 +174,6 @@ def load_protocol(name: str) -> type[Replica]:
 def needs_import(name: str, folder: Path | None) -> bool:
     """Return True if loading `name` could run third-party code: it is neither built in nor imported yet."""
     if isinstance(name, CommandName):
-        from quorbit.node.external.protocol import was_started
-
         return not was_started(name.command)
     try:
         path = _path(name, folder)

@@ -4,8 +4,6 @@ A protocol's folder and the working directory are on `sys.path` only while its m
 of Quorbit or of a library, such as pyarrow's attempt to import pandas, could execute a file from there.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import sys

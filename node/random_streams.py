@@ -1,7 +1,5 @@
 """Named random streams derived from one root seed. Adding a stream does not change the values of any other."""
 
-from __future__ import annotations
-
 import random
 from hashlib import blake2b
 

@@ -3,8 +3,6 @@
 The launcher sends it to real nodes, and the virtual-time engine uses it too, so both build replicas with one code path.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable
@@ -69,6 +67,7 @@ from quorbit.node.random_streams import numpy_random, python_random, seed_bytes
 from quorbit.node.store import Archive
 from quorbit.node.trace_observers import Trace
 from quorbit.node.transactions.mempool import FullBlocks, Gaps, Mempool, PartitionedMempool
+lazy from quorbit.consensus.epochs.assembly import build_participant
 
 DOMAIN: Final = b"quorbit"
 """Domain-separation tag for all signatures in a virtual-time run."""
@@ -334,8 +333,6 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
             make = wrap_in_partitions(make, rounds, ReplicaId(scheduled.replicas[0]))
 
         if self.membership is not None and self.sync is not None:
-            from quorbit.consensus.epochs.assembly import build_participant
-
             make = partial(
                 build_participant,
                 protocol,

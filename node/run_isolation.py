@@ -4,8 +4,6 @@ In a command and in a study's worker they may not. In the user's own process the
 and objects of those modules.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

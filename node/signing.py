@@ -4,10 +4,16 @@ libsodium signs and verifies: it verifies in half the time of OpenSSL, and a nod
 `cryptography` reads and writes key files, and is imported only for that.
 """
 
-from __future__ import annotations
-
 from nacl.bindings import crypto_sign, crypto_sign_open, crypto_sign_seed_keypair, randombytes
 from nacl.exceptions import CryptoError
+lazy from cryptography.exceptions import UnsupportedAlgorithm
+lazy from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+lazy from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    load_pem_private_key,
+)
 
 SEED_BYTES = 32
 PUBLIC_BYTES = 32
@@ -29,10 +35,6 @@ class SigningKey:
     @classmethod
     def from_pem(cls, pem: bytes) -> SigningKey:
         """Read the key from the content of a PEM file. Raises `ValueError` unless it is an unencrypted Ed25519 key."""
-        from cryptography.exceptions import UnsupportedAlgorithm
-        from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-        from cryptography.hazmat.primitives.serialization import load_pem_private_key
-
         try:
             key = load_pem_private_key(pem, password=None)
         except ValueError, TypeError, UnsupportedAlgorithm:
@@ -43,9 +45,6 @@ class SigningKey:
 
     def pem(self) -> bytes:
         """Return the key as the content of a key file: unencrypted PKCS #8 in PEM."""
-        from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-        from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-
         key = Ed25519PrivateKey.from_private_bytes(self._seed)
         return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 

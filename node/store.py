@@ -1,7 +1,5 @@
 """The interface of a replica's durable storage, which keeps state such as its last vote over a crash."""
 
-from __future__ import annotations
-
 from typing import Any, Protocol
 
 import msgspec

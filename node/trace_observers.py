@@ -5,8 +5,6 @@ identifies its outcome) are computed from this stream. No event is stored here, 
 observers keep.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, ClassVar, Concatenate, NamedTuple

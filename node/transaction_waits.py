@@ -7,8 +7,6 @@ A replica may be unable to use a transaction, for example while it waits for ano
 one would only cost time, so after a shared load has woken it, it polls until it has sent something.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Sequence
 
 from quorbit.network.arrays import NEVER_NS

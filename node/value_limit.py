@@ -1,7 +1,5 @@
 """The limit on the memory that a protocol's `Measured` effects may take in one run."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

@@ -5,8 +5,6 @@ an overdue handler by raising an exception in it. If the exception cannot get th
 the thread calls a last-resort function, which may end the process.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

@@ -1,18 +1,14 @@
 """Encoding of replicas' messages: their bytes, their size, and what a signature covers."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence, Set
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
 from quorbit.consensus.messages import Content, Message, parts_of
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.own_messages import signatures_in_fields
-
-if TYPE_CHECKING:  # `quorbit protocols` starts without numpy
-    from quorbit.network.arrays import IntArray
+lazy from quorbit.network.arrays import IntArray
 
 ENCODED_SIGNATURE_BYTES: Final = 64
 """Length of a signature in the encoding of a message, whether it is real or modelled."""

@@ -1,7 +1,5 @@
 """Set up the worker processes of a pool: their number, their start, ignoring Ctrl-C, and exiting with the parent."""
 
-from __future__ import annotations
-
 import gc
 import multiprocessing
 import signal

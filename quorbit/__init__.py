@@ -21,6 +21,8 @@ if sys.argv[:1] == ["-m"] and not sys.flags.safe_path:
         del sys.path[0]
 
 # Lazy, so that quick commands do not have to load numpy and pydantic.
+lazy from importlib import import_module
+
 lazy from quorbit.network.clock import TimeStandsStillError
 lazy from quorbit.node.contract import ProtocolError
 lazy from quorbit.node.trace_observers import Observer
@@ -57,8 +59,6 @@ if not TYPE_CHECKING:  # checkers must still see a misspelt name as an error
 
     def __getattr__(name: str) -> object:
         """Find the subpackage and the version on first use."""
-        from importlib import import_module
-
         if name == "protocol":
             return import_module("quorbit.protocol")
         if name == "__version__":

@@ -4,8 +4,6 @@ Data is first written to a hidden staging folder next to its destination. The wr
 writer can recognise and remove staging folders that killed processes left behind.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys
@@ -14,6 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from tempfile import gettempdir, mkdtemp
 from typing import IO, Final
+lazy import fcntl  # Windows lacks it
 
 STAGING_PREFIX: Final = ".quorbit-unfinished-"
 _SCRATCH: Final = "quorbit-scratch-"
@@ -84,8 +83,6 @@ def locked(folder: Path) -> Iterator[None]:
 def try_lock(file: IO[str]) -> bool:
     """Lock a file until it is closed or this process ends. Return False if the file is already locked."""
     if sys.platform == "linux":  # only emulations lock a file
-        import fcntl
-
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -101,12 +98,12 @@ def _lock(folder: Path, *, wait: bool = True) -> int | None:
     Raises BlockingIOError if the folder is already locked and `wait` is false.
     """
     try:
-        import fcntl
+        flock = fcntl.flock
     except ImportError:  # Windows
         return None
     descriptor = os.open(folder, os.O_RDONLY)
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX if wait else fcntl.LOCK_EX | fcntl.LOCK_NB)
+        flock(descriptor, fcntl.LOCK_EX if wait else fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         os.close(descriptor)
         raise

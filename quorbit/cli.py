@@ -17,6 +17,7 @@ from functools import cache
 from importlib import import_module
 from pathlib import Path
 from typing import Annotated, Any, Final, NamedTuple
+lazy from importlib import metadata
 
 import typer
 from typer.core import TyperCommand, TyperGroup
@@ -25,6 +26,7 @@ from quorbit.commands.repeated_options import check_repetitions
 from quorbit.commands.terminal import INTERRUPTED, MISTAKE, enable_ascii_fallback
 from quorbit.ctrl_c import stopped
 from quorbit.node.run_isolation import isolating_runs
+lazy from quorbit.example_menu import example_names
 
 
 class _Listing(NamedTuple):
@@ -186,8 +188,6 @@ def quorbit(
       quorbit run small_pbft --bus mqtt  replicas as node processes, over MQTT
     """
     if version:
-        from importlib import metadata
-
         print(f"quorbit {metadata.version('quorbit')}")
     elif context.invoked_subcommand is None:
         print(context.get_help())
@@ -310,8 +310,6 @@ def _is_place(word: str) -> bool:
 
     Options, `.toml` files, existing paths and the names of example scenarios do not qualify.
     """
-    from quorbit.example_menu import example_names
-
     means_scenario = word.endswith(".toml") or Path(word).exists() or word in example_names()
     return not word.startswith("-") and not means_scenario
 

@@ -4,16 +4,11 @@ Python can raise KeyboardInterrupt anywhere. During an import it may turn into a
 is swallowed.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from _thread import interrupt_main
 from threading import Timer
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from sys import UnraisableHookArgs
+from typing import Final
 
 EXIT_CODE: Final = 130
 """The exit code of a command that Ctrl-C has ended."""
@@ -45,7 +40,7 @@ def install_interrupt_hook() -> None:
     """
     print_it = sys.unraisablehook
 
-    def hook(lost: UnraisableHookArgs) -> None:
+    def hook(lost: sys.UnraisableHookArgs) -> None:
         if issubclass(lost.exc_type, KeyboardInterrupt):
             again = Timer(_RETRY_S, interrupt_main)
             again.daemon = True

@@ -4,8 +4,6 @@ This covers tables in Markdown, LaTeX and CSV, labels in GML, references in CZML
 not altered. HTML, JSON, XML and TOML are escaped by their libraries.
 """
 
-from __future__ import annotations
-
 import csv
 import os
 import re

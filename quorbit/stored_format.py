@@ -3,8 +3,6 @@
 A file stored by one release must open in every later release, even if its scenario is no longer valid.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Machine-readable output is not affected: it always uses the unit in the key's name.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Sequence

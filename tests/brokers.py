@@ -1,7 +1,5 @@
 """Brokers in tests: waiting until one serves, with as little of the MQTT protocol as that needs."""
 
-from __future__ import annotations
-
 import secrets
 import socket
 import time

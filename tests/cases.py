@@ -4,8 +4,6 @@ The quick tier is `make test`. The slow tier, marked `validate`, is what CI runs
 is what only `make validate` runs. `tests/tiers.py` has the marks that divide a parametrized test among them.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from typing import Any

@@ -3,8 +3,6 @@
 `--cpu-report` prints the time by folder and the ten slowest tests. `--cpu-file FILE` writes one line per test.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Networks of a few satellites that see each other, or a station, only now and then."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Runs without satellites, for tests: a protocol on a matrix of delays."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Runs in virtual time whose traces are written down replica by replica, as nodes write theirs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 

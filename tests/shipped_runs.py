@@ -1,7 +1,5 @@
 """Runs of shipped scenarios that several tests look at: simulated once in a test run, and read back."""
 
-from __future__ import annotations
-
 import fcntl
 from functools import cache
 from hashlib import sha256

@@ -3,8 +3,6 @@
 `QUORBIT_REWRITE=1 pytest tests/test_documents.py` writes them anew.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import tomllib

@@ -3,8 +3,6 @@
 `QUORBIT_REWRITE=1 pytest -m validate tests/test_guides.py` writes anew what the code of `docs/python.md` prints.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import json

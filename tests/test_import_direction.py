@@ -1,7 +1,5 @@
 """The layout: who may import whom, how long functions are, and that names mean one thing; found in the syntax trees."""
 
-from __future__ import annotations
-
 import ast
 from collections import Counter
 from collections.abc import Iterator, Sequence

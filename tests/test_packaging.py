@@ -4,8 +4,6 @@ The wheel is built from a clone, from its ZIP, where the links in `quorbit/` are
 sdist.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

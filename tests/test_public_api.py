@@ -1,7 +1,5 @@
 """`import quorbit`: what a notebook sees of it."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from importlib.metadata import version

@@ -4,8 +4,6 @@
 the next release will promise beyond `surface.txt`.
 """
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """Every command that a page shows is one that `quorbit` understands, and works after those that precede it there."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

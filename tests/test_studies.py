@@ -1,7 +1,5 @@
 """The tables in the docs are what the studies print, and nobody is missing."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

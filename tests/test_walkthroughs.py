@@ -23,8 +23,6 @@ the `text` blocks and the pictures anew; `-k NAME` selects one walkthrough, and 
 that a page adds to examples. Then check the numbers in the page's sentences.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

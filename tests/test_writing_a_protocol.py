@@ -1,7 +1,5 @@
 """The walk through the starter protocol: its code is the starter's, its commands run, and it fails as it says."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -4,8 +4,6 @@ Each behaviour wraps an honest replica and edits its effects; `Assembler` also c
 behaviours can be nested around one replica.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Adversaries that lose their persisted state (`amnesia`) or have a wrong clock (`clock_skew`)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

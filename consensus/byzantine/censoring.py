@@ -3,8 +3,6 @@
 It still votes for blocks that contain them, so a censored client waits until another replica leads.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -4,8 +4,6 @@ None of them knows a protocol. They find certificates by type, anywhere in a mes
 the wrapped replica.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 

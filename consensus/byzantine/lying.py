@@ -1,7 +1,5 @@
 """Adversaries that send false or extra messages: equivocation, double votes, forks, replays and floods."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from hashlib import blake2b

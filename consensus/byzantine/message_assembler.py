@@ -4,8 +4,6 @@ It chooses an attack (a `Habit`) once and repeats it in every view. A single att
 repeated one can stall it for good. Other adversaries only edit the messages of an honest replica.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from random import Random
 from typing import Annotated, Any, Literal, get_args, get_origin

@@ -9,8 +9,6 @@ messages that it has withheld. A strategy reads only three heights: of the pool'
 the fork between them. So miners that got the same blocks in another order, or have restarted, come to agree again.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence

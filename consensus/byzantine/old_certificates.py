@@ -1,7 +1,5 @@
 """Adversaries that, as leaders, justify a proposal with a valid but outdated certificate."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from quorbit.consensus.bounded_dict import BoundedDict

@@ -4,8 +4,6 @@ This module knows no protocol. Type annotations give the structure of each messa
 statements that a certificate's signatures cover. A certificate can thus be built from individually received statements.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from random import Random

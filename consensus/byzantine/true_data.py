@@ -3,8 +3,6 @@
 They break no rule that a single message could show, so `quorbit.fuzz.pauses` judges them by the pause that they cause.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
@@ -19,6 +17,7 @@ from quorbit.consensus.effects import Broadcast, Effect, Held, Send, SetTimer
 from quorbit.consensus.fetcher import MAX_ANSWER_BYTES
 from quorbit.consensus.messages import Ancestors, AnyPayload, Block, Fetch, LanePayload, Message, Payload, votes_in
 from quorbit.consensus.types import BlockId, Height, ReplicaId
+lazy from quorbit.consensus.protocols.autobahn_messages import Tip
 
 REMEMBERED: Final = 1024
 """Number of the newest blocks, and of its own proposals, that an adversary keeps."""
@@ -139,8 +138,6 @@ class AskForEverything(_Periodic):
         if "FetchRounds" in kinds:
             request = kinds["FetchRounds"](((0, top.view),) * self.n, MAX_ANSWER_BYTES)
         elif "FetchBatches" in kinds:
-            from quorbit.consensus.protocols.autobahn_messages import Tip
-
             request = kinds["FetchBatches"](Tip(top.height, top.id), 0, MAX_ANSWER_BYTES)
         return [request] * REQUESTS if type(request) in kinds.values() else ()
 

@@ -4,8 +4,6 @@ Bano et al., "Twins: BFT systems made robust", OPODIS 2021: two copies equivocat
 locks without a line of attacking code.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import replace

@@ -11,8 +11,6 @@ certificate that others lack. Block fetches cross all partitions. The partition 
 at the latest, because no side of it may be able to finish the round.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """Adversaries that send only valid messages, but omit some of them, skip some recipients, or send late."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from quorbit.consensus.byzantine.wrapper import Byzantine

@@ -4,8 +4,6 @@ The wrapped replica runs the honest code and is unaware of the wrapper. Its repo
 cannot be trusted and are hidden. Only its messages, their recipients and their timing are observable.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property

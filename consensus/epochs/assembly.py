@@ -1,7 +1,5 @@
 """Builds the state machine of one host in a run with epochs or followers, with its Byzantine behaviours."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

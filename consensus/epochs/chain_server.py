@@ -1,7 +1,5 @@
 """A voter's log of committed blocks and proofs of finality, from which it serves followers and incoming voters."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """The download of final blocks that a host has missed, in answers of limited size."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from quorbit.consensus.epochs.messages import BlockRange, FinalBlocks, FinalityProof, chain_digests

@@ -1,7 +1,5 @@
 """False states for new voters, which a Byzantine host makes from the true one by small changes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Attacks on the handover: a Byzantine host signs for forged blocks, sends false proofs or states, or backdates."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -5,8 +5,6 @@ It also stamps each new block with the epoch and the time. Unlike a `Group`, it 
 rule, and passes on all of the replica's reports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 

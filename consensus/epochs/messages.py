@@ -7,8 +7,6 @@ With an application, the blocks at which a new voter may take over are *checkpoi
 followed by a hash of the application's state.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Iterator
 from functools import cached_property, lru_cache, reduce

@@ -45,8 +45,6 @@ download would take at 100 Mbit/s, and then starts again with another host. A vo
 must first fetch the blocks that it missed, and may have to start over if it crashes again.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Sequence

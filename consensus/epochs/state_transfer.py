@@ -3,8 +3,6 @@
 A `Fetcher` sizes the parts, so a download gets at most 8 MB per round trip, and about a third of the route's rate.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from msgspec.structs import replace

@@ -37,8 +37,6 @@ Constant delay δ: commit at 2δ if 80 % vote, else at 3δ; one block per slot, 
 beside its four blocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Annotated, ClassVar

@@ -41,8 +41,6 @@ leader, and from there to all and back once or twice, and to all. With `optimist
 acknowledgements and the car that carries them. Each lane adds a batch every 2δ, and slots follow at the same rate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from itertools import count

@@ -4,8 +4,6 @@ Missing batches are fetched as `consensus/fetcher.py` says. Each lane has one re
 down from the highest gap, so that no batch is requested twice.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

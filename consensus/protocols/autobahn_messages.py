@@ -3,8 +3,6 @@
 A lane is one replica's chain of batches. A cut is a proposal that names one batch of every lane.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cached_property
 from hashlib import blake2b

@@ -22,8 +22,6 @@ Faults: safe against less than a third of the stake. Commit: two to three epochs
 Messages: n-1 per block and aggregator, and one from each voter to each aggregator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Annotated, Any, ClassVar, Final

@@ -4,8 +4,6 @@ A set of validators is an integer with one bit for each. All have the same stake
 to none gets one without weight. A whole one would give many small hosts more power than they have.
 """
 
-from __future__ import annotations
-
 import random
 from bisect import bisect_right
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ This is the part of Ethereum's state transition that the fork choice needs. The 
 functions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 

@@ -3,8 +3,6 @@
 The docstrings name the specification's functions. Tests replay runs into both, and compare them after every step.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Gasper's messages. Each names the signatures inside it, so the receiving host verifies all votes and blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 

@@ -17,8 +17,6 @@ Faults: n > 3f. Constant delay δ: block b is proposed at 2δ(b-1) and committed
 the period 2δ; 2(n-1) messages per block, all in steady state with round-robin leaders.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from quorbit.consensus.chained import PHASE, ChainedPromise, ChainedReplica

@@ -29,8 +29,6 @@ the period 2δ; 2(n-1) messages per block, all in steady state with round-robin 
 timeouts, as in HotStuff, and the next leader's wait: it proposes 2T + 3δ + 2Δ after the block whose votes were lost.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from quorbit.consensus.chained import PHASE, ChainedPromise, ChainedReplica

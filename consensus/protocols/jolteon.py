@@ -26,8 +26,6 @@ timeouts, as in HotStuff: one in the view whose votes it should have collected (
 The next leader then proposes at once: 2T + 3δ after the lost block.
 """
 
-from __future__ import annotations
-
 from quorbit.consensus.chained import PHASE, ChainedReplica
 from quorbit.consensus.messages import Block, QuorumCertificate, TimeoutCertificate
 from quorbit.consensus.replica import Chained, ProtocolFacts

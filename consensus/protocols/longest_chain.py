@@ -22,8 +22,6 @@ Faults: safe against less than half of the hash power, less the share lost to fo
 intervals after the block itself. Messages: n-1 per block.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import reprlib

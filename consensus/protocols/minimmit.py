@@ -28,8 +28,6 @@ equivocating one 2Δ+2δ at most. In a partition each part of 2f+1 replicas cont
 Where f = 0 (n < 6) one vote notarizes, and there is a block every δ.
 """
 
-from __future__ import annotations
-
 from quorbit.consensus.effects import Broadcast, Persist, Reason
 from quorbit.consensus.messages import Block, QuorumCertificate, Vote
 from quorbit.consensus.notarizing import NOTARIZE, Notarized, NotarizingPromise, NotarizingReplica, Nullify

@@ -28,8 +28,6 @@ Faults: n > 3f. Constant delay δ: block b is proposed at 2δ(b-1), certified fo
 messages per block: the proposal, the votes twice, and the certificate. A crashed leader costs one timeout and no block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 import msgspec

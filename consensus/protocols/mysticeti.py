@@ -28,8 +28,6 @@ a leader's vertex is final after 3δ, all others after 4δ; n-1 messages per ver
 + δ after its turn, and that of a disconnected one after δ.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from itertools import filterfalse
 from typing import Annotated, ClassVar, Literal

@@ -12,8 +12,6 @@ the numbers in `FAMILIES`.
   otherwise skip. Undecided slots hold up all that come after them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field

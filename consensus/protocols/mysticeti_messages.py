@@ -1,7 +1,5 @@
 """The messages of Mysticeti: vertices, and the requests and answers that fetch them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cached_property
 from hashlib import blake2b

@@ -31,8 +31,6 @@ planes, two among the representatives: final after 6δ for these, and after 7δ 
 2m²-m-1 among representatives, and 2s²-s-1 and s-1 in each plane, 2m²+2ms²-3m-1 in all if the planes are of equal size.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Annotated, Any

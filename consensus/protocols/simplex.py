@@ -25,8 +25,6 @@ notarize, finalize and the relayed chain, which carries a quorum of signatures. 
 messages at most (nullify, chain).
 """
 
-from __future__ import annotations
-
 from quorbit.consensus.effects import Broadcast, Reason
 from quorbit.consensus.messages import Block, QuorumCertificate, Vote
 from quorbit.consensus.notarizing import FINALIZE, NOTARIZE, Notarized, NotarizingReplica

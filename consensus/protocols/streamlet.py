@@ -36,8 +36,6 @@ the two blocks before it wait for the next three in a row. Epochs never grow: if
 backlog of a short pause can stop the chain for good.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import msgspec

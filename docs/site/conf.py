@@ -4,8 +4,6 @@ The repository is the source, so that links and pictures lead where they lead on
 `docs/README.md` are the navigation.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """Snowflake: ask k random replicas for their colour, and decide after beta majorities in a row."""
 
-from __future__ import annotations
-
 from quorbit.protocol import BftParameters, Measured, Message, ProtocolFacts, Recovered, Replica, Send, SetTimer
 
 

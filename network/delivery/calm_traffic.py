@@ -8,8 +8,6 @@ That leaves out its wait behind other copies, and the time in which each relay r
 bound both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ A channel handles all targets of a message at once. Channels wrap each other: ea
 (propagation, processing, transmission) or drops messages. Queueing is part of the `links` model.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Sequence
 from enum import IntEnum

@@ -4,8 +4,6 @@ A channel computes when a message arrives or why it is dropped. Each layer of th
 faults or transport. The virtual-time engine and every node process build identical channels from the same description.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ A calm message (`calm_traffic`) takes one step. Any other is queued link by link
 it (`link_skipping`). Unlike a transport's bursts, a datagram can have any size, so a long one skips nothing.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorbit.network.clock import Actions, VirtualClock

@@ -1,7 +1,5 @@
 """Hosts' uplinks without connections: copies leave one after another, with no window and no retransmission."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Sequence

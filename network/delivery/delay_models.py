@@ -5,8 +5,6 @@ are synthetic and ignore positions; the code calls them "laboratory" models. A m
 no code besides its entry in `MODELS`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

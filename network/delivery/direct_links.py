@@ -1,7 +1,5 @@
 """Tracks the links of hosts on fibre in the `links` and `full` models. A link exists once a message uses it."""
 
-from __future__ import annotations
-
 from array import array
 from collections import defaultdict
 from collections.abc import Callable, Sequence

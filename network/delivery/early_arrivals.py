@@ -1,16 +1,12 @@
 """Measures what store and forward gets wrong if senders do not know of each other's bookings, as in real time."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from quorbit.network.delivery.channel import Channel
+from quorbit.network.delivery.faults import FaultSpec, RngFactory
 from quorbit.network.delivery.store_and_forward import StoreAndForward
-
-if TYPE_CHECKING:
-    from quorbit.network.delivery.channel import Channel
-    from quorbit.network.delivery.faults import FaultSpec, RngFactory
 
 NOTABLE_SHARE: Final = 0.1
 """A message is early if it lacks this share of its delay, and also more than `mqtt.lateness_budget_ms`."""

@@ -6,8 +6,6 @@ message is affected if it is sent inside the window. Each fault counts the messa
 without effect can be reported.
 """
 
-from __future__ import annotations
-
 import random
 import zlib
 from abc import ABC, abstractmethod

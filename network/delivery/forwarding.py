@@ -4,12 +4,10 @@ The layer above (`spreading.dissemination`) decides how broadcasts spread. The l
 or loss of each copy.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import numpy as np
 
@@ -17,9 +15,7 @@ from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.clock import Actions, VirtualClock
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.meter import Meter
-
-if TYPE_CHECKING:
-    from quorbit.network.delivery.queued_links import Fabric  # brings scipy, and a scenario is read without it
+lazy from quorbit.network.delivery.queued_links import Fabric
 
 UNDER_WAY: Final = -100
 """Placeholder for the arrival time of a copy whose fate is not yet known, such as one that travels hop by hop."""

@@ -1,7 +1,5 @@
 """Foresees on which links a message may be lost, so that the `full` model takes no shortcut over them."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

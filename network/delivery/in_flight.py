@@ -1,7 +1,5 @@
 """Data structures of the `links` model: links, multicast trees, messages in flight, and delivery counters."""
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -8,8 +8,6 @@ Source: Aoki et al., "SimBlock: a blockchain network simulator", IEEE INFOCOM Wo
 (NetworkConfiguration, Network, Node).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Records the traffic of queued links over time, by reading their counters at the end of each time window."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import numpy as np

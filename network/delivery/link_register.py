@@ -1,7 +1,5 @@
 """Numbers the links of a changing network, and keeps what never changes about each, without an object per link."""
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable
 from typing import Final

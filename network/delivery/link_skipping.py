@@ -8,8 +8,6 @@ No burst is taken past the *horizon*, at which the links are next updated or the
 vanishing link at an event of its own, and the delays and loads of skipped links are exact.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Tracks which links of a routed network exist in the `links` and `full` models."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
 from operator import attrgetter

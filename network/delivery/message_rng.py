@@ -5,8 +5,6 @@ simulations of mining can process many messages at once. Two messages get the sa
 values. The mixing function is SplitMix64, as in numpy's `numpy/random/src/splitmix64`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Counts the message bytes that each endpoint sends and receives, regardless of the links that they cross."""
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Sequence
 

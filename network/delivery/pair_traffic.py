@@ -1,7 +1,5 @@
 """Counts traffic by pairs of endpoints, and maps it onto the links of their routes in bulk."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final

@@ -25,8 +25,6 @@ Messages thus stay in order, and those sent together wait together. Each wait is
 `channel.RouteJitter`, because the instants are memoryless.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Literal

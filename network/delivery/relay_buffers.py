@@ -1,7 +1,5 @@
 """Store-and-forward buffers: their capacity, and how long messages wait in them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -16,8 +16,6 @@ Rules of this file:
 - Each node buffers up to `storage_bytes`. A message is lost if it finds no space, or is older than `lifetime_ns`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Mapping, Sequence
 from copy import copy

@@ -4,8 +4,6 @@ A busy replica sends ahead of the clock, while its host relays blocks and transa
 and uplinks serve messages in the order in which they get them, so those would wait for a message of the future.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from heapq import heappop, heappush

@@ -1,7 +1,5 @@
 """Counts the traffic of every directed link per time window, and the dropped messages."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The links that a run has used, with cached routes and multicast trees over those that exist now."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from array import array
 from collections.abc import Iterator, Sequence

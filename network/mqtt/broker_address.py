@@ -1,15 +1,10 @@
 """The address of a broker, and the name and password with which to connect."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote, urlsplit
-
-if TYPE_CHECKING:
-    import ssl
+lazy import ssl
 
 PORTS = {"mqtt": 1883, "mqtts": 8883}
 USER, PASSWORD, CA_FILE = "QUORBIT_MQTT_USER", "QUORBIT_MQTT_PASSWORD", "QUORBIT_MQTT_CA"
@@ -96,6 +91,4 @@ class BrokerAddress:
         """Return a TLS context that verifies the broker against `ca_file` or the system's CAs, or None without TLS."""
         if not self.tls:
             return None
-        import ssl  # imported lazily: it would double the import time of scenario validation
-
         return ssl.create_default_context(cafile=self.ca_file)

@@ -4,8 +4,6 @@ It delivers at most once (QoS 0) and records its outages. A caller that needs re
 until they are acknowledged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -69,7 +67,7 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
     """Return a loop for MQTT clients: that of uvloop if it is installed, which is faster and more punctual."""
     loop: asyncio.AbstractEventLoop
     try:
-        import uvloop
+        import uvloop  # noqa: PLC0415
     except ImportError:
         loop = asyncio.new_event_loop()
     else:

@@ -1,7 +1,5 @@
 """An `MqttLink` with its own event loop, for a caller that needs an answer in the middle of a function."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 MQTT 3.1.1 announces neither permissions nor a size limit, and lets a broker drop a message in silence (MQTT-3.3.5-2).
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time

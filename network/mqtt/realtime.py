@@ -4,8 +4,6 @@ An action receives its due time, and `now_ns` does not advance while it runs. It
 due time, and lateness does not accumulate from hop to hop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

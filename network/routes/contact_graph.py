@@ -7,8 +7,6 @@ A search for a single destination uses A*. The heuristic is the least delay to t
 exist. A* finds the same route as Dijkstra's algorithm, and visits few nodes when messages need not wait.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property

@@ -5,8 +5,6 @@ for later contacts. To route such messages, all contacts of a run are computed i
 link's greatest length, so no message is faster than light.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter, itemgetter

@@ -1,7 +1,5 @@
 """Counts how often each route passes through given satellites or over given links."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import numpy as np

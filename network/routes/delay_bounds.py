@@ -3,8 +3,6 @@
 They follow from the triangle inequality, so they always hold, and a decision that they settle is the exact one.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Decide which passes of satellites over ground stations carry traffic: those that are booked and get an antenna."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from heapq import heappop, heappush

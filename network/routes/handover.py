@@ -6,8 +6,6 @@ other. Results depend only on the time and the geometry. Earlier links are recom
 in any order. In a run that joins a flight, the start lies before time 0.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

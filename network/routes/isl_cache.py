@@ -1,7 +1,5 @@
 """A cache of the inter-satellite links (ISLs) chosen at each reconfiguration."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

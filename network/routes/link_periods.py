@@ -4,8 +4,6 @@ A step is the time between two reconfigurations. Steps are examined in blocks, a
 so that memory grows with the number of periods and not with that of pairs times steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple

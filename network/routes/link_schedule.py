@@ -4,8 +4,6 @@ A message reserves time on the link when its source sends it, long before it may
 can therefore reach the link first. It then uses the link's idle time, and pauses for the earlier reservations.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections.abc import Collection, Iterable

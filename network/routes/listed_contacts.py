@@ -1,7 +1,5 @@
 """The delay map of a network whose contacts (the periods in which each link is up) are listed in a file."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from functools import cached_property

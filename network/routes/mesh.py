@@ -3,8 +3,6 @@
 A `DelayMap` gives end-to-end delays. A mesh is for code that forwards messages hop by hop.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum

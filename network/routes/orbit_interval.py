@@ -3,8 +3,6 @@
 Routes are computed on demand, because messages that are forwarded hop by hop do not need them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Timetables: the delays of a whole run, precomputed so that a node process needs no orbital geometry."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace

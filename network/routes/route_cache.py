@@ -1,7 +1,5 @@
 """Keeps large route searches for the life of the process, because sample blocks and a study's variants repeat them."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Any, Final
 

@@ -8,22 +8,19 @@ Each link costs `delay * 4096 + 1`, which orders routes by delay and then by hop
 Bellman-Ford find the same routes.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
+lazy from scipy.sparse import csr_array
+lazy from scipy.sparse.csgraph import dijkstra
 
 from quorbit.network.arrays import NOWHERE, FloatArray, IntArray
-
-if TYPE_CHECKING:
-    from scipy.sparse import csr_array
 
 HOPS: Final = 4096
 """Scale factor of edge costs: cost = delay_ns * HOPS + 1, so the remainder of a route's cost is its hop count."""
@@ -152,9 +149,6 @@ class Graph:
         """Return the least total `cost` of edges from `source` to each node; inf where there is no route."""
         if not _compiled_search_pays(len(cost)):
             return bellman_ford(self.nodes, self.tail, self.head, cost, np.array([source])).ravel()
-        from scipy.sparse import csr_array
-        from scipy.sparse.csgraph import dijkstra
-
         shape = self.nodes, self.nodes
         forward: csr_array[np.float64, tuple[int, int]] = csr_array((cost, self.head, self.first_edge), shape=shape)
         return np.asarray(dijkstra(forward, directed=True, indices=[source])).ravel()
@@ -163,9 +157,6 @@ class Graph:
         """Return the least total `cost` of edges, indexed by [target, node]; inf where there is no route."""
         if not _compiled_search_pays(len(targets) * len(cost)):
             return bellman_ford(self.nodes, self.head, self.tail, cost, targets)
-        from scipy.sparse import csr_array
-        from scipy.sparse.csgraph import dijkstra
-
         shape = self.nodes, self.nodes
         edge, tail, first = self._back
         reverse: csr_array[np.float64, tuple[int, int]] = csr_array((cost[edge], tail, first), shape=shape)

@@ -1,7 +1,5 @@
 """Measures the wall time of this process's route searches. Only the forecast of a run's cost reads it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

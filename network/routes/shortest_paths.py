@@ -1,7 +1,5 @@
 """Least-delay paths to one target or from one source, which are searched when they are first needed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from typing import NamedTuple

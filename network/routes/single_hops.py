@@ -1,7 +1,5 @@
 """Tells whether a link is itself the route between its ends, by a search of its surroundings alone."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from heapq import heappop, heappush
 

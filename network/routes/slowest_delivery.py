@@ -1,7 +1,5 @@
 """Find the longest delivery time in a contact plan whose links may be one-way or have long delays."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from quorbit.network.arrays import FAR_NS

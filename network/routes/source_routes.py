@@ -4,8 +4,6 @@ That serves two kinds of runs. If 16 of 1,584 hosts send, 16 searches are enough
 few peers, their routes stay in a `ForwardingTable`, and only the pairs that talk cost more than a byte.
 """
 
-from __future__ import annotations
-
 import math
 from array import array
 from collections.abc import Callable, Sequence

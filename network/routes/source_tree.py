@@ -1,7 +1,5 @@
 """Adds up values along all routes of one sender at once."""
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import Any
 

@@ -4,23 +4,18 @@ A condition is declared by its class: to add one, write the class and put it int
 are its keys in a scenario (see `network.key_declarations.keys_of`).
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 import numpy as np
 
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.network.key_declarations import FromOne
-
-if TYPE_CHECKING:
-    from quorbit.network.space.constellation import (
-        Constellation,
-        Propagator,
-    )  # brings skyfield; a scenario is read without it
-    from quorbit.network.space.frames import Epoch
+lazy from quorbit.network.space.constellation import Constellation, Propagator
+lazy from quorbit.network.space.frames import Epoch
+lazy from quorbit.network.space.radiation import trapped_protons
+lazy from quorbit.network.space.sunlight import shadow_depth_rad, sun_itrs_km
 
 SAMPLE_S: Final = 30
 """Interval at which a condition is sampled. A shorter window may be missed."""
@@ -72,8 +67,6 @@ class Shadow(Condition):
 
     def excess_at(self, position_km: FloatArray, epoch: Epoch, at_s: float | FloatArray) -> FloatArray:
         """Return how deep each satellite is in the Earth's shadow, as an angle in radians; negative in sunlight."""
-        from quorbit.network.space.sunlight import shadow_depth_rad, sun_itrs_km
-
         # The angle is that by which the Sun's centre is behind the Earth's edge, as seen from the satellite.
         return shadow_depth_rad(position_km, sun_itrs_km(epoch, at_s))
 
@@ -91,8 +84,6 @@ class Belt(Condition):
 
     def excess_at(self, position_km: FloatArray, epoch: Epoch, at_s: float | FloatArray) -> FloatArray:
         """Return how far the radiation at each satellite is above the threshold; negative if it is below."""
-        from quorbit.network.space.radiation import trapped_protons
-
         # Square roots are compared, because they vary more smoothly than the proton flux itself.
         return np.asarray(np.sqrt(trapped_protons(position_km)) - np.sqrt(self.protons_per_cm2_s))
 

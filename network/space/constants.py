@@ -1,7 +1,5 @@
 """Physical constants with their sources, and the conversion from distance to propagation delay."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

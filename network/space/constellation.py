@@ -1,7 +1,5 @@
 """The satellites of a scenario, from Walker shells and element sets, and their propagation with SGP4."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -21,6 +19,8 @@ from quorbit.network.space.frames import Epoch, itrs_from_teme
 from quorbit.network.space.planes import OrbitalPlanes
 from quorbit.network.space.walker import WalkerShell, walker_models
 from quorbit.network.tables.text_files import Files
+lazy from quorbit.network.space.elements import median_epoch
+lazy from quorbit.network.space.usable_satellites import fleet_at
 
 
 @dataclass(frozen=True)
@@ -177,8 +177,6 @@ class Constellation(Propagator):
         if start is None and not files:
             raise ValueError("a start is needed unless a shell has element sets")
         if start is None:
-            from quorbit.network.space.elements import median_epoch
-
             start = median_epoch(files)
         epoch = Epoch(start)
         self.shells = tuple(
@@ -230,8 +228,6 @@ class Constellation(Propagator):
             if isinstance(shell, WalkerShell):
                 yield from walker_models(shell, self.start, places)
             else:
-                from quorbit.network.space.usable_satellites import fleet_at
-
                 models = fleet_at(shell.file, self.start).models
                 yield from (models[place] for place in places)
 
@@ -267,8 +263,6 @@ def _walker_fleet(shell: WalkerShell, start: datetime) -> _Fleet:
 
 
 def _element_fleet(shell: ElementShell, epoch: Epoch) -> _Fleet:
-    from quorbit.network.space.usable_satellites import fleet_at
-
     found = fleet_at(shell.file, epoch.start)
     return _Fleet(
         tuple(f"sat/{shell.name}/{name}" for name in found.names),

@@ -4,8 +4,6 @@ Uncatalogued satellites share 0, 99999 or another placeholder. They are distingu
 or, without those, by their orbits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import inf, radians
 from typing import Final

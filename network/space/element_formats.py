@@ -3,8 +3,6 @@
 Downloads are often joined into one file. They mix formats, because a catalogue number of six digits fits no TLE.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Validate a single orbital element set and read its epoch. The TLE and OMM readers share these functions."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta

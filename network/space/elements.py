@@ -3,8 +3,6 @@
 The format is detected from the content, because downloads such as gp.php use one file name for all formats.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

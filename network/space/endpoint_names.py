@@ -1,7 +1,5 @@
 """Endpoint names, generated on demand because a million strings would take 100 MB."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence

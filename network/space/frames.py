@@ -6,20 +6,17 @@ Skyfield's default. Leap seconds and the length of days come from the bundled `e
 downloaded.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
+lazy from skyfield.sgp4lib import theta_GMST1982
+lazy from skyfield.timelib import Time, Timescale
 
 from quorbit.network.arrays import FloatArray
 from quorbit.network.space.constants import DAY_S
-
-if TYPE_CHECKING:  # Skyfield is imported lazily: networks without satellites do not need it
-    from skyfield.timelib import Time, Timescale
 
 ROTATION: Final = Path(__file__).with_name("earth_rotation.npz")
 """Earth rotation for each day from 1973 to 2027, measured and predicted by the IERS, and all leap seconds. This is
@@ -30,8 +27,6 @@ each Skyfield release has a newer table, which would move ground stations by up 
 @cache
 def time_scale() -> Timescale:
     """Return a Skyfield time scale from the bundled table, so that results do not depend on its version."""
-    from skyfield.timelib import Timescale
-
     with np.load(ROTATION) as table:
         day_tt = table["tt_jd_minus_arange"] + np.arange(len(table["tt_jd_minus_arange"]))
         delta_t_s = (table["delta_t_1e7"] / 1e7).round(7)
@@ -97,8 +92,6 @@ class Epoch:
         return np.asarray(self._turned_rad(times_s))
 
     def _turned_rad(self, at_s: float | FloatArray) -> float | FloatArray:
-        from skyfield.sgp4lib import theta_GMST1982
-
         time = self.skyfield_time(at_s)
         angle_rad: float | FloatArray = theta_GMST1982(time.whole, time.ut1_fraction)[0]
         return angle_rad

@@ -4,8 +4,6 @@ Elevation is the geometric angle above the plane normal to the ellipsoid at the 
 `altaz`: no refraction, no aberration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import isfinite

@@ -1,10 +1,8 @@
 """Ground-satellite links: which visible satellites a station links to."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
@@ -19,9 +17,7 @@ from quorbit.network.space.ground import (
 )
 from quorbit.network.space.isl import NO_PAIRS
 from quorbit.network.space.terminals import grant_terminals
-
-if TYPE_CHECKING:
-    from quorbit.network.space.constellation import Constellation  # brings skyfield; a scenario is read without it
+lazy from quorbit.network.space.constellation import Constellation
 
 PAIRS_PER_BLOCK: Final = 4_000_000
 """Number of station-satellite pairs held in memory together: about 100 MB."""

@@ -4,15 +4,14 @@ A policy proposes pairs. `IslLimits` decides whether a pair is linked at a given
 its line of sight dips into the atmosphere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 import numpy as np
+lazy from scipy.spatial import cKDTree
 
 from quorbit.network.arrays import NO_PLANE, SAMPLES_PER_ARRAY, BoolArray, FloatArray, IntArray, dots
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
@@ -21,12 +20,7 @@ from quorbit.network.space.strides import Strides
 from quorbit.network.space.terminals import grant_terminals
 from quorbit.network.space.walker import WalkerShell
 from quorbit.network.tables.pair_files import read_pair_rows
-
-if TYPE_CHECKING:
-    from scipy.spatial import cKDTree
-
-    from quorbit.network.space.constellation import Constellation  # brings skyfield; a scenario is read without it
-
+lazy from quorbit.network.space.constellation import Constellation
 
 STRIDES: Final = "strides"
 BRICK_WALL_TERMINALS: Final = 3
@@ -334,8 +328,6 @@ def nearest_pairs(position_km: FloatArray, here: IntArray, there: IntArray, coun
     here, there = (side[~np.isnan(position_km[side]).any(axis=1)] for side in (here, there))
     if not len(here) or not len(there):
         return NO_PAIRS
-    from scipy.spatial import cKDTree  # imported lazily: it takes 0.3 s, and few policies need it
-
     tree = cKDTree(position_km[there])
     # Without a finite range, a satellite that sees no partner would examine them all.
     limits = replace(limits, max_range_km=limits.reach_km(position_km[here], position_km[there]))

@@ -1,7 +1,5 @@
 """Compute which inter-satellite links (ISLs) and ground-satellite links (GSLs) exist at a given time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ Fields that the standard calls optional may be missing. A theory, frame, time sy
 is rejected. A record may instead hold the two lines of a TLE, as those of SatNOGS do.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime

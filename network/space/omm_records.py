@@ -1,7 +1,5 @@
 """Parse OMM files in JSON, XML, CSV or KVN into records of fields, each with its location in the file."""
 
-from __future__ import annotations
-
 import re
 import xml.etree.ElementTree as ElementTree
 from collections.abc import Iterable, Iterator, Mapping

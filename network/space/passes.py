@@ -4,8 +4,6 @@ SGP4 gives positions and velocities every few minutes, and cubic interpolation f
 orbit that come near a station's horizon are sampled finely.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from math import ceil

@@ -9,14 +9,15 @@ cosine of the angle between them is A + B cos 2x, where x advances by one turn p
 positions and headings at any one time. The closer two satellites are in the six coordinates, the larger A is.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cached_property
 from math import inf
 from typing import Final
 
 import numpy as np
+lazy from scipy.sparse import coo_array
+lazy from scipy.sparse.csgraph import connected_components
+lazy from scipy.spatial import cKDTree
 
 from quorbit.network.arrays import NO_PLANE, BoolArray, FloatArray, IntArray, dots
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
@@ -291,9 +292,6 @@ def _first_of(group: IntArray, wanted: IntArray) -> BoolArray:
 
 def _connected_components(pairs: IntArray, count: int) -> IntArray:
     """Return the number of the connected component of each of `count` satellites, given the linked `pairs`."""
-    from scipy.sparse import coo_array  # imported lazily: it is slow, and few policies need it
-    from scipy.sparse.csgraph import connected_components
-
     graph = coo_array((np.ones(len(pairs)), (pairs[:, 0], pairs[:, 1])), shape=(count, count))
     return np.asarray(connected_components(graph, directed=False)[1], dtype=np.int64)
 
@@ -311,8 +309,6 @@ def _nearest(asked: FloatArray, here: IntArray, points: FloatArray, there: IntAr
     )
     if not len(here) or not len(there):
         return NO_PAIRS
-    from scipy.spatial import cKDTree  # imported lazily: it takes 0.3 s, and few policies need it
-
     choice = np.arange(1, min(CANDIDATES, len(there)) + 1)
     apart, found = cKDTree(points[there]).query(asked[here], k=choice, distance_upper_bound=reach)
     row, column = np.nonzero(np.isfinite(apart))

@@ -5,8 +5,6 @@ with those between planes. A plane needs at least four satellites spread over a 
 recent launch that has not dispersed yet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import pi, radians, tau

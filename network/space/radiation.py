@@ -1,12 +1,11 @@
 """Radiation: the flux of geomagnetically trapped protons at a satellite's position."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 from typing import Final
 
 import numpy as np
+lazy from scipy.ndimage import map_coordinates, spline_filter
 
 from quorbit.network.arrays import FloatArray
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
@@ -34,8 +33,6 @@ def trapped_protons(position_itrs_km: FloatArray) -> FloatArray:
     flux at a given height is within 2 % of the model's from 550 to 4,500 km, and within 5 % from 450 to 7,500 km.
     Outside the table's range of heights, the flux falls to 0.
     """
-    from scipy.ndimage import map_coordinates  # imported lazily: it is slow, and few scenarios need it
-
     height_km, splines = _belt()
     x, y, z = np.moveaxis(position_itrs_km, -1, 0)
     radius_km = np.sqrt(x * x + y * y + z * z)
@@ -54,8 +51,6 @@ def trapped_protons(position_itrs_km: FloatArray) -> FloatArray:
 @cache
 def _belt() -> tuple[FloatArray, FloatArray]:
     """Load the proton flux table, and return its heights and its spline coefficients."""
-    from scipy.ndimage import spline_filter
-
     with np.load(BELT) as table:
         root = table["root_of_flux"].astype(np.float64)
         return table["height_km"].astype(np.float64), spline_filter(root, _ORDER, mode="nearest")

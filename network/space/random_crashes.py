@@ -1,18 +1,14 @@
 """Random computer crashes, at a constant rate or in proportion to the radiation along a satellite's orbit."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
 from quorbit.network.arrays import SECOND_NS, FloatArray, IntArray
 from quorbit.network.space.radiation import ALSAT_PER_CM2_S, trapped_protons
-
-if TYPE_CHECKING:
-    from quorbit.network.space.constellation import Constellation
+lazy from quorbit.network.space.constellation import Constellation
 
 STEP_S: Final = 30
 """Interval at which the radiation is sampled. It is interpolated linearly in between."""

@@ -9,8 +9,6 @@ Links between planes at one altitude are permanent. Satellites at other altitude
 those partners change. They depend only on the time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -18,6 +16,7 @@ from math import radians, tau
 from typing import Final
 
 import numpy as np
+lazy from scipy.spatial import cKDTree
 
 from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
@@ -196,8 +195,6 @@ class GatewayLinks:
         Gateways are the satellites reserved for such links. They form two groups, and `half` (0 or 1) selects the group
         to pair. Partners must be within `GATEWAY_RANGE_KM`.
         """
-        from scipy.spatial import cKDTree  # imported lazily: it takes 0.3 s, and few policies need it
-
         one, other = self._sides
         here, there = one.gateways(other.shell.name, half), other.gateways(one.shell.name, half)
         if one is other:

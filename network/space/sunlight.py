@@ -1,7 +1,5 @@
 """The position of the Sun, and the depth of satellites in the Earth's shadow."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Allocate the limited link terminals of satellites and ground stations."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, IntArray

@@ -1,7 +1,5 @@
 """Fibre delays between ground locations, for terrestrial and hybrid networks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ Element lines are checked strictly, including their checksums, because SGP4 sile
 lines, quotes and table separators around the lines are ignored. A table row may hold both lines.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final

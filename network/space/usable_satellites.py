@@ -1,7 +1,5 @@
 """Select the satellites of a TLE or OMM file that are usable at a scenario's start, and find their planes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime

@@ -8,8 +8,6 @@ A `walker_delta` spreads its planes over 360 degrees of right ascension, and a `
 satellites of the last and the first plane fly in opposite directions; that boundary is called the seam.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime

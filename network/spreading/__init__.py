@@ -1,7 +1,5 @@
 """Broadcast dissemination: the choices for `network.dissemination` (unicast, multicast, flood, gossip, shreds)."""
 
-from __future__ import annotations
-
 from quorbit.network.spreading.compact import MORE_DELAYS
 from quorbit.network.spreading.dissemination import Dissemination, Flood, Multicast, Unicast
 from quorbit.network.spreading.gossip import Gossip

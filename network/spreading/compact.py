@@ -9,8 +9,6 @@ What a receiver lacks is drawn once for each block, whichever peer sends it. Unt
 asks the sender of each copy. After that it asks nobody.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ A broadcast is one message to all other replicas. The scenario chooses how it sp
 over every link. The modules `gossip` and `shreds` have the methods in which replicas relay to each other.
 """
 
-from __future__ import annotations
-
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
@@ -19,10 +17,10 @@ from quorbit.network.clock import Clock
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.forwarding import Forwarding, entered
 from quorbit.network.delivery.meter import Meter
+lazy from quorbit.network.delivery.in_flight import Link
 
 if TYPE_CHECKING:
     from quorbit.network.delivery.datagram_uplinks import DatagramUplinks
-    from quorbit.network.delivery.in_flight import Link
     from quorbit.network.delivery.queued_links import Fabric
     from quorbit.network.transport.connections import Connections
 

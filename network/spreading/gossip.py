@@ -8,8 +8,6 @@ Sources: Demers et al., "Epidemic algorithms for replicated database maintenance
 arXiv 2007.02754; Decker and Wattenhofer, IEEE P2P 2013, section III.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence

@@ -5,8 +5,6 @@ and its substitute is dropped: otherwise the two sides of a partition would neve
 which pairs are lost, so a simulation and real nodes have the same one.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from typing import NamedTuple

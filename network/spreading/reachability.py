@@ -1,7 +1,5 @@
 """Which hosts can hold a connection at any time, given their crashes, the network's faults and its routes."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from functools import cached_property

@@ -6,8 +6,6 @@ Turbine (docs.solanalabs.com, "Turbine block propagation"). If the root relays t
 Alpenglow's Rotor. Encoding and decoding add no simulated time.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Parsers for JSON and TOML that report deep nesting and huge integers in a sentence, not in a traceback."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

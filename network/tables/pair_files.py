@@ -1,7 +1,5 @@
 """Tables with two names in each row: satellites that are linked, or replicas that are peers."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from itertools import dropwhile

@@ -1,7 +1,5 @@
 """Match the header row of a table against the column names and units that a reader expects."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

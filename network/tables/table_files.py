@@ -4,8 +4,6 @@
 `TableError` that names the file and the line. Columns that the reader does not use are listed in one warning.
 """
 
-from __future__ import annotations
-
 import csv
 import math
 import re

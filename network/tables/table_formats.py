@@ -3,8 +3,6 @@
 The content of a file decides its format, not its name.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -4,8 +4,6 @@ Every input file goes through `read_text`. Parsers are decorated with `cached_by
 parsed only once.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 "1,234" alone is ambiguous, but a "56.4" in a column that is read settles it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass

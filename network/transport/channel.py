@@ -5,8 +5,6 @@ partition or an outage only delays a message. A message is dropped only if its c
 or is still down when the run ends.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 There is one connection per sender, receiver and lane (class of messages). A crash of either end resets it.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from bisect import bisect_right, insort

@@ -4,8 +4,6 @@
 under Linux's TCP Small Queues, and learns how much later that was. So there is no second window and no second timer.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

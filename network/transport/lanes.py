@@ -1,7 +1,5 @@
 """Lanes: separate connections for different types of messages, so that a vote does not wait behind a block."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from quorbit.network.arrays import IntArray

@@ -10,8 +10,6 @@ route at once. It thus misses a queue that forms later, and others meet it too e
 A message is not light either if a link of its route vanishes or has a blackhole while it may be under way.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from functools import cached_property

@@ -4,8 +4,6 @@ Acknowledgements need the return route, so a connection's path is down if either
 acknowledgements is ignored, because the next acknowledgement covers a lost one.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ A warm connection has carried about `EARLIER_MESSAGES` of the traffic that it no
 loss: slow start leaves twice the window that is needed, so the first two losses cost almost nothing.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ look endless. Such a message is therefore held, with all that follow on its conn
 of its sending once more is known. It cannot be due before then.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """The TCP or QUIC settings that all connections of a run share, from the scenario's `[network.transport]` table."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from functools import cached_property

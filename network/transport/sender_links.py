@@ -3,8 +3,6 @@
 Only the connections whose routes begin with the same link share its rate. Later links limit each connection by itself.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from typing import NamedTuple

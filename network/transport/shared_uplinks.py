@@ -1,7 +1,5 @@
 """Shares each host's uplink equally among its connections that have data ready, as Linux does."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass, field

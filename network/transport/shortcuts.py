@@ -13,8 +13,6 @@ A copy that takes a share of its host's uplink goes into a stream too. It may st
 takes its share flight by flight instead of burst by burst. That is decided when the connection begins to send it.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 A sender doubles its pause after each retransmission that fails, so it may notice long afterwards that its path is back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from itertools import takewhile

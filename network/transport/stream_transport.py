@@ -4,8 +4,6 @@ Each `Connection` is advanced with the clock, one flight (a group of segments se
 delays a flight also delays the later ones.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence

@@ -1,7 +1,5 @@
 """The state of connections whose messages are sent event by event, and of those messages."""
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict, defaultdict, deque
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A thousand replicas that all vote to each other have a million connections. Most
 numbers of state each. This module keeps those numbers in arrays, and mirrors `Connection.send_sparse`.
 """
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

@@ -8,8 +8,6 @@ follow from the paths alone.
 A sender's broadcasts are only noted here. Once it sends anything else, they are repeated on real connections.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

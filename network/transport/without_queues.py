@@ -1,7 +1,5 @@
 """TCP or QUIC where hosts share their uplinks, but the links beyond them have no queues."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ never called: ABCI requires a height to be committed before the next is proposed
 CometBFT also calls only FinalizeBlock and Commit while it catches up.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import time

@@ -1,7 +1,5 @@
 """The content of the transactions in mempools, in runs with an application."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 

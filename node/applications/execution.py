@@ -11,8 +11,6 @@ A peer's snapshot passes the same steps, in place of the blocks that it includes
 step 1, because only its state root shows whether the snapshot is true.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import Counter

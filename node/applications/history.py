@@ -1,7 +1,5 @@
 """A replica's record of its final blocks and their results, for replays, look-ups and the detection of duplicates."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 
 import msgspec

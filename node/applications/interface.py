@@ -1,7 +1,5 @@
 """The interface of an application: a deterministic state machine to which each replica applies the final blocks."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ in order. Each is valid once, unless it is `NONCE_WINDOW` or more below the acco
 anti-replay window of IPsec (RFC 4303, section 3.4.3).
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Sequence

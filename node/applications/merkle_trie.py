@@ -1,7 +1,5 @@
 """A hash of a growing dictionary, which is updated in logarithmic time for each changed entry."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Final, NamedTuple

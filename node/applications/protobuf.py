@@ -1,7 +1,5 @@
 """The wire format of Protocol Buffers, as far as ABCI needs it. Fields are addressed by number, without a schema."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from io import BytesIO

@@ -1,7 +1,5 @@
 """Loading of an application by its built-in name or as `"package.module:Class"`, and its settings in a run."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Any, Final

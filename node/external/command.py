@@ -1,7 +1,5 @@
 """The command that starts a replica program, and the files that make up that program."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Mapping, Sequence

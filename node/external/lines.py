@@ -4,8 +4,6 @@ Quorbit writes an event. The program may then ask questions, each of which gets 
 effects. Times are integer nanoseconds, block ids are hexadecimal, and other bytes are base64.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """The process of a replica program: starting it, exchanging lines with it, and ending it with all its children."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal
@@ -13,6 +11,8 @@ import weakref
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Final, NoReturn
+lazy import fcntl  # Unix only, like programs
+lazy import termios
 
 import msgspec
 
@@ -193,9 +193,6 @@ class ProgramProcess:
 
 
 def _unread_bytes(pipe: int) -> int:
-    import fcntl  # Unix only, like programs
-    import termios
-
     return int.from_bytes(fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)), sys.byteorder)
 
 

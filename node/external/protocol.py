@@ -1,7 +1,5 @@
 """Creates the protocol class of a replica program from the description with which the program answers `hello`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """A replica that forwards each event to a program, and emits the effects that the program answers."""
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Collection
 from typing import ClassVar, Final

@@ -1,7 +1,5 @@
 """Converts between the messages of the JSON line format and the messages that hosts sign and send."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ The broker sends a broadcast once to each process. The frame is parsed, authenti
 the process's replicas receive it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping, Sequence
 
 from quorbit.consensus.types import ReplicaId

@@ -6,19 +6,15 @@ run, its sender and the sender's incarnation (a number that grows with each rest
 reason (`Refusal`).
 """
 
-from __future__ import annotations
-
+from collections.abc import Mapping
 from enum import Enum
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
 from quorbit.node.signing import SIGNATURE_BYTES, SigningKey, is_signed
 from quorbit.node.trace_observers import Execution
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 LAUNCHER: Final = -1
 """The launcher's number, as a sender or a receiver."""

@@ -1,7 +1,5 @@
 """The state that a node process keeps for each of its replicas: key, store, counters and reports to the launcher."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 import time

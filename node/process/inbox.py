@@ -5,8 +5,6 @@ the node that needs the message first might get the CPU last. The due times diff
 spreads the work.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple

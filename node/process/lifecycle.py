@@ -5,8 +5,6 @@ it is ready. It starts its replicas once all nodes are ready. At the end of the 
 to the launcher. A node that is killed and restarted resumes from its replicas' stores on disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc
@@ -32,6 +30,7 @@ from quorbit.node.process.node_counters import refusal_text
 from quorbit.node.process.replica_runner import ReplicaRunner
 from quorbit.node.process.shared_parts import SharedParts
 from quorbit.node.process.signed_frames import LauncherListener, publisher
+lazy from quorbit.node.rpc.service import serve_rpc  # it needs an optional package
 
 HEARTBEAT_S = 1.0
 TIMEOUT_S = 60.0
@@ -140,8 +139,6 @@ class Node:
         await self._link.subscribe(*topics.incoming_at_node(self._run, shared.local, config.run.hosts))
         async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
             if config.rpc is not None:
-                from quorbit.node.rpc.service import serve_rpc  # it needs an optional package
-
                 for runner in self._runners.values():
                     await stack.enter_async_context(serve_rpc(runner))
             shorten_collection_pauses(served=config.rpc is not None)

@@ -1,7 +1,5 @@
 """Sends one replica's messages through the MQTT broker, each labelled with its modelled delivery times."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Clients are not processes. The launcher, which coordinates the run, computes in 
 reaches a replica. Replicas then share transactions through the MQTT broker, like protocol messages.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from struct import Struct

@@ -1,7 +1,5 @@
 """The configuration that the launcher sends to one node: the run's settings, and the node's replica and delays."""
 
-from __future__ import annotations
-
 import zlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The statistics of a replica's process: its counters, and a histogram of how late it delivered messages."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping

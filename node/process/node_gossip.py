@@ -1,7 +1,5 @@
 """Gossip for a replica that runs as a real process. It reuses the simulator's gossip logic."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Hashable

@@ -1,7 +1,5 @@
 """Collections whose older entries are on disk, so that the memory of a node does not grow with the chain's length."""
 
-from __future__ import annotations
-
 import sqlite3
 import weakref
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """The encoding of what replicas exchange besides direct protocol messages: gossip and shared transactions."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

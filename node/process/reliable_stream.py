@@ -8,8 +8,6 @@ Sent messages are kept for resending in a buffer of limited size. A lost message
 is never delivered.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass

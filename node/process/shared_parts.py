@@ -1,7 +1,5 @@
 """The objects that all replicas of one node process share: protocol, mempool and verification caches."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from quorbit.consensus.forecast import NO_FORECAST

@@ -1,7 +1,5 @@
 """Signing the frames that nodes and the launcher send, and authenticating the frames that they receive."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from quorbit.network.mqtt.connection import MqttLink

@@ -7,8 +7,6 @@ Committed data survives the death of the process, but a power cut may lose it. T
 because that would occasionally stall the node for tens of milliseconds.
 """
 
-from __future__ import annotations
-
 import math
 import sqlite3
 import sys

@@ -1,20 +1,16 @@
 """The host of a real node. It times the replica's handlers, and can let that time count."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from quorbit.consensus.effects import Effect
 from quorbit.consensus.messages import Message
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.host import Event, Host, Timer
 from quorbit.node.wire import Envelope
-
-if TYPE_CHECKING:
-    from quorbit.network.mqtt.realtime import RealTimeClock
-    from quorbit.node.process.node_counters import NodeCounters
+lazy from quorbit.network.mqtt.realtime import RealTimeClock
+lazy from quorbit.node.process.node_counters import NodeCounters
 
 _MOST_EVENTS: Final = 1024
 """The number of recent events for which a message may have waited without counting as late."""

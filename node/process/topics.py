@@ -4,8 +4,6 @@ A node publishes only on topics that contain the number of one of its replicas a
 Quorbit enforces this.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from quorbit.node.process.frame_types import ALL, LAUNCHER

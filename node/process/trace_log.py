@@ -4,8 +4,6 @@ Each record type stores the arguments of one `Observer` method. The replica's nu
 belongs to one replica.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 

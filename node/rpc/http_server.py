@@ -3,14 +3,13 @@
 It listens only on the loopback interface, and limits connections, requests, unsent replies and idle time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from http import HTTPStatus
 from typing import ClassVar, Final, cast
 from urllib.parse import parse_qsl
+lazy import resource
 
 import msgspec
 from aiohttp import web
@@ -61,8 +60,6 @@ class _Connection(web.RequestHandler):
             self._idle_timer = asyncio.get_running_loop().call_later(IDLE_TIMEOUT_S, self.opened[self].abort)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        import resource  # only Unix has it
-
         super().connection_made(transport)
         self.opened[self] = cast("asyncio.Transport", transport)
         self.set_idle(True)

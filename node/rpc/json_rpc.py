@@ -4,8 +4,6 @@ The encodings follow `rpc/jsonrpc/server` in CometBFT's source. A parameter has 
 URL or form. As in CometBFT, unknown parameters are ignored, and a request without an id is not executed.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from base64 import b64decode

@@ -4,8 +4,6 @@ In results, `bytes` become base64 and 64-bit integers become strings, as in Come
 order of commits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Sequence

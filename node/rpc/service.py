@@ -3,8 +3,6 @@
 Requests and replies are delayed as if they crossed the simulated network from the clients' location.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, closing

@@ -1,7 +1,5 @@
 """The settings with which a node serves RPC, and the address at which a client finds each node."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from typing import Final
 

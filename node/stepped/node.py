@@ -1,7 +1,5 @@
 """The main loop of a stepped node: it greets the engine, and then answers its orders until it is killed."""
 
-from __future__ import annotations
-
 import math
 import os
 import time

@@ -4,8 +4,6 @@ The engine sends a `SteppedConfig`, and then lists of `Order`s. The node returns
 that ends with a `Question`, the engine's next message is the answer.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Any, Final, get_args
 

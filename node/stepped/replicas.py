@@ -1,7 +1,5 @@
 """The replicas of a stepped node. Each decodes its own copy of every message, and has its own SQLite file."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -10,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
+lazy import resource
 
 import msgspec
 
@@ -57,8 +56,6 @@ class _Stores:
     """The replicas' SQLite files, of which only as many are open as the system allows."""
 
     def __init__(self, folder: Path) -> None:
-        import resource  # Windows lacks it, but can import this module
-
         self._folder = folder
         self._open: dict[int, SqliteStore] = {}
         files, most = resource.getrlimit(resource.RLIMIT_NOFILE)

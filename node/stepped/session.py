@@ -4,8 +4,6 @@ The frames of both directions carry the node's incarnation, so none can be repla
 take turns, so each message confirms the previous one.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final

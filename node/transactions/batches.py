@@ -5,8 +5,6 @@ replica's batches in that order. No transaction can therefore be committed twice
 are proposed again. `node.batch_exchange` sends batches to the other replicas.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from heapq import merge

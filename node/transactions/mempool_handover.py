@@ -12,8 +12,6 @@ host that does not vote therefore keeps offering its waiting transactions to the
 third of them reply that these are committed.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Tells whether a file has changed, and whether it only takes this process's output."""
 
-from __future__ import annotations
-
 import os
 import stat
 from contextlib import suppress

@@ -3,8 +3,6 @@
 An audit hook sees what Python opens. `unseen_files` covers what compiled libraries and other programs may open.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import sys

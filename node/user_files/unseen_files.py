@@ -7,8 +7,6 @@ If the code imports a compiled library, the data files beside the module count a
 names, and those directly in a subfolder that it names. Documents, pictures and `.log` files do not.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import re

@@ -1,7 +1,5 @@
 """Block propagation times from one endpoint to all satellites: over the actual links, and at the speed of light."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -3,8 +3,6 @@
 Two failures are considered: many satellites being in the Earth's shadow at once, and the loss of whole orbital planes.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -4,14 +4,16 @@ A failure domain is a set of nodes that fail together, such as an orbital plane.
 index.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from itertools import combinations, islice
 from typing import Final
 
 import numpy as np
+lazy import networkx as nx
+lazy from scipy.optimize import Bounds, LinearConstraint, milp
+lazy from scipy.sparse import coo_array
+lazy from scipy.sparse.csgraph import connected_components
 
 from quorbit.network.arrays import NOWHERE, BoolArray, IntArray
 
@@ -41,9 +43,6 @@ class VotingGraph:
 
     def largest_group(self, down: BoolArray) -> BoolArray:
         """Return a mask of the connected group with the most votes, without the nodes in the mask `down`."""
-        from scipy.sparse import coo_array
-        from scipy.sparse.csgraph import connected_components
-
         # Separate parts of the graph also form one group if a single non-forwarding node is linked to all of them,
         # because that node could act as leader and collect their votes.
         count = len(self.votes)
@@ -81,9 +80,6 @@ class VotingGraph:
 
         Only the failure of these nodes can help to disconnect a quorum.
         """
-        from scipy.sparse import coo_array
-        from scipy.sparse.csgraph import connected_components
-
         # A path through non-forwarding nodes counts too. If the group is already short of a quorum, only the group
         # itself is selected.
         count = len(self.votes)
@@ -112,9 +108,6 @@ class VotingGraph:
 
         `domain_of` gives each node's domain. Returns the smaller graph and the domain of each node in that graph.
         """
-        from scipy.sparse import coo_array
-        from scipy.sparse.csgraph import connected_components
-
         count = len(self.votes)
         alike = self.relays[self.links].all(axis=1) & np.equal(*domain_of[self.links].T)
         joined = coo_array((np.ones(alike.sum()), tuple(self.links[alike].T)), shape=(count, count))
@@ -211,8 +204,6 @@ def _connectivity_bound(graph: VotingGraph, domain_of: IntArray) -> int:
 
     The bound considers only connectivity, and ignores the votes that are lost with the failed nodes.
     """
-    import networkx as nx
-
     inner = graph.relays[graph.links].all(axis=1)
     relays = nx.Graph(graph.links[inner].tolist())
     needed = np.bincount(graph.ends()[0], minlength=len(graph.votes))[~graph.relays].tolist()
@@ -231,9 +222,6 @@ def _solve_cut_milp(graph: VotingGraph, domain_of: IntArray, count: int) -> tupl
     found (or None), and a lower bound on the size of any cut. The model is approximate, so the caller must verify the
     cut.
     """
-    from scipy.optimize import Bounds, LinearConstraint, milp
-    from scipy.sparse import coo_array
-
     # The programme ignores that a non-forwarding node can collect votes from separate parts of the graph, so more
     # domains may have to fail.
     # The surviving nodes must split into two sides, with no link between the sides and no quorum on either. Binary

@@ -5,8 +5,6 @@ samples can be confident that the block is available (Al-Bassam et al., arXiv 18
 here, because counting columns is enough.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from math import comb, inf

@@ -4,8 +4,6 @@ This module finds how many domains must fail to stop the blockchain, or to lose 
 add a kind of domain, write a function that returns `Domains`, and add the function to `DOMAINS`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, islice

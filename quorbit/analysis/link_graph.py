@@ -1,7 +1,5 @@
 """Export the network as a networkx graph or a GraphML file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO

@@ -1,7 +1,5 @@
 """The list of satellite passes over a scenario's ground stations, with the part of each pass that a run uses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Satellite coverage of each ground station: the share of time in view, the longest gap and the passes per day."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,20 +1,14 @@
 """Estimates how fast a mined chain grows, which limits its throughput. Random block times are averaged out."""
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING
 
 import numpy as np
 
 from quorbit.bounds.fork_estimates import estimate_forks, mined_blocks_of
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.network.arrays import SECOND_NS
-from quorbit.world.run_settings import protocol_parameters
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup, protocol_parameters
+lazy from quorbit.measure.metrics import BlockMetrics
 
 
 def growth_interval_s(setup: Setup, metrics: BlockMetrics, since_ns: int) -> float:

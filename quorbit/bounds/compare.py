@@ -1,7 +1,5 @@
 """Compares the measured finality of each block with its lower bound: the time that route delays alone would need."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,8 +1,6 @@
 """Computes earliest arrival times in store-and-forward networks, where a message waits until a link becomes
 available."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from quorbit.bounds.zero_load import FAR

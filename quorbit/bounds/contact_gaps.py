@@ -1,19 +1,14 @@
 """Finds the miners that lose contact with the others at times. A short run may meet none of these gaps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
+lazy from pyarrow import Table
 
 from quorbit.network.arrays import ROWS_AT_ONCE, SECOND_NS, BoolArray, FloatArray
 from quorbit.world.gossip_peers import with_relays
-
-if TYPE_CHECKING:
-    from pyarrow import Table
-
-    from quorbit.world.build import World
+lazy from quorbit.world.build import World
 
 PROBES: Final = 32
 """The number of evenly spaced times at which routes are searched for a gap."""

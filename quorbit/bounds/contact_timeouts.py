@@ -3,12 +3,10 @@
 The settings are the assumed maximum message delay Δ, the view timeout and the block interval.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Mapping
 from math import floor
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 import numpy as np
@@ -35,9 +33,6 @@ from quorbit.world.contact_waits import (
     wait_horizon_ns,
 )
 from quorbit.world.run_settings import Setup, committee_of, protocol_parameters, scenario_pace
-
-if TYPE_CHECKING:
-    pass
 
 SEARCH_BUDGET: Final = 30_000
 """Search budget for the slowest decision: the maximum of (proposals evaluated) × (replicas)."""

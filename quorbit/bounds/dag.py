@@ -12,8 +12,6 @@ ancestors and must wait for them. The bound assumes that no leader is skipped, a
 makes a block in the round.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -15,12 +15,10 @@ stake where Δ paces the blocks. The blocks need this:
 - Miners, and any protocol with a written `consensus.timeout_ms`, need nothing.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cached_property
 from math import ceil, inf, log, sqrt
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
@@ -29,6 +27,7 @@ from quorbit.consensus.replica import Chained, Checkpoints, Dag, LaneCuts, Locks
 from quorbit.network.spreading.dissemination import Unicast
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.transport.connection import Connection, Path
+from quorbit.scenario import Scenario
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS
 from quorbit.scenario.merge.derived_delta import derives_delta, is_derived, with_derived_delta
 from quorbit.scenario.merge.origin import TIMEOUT
@@ -37,9 +36,6 @@ from quorbit.world.build import World, build_world, world_for
 from quorbit.world.host_rates import uplinks_gbps
 from quorbit.world.run_settings import committee_of, protocol_parameters, scenario_pace
 from quorbit.world.slowest_route import intact, route_ns_per_byte, scale_with_slowest_route
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
 
 STEP_MS: Final = 100.0
 """Δ is a multiple of this, so that similar networks get the same one."""

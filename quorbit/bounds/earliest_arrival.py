@@ -8,8 +8,6 @@ A message that travels hop by hop experiences the delay that each link has when 
 is the shortest path if every link has its minimum delay during the journey.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

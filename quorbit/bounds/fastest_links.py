@@ -1,7 +1,5 @@
 """Searches the shortest paths between replicas in a period during which links change."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

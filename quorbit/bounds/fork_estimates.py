@@ -6,20 +6,15 @@ share of hash power and time that is spent behind. Every block of a run shows th
 The estimate agrees with the count whatever the network does. Unlike `fork_rates.py`, it is no check of the model.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
 from quorbit.bounds.fork_rates import has_own_timing, whole_periods_ns, why_no_races, why_unsteady
 from quorbit.measure.block_log import NOT_YET
 from quorbit.network.arrays import SECOND_NS, FloatArray, IntArray
-from quorbit.world.run_settings import protocol_parameters
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup, protocol_parameters
+lazy from quorbit.measure.metrics import BlockMetrics
 
 
 class ForkEstimate(NamedTuple):

@@ -4,11 +4,9 @@ The theory assumes that blocks are found by a Poisson process, that miners follo
 delay can stand for all delays. Outside these assumptions there is no prediction.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
@@ -24,12 +22,9 @@ from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.shared_parameters import has_own_parameters
 from quorbit.world.contact_waits import longest_wait_s
-from quorbit.world.run_settings import protocol_parameters
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.world.build import World
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup, protocol_parameters
+lazy from quorbit.measure.metrics import BlockMetrics
+lazy from quorbit.world.build import World
 
 MAX_ERROR_OF_MEAN: Final = 0.1
 """Share by which the mean delay may overstate the probability of a rival block, which each delay gives by itself."""

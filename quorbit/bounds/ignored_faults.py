@@ -1,15 +1,10 @@
 """Identifies the faults that the lower bound on finality ignores. The bound is computed as if they did not happen."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from quorbit.network.delivery.faults import NETWORK_FAULTS
-
-if TYPE_CHECKING:
-    from quorbit.network.model import NetworkModel
-    from quorbit.world.fault_effects import FaultEffect
+lazy from quorbit.network.model import NetworkModel
+lazy from quorbit.world.fault_effects import FaultEffect
 
 
 def bound_ignores(kind: str, behaviour: str | None, *, waits: bool) -> bool:

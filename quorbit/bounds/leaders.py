@@ -1,7 +1,5 @@
 """The leaders that lower bounds assume: those whom the protocol chooses, and whom the checks expect."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

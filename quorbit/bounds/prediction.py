@@ -1,10 +1,8 @@
 """Predicts a scenario's lowest possible finality time, or its fork rates, from its network delays and without a run."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+from typing import Annotated, NamedTuple
 
 import numpy as np
 from msgspec.structs import replace
@@ -29,14 +27,12 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import numpy_random
+from quorbit.scenario import Scenario
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.quantities import seconds
+from quorbit.world.build import World, build_world
 from quorbit.world.run_settings import Setup, committee_of, epoch_length_ns, protocol_parameters
 from quorbit.world.stakes import replicas_within
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
-    from quorbit.world.build import World
 
 MAX_SAMPLES = 400
 """Maximum number of sampled blocks for a Monte-Carlo bound."""
@@ -157,8 +153,6 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
 
     For a longest-chain protocol, predict the fork rates instead, from the mean delay over the scenario's duration.
     """
-    from quorbit.world.build import build_world
-
     protocol = load_protocol(scenario.consensus.protocol)
     if protocol.facts.chainless:
         text = "has no chain, and so no lower bound of finality; quorbit sky shows the delays of its routes"

@@ -5,8 +5,6 @@ lasts k blocks reverses a block with k confirmations. An attacker with a secret 
 block with a probability equal to its share of hash power, until its strategy publishes or abandons the branch.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple

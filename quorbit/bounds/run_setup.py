@@ -1,10 +1,8 @@
 """Resolves the settings of a run, where every engine begins, and warns of those that are too short for its network."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.bounds.contact_timeouts import derive_timing
 from quorbit.bounds.default_delta import with_default_delta
@@ -13,9 +11,11 @@ from quorbit.consensus.pace import pace_keys
 from quorbit.consensus.replica import Replica
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import DAY_NS
+from quorbit.scenario import Scenario
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.load import with_derived
 from quorbit.scenario.merge.origin import LATENESS
+from quorbit.scenario.models import Consensus
 from quorbit.time_units import format_duration
 from quorbit.world.build import World, short_delta_warning
 from quorbit.world.contact_waits import (
@@ -28,10 +28,6 @@ from quorbit.world.contact_waits import (
     wait_horizon_ns,
 )
 from quorbit.world.run_settings import Setup, scenario_pace
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
-    from quorbit.scenario.models import Consensus
 
 LATENESS_DIVISOR: Final = 100
 """In store-and-forward networks, the default lateness budget of real nodes is Δ divided by this number."""

@@ -3,8 +3,6 @@
 Each mined block spreads as one of the samples did. So blocks do not delay one another, and no network is simulated.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple

@@ -6,8 +6,6 @@ next block decides the race. Rivals appear as a Poisson process, and races of th
 Where those are frequent, `simulated_races.py` takes over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple

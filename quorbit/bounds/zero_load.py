@@ -7,8 +7,6 @@ it, and its own vote counts at once. In a chained protocol, the next leader prop
 All times are integer nanoseconds. Functions handle many blocks at once: the first axis of every array is the block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final

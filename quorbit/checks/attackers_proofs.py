@@ -4,8 +4,6 @@ Byzantine hosts report no commits. But their proof lets hosts follow the chain, 
 honest voter has committed the block. The checks and the metrics must know the chain by then.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ A host that does not is a warning in a run, and a failure under `quorbit fuzz`. 
 after the run. It does not apply if something other than the protocol can explain a lag, and then says what.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ They verify that all hosts commit one chain, and that only an epoch's committee 
 and all epochs. In contrast, each check in `invariants` sees only one epoch's committee.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Checks for protocols whose head may change while commits last. `Agreement` rules out conflicting checkpoints."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from quorbit.checks.invariants import Check, Verdict

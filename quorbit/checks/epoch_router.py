@@ -4,8 +4,6 @@ Each epoch's observers see what looks like an ordinary run, with replicas number
 Their cost therefore depends on the size of the committee, not on the number of hosts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, cast

@@ -1,7 +1,5 @@
 """Checks that catching up is efficient: a replica receives each missed block about once."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,10 +1,8 @@
 """Follows the replicas of an algorithm without a chain: when its run ends, and whether all of them have finished."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.checks.invariants import Verdict, Violation, not_applicable
 from quorbit.consensus.messages import Block
@@ -14,9 +12,7 @@ from quorbit.node.contract import BreachError
 from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 from quorbit.scenario.quantities import in_short
-
-if TYPE_CHECKING:
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup
 
 PROGRESS: Final = "progress"
 _MOST_NAMED: Final = 6

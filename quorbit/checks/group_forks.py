@@ -1,7 +1,5 @@
 """Records the groups whose honest replicas settled different blocks, and which the check of agreement excuses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

@@ -6,8 +6,6 @@ faults had an effect. A longest-chain protocol may revert commits, so it is chec
 agreement and commit order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Literal

@@ -1,7 +1,5 @@
 """Creates the observers and checks that are attached to every run, and warns about questionable settings."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -48,6 +46,10 @@ from quorbit.node.wire import Envelope
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Feature
 from quorbit.world.run_settings import Setup, protocol_parameters
+lazy from quorbit.checks import epoch_router
+lazy from quorbit.checks.attackers_proofs import AttackersProofs, can_attackers_prove
+lazy from quorbit.checks.chain_of_epochs import EpochVoters, InEachEpoch, OneChain
+lazy from quorbit.checks.fetched_bytes import FetchedBytes
 
 if TYPE_CHECKING:
     from quorbit.checks.epoch_router import EpochRouter
@@ -88,8 +90,6 @@ class Watch:
         first = [self.digest, self.values, *filter(None, [self.executions, self.undeclared, self.finishes])]
         signatures = [] if self.signatures is None else [self.signatures.vote_log, self.signatures]
         if self.router is not None:
-            from quorbit.checks.chain_of_epochs import InEachEpoch
-
             across = [check for check in self.checks if not isinstance(check, InEachEpoch)]
             optional = filter(None, (self.handovers, self.followers, self.stranded, self.attackers_proofs, *signatures))
             return [*first, *across, *self.router.observers(), *optional]
@@ -138,15 +138,11 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     make_checks = partial(_protocol_checks, setup, block_log, watch.group_forks)
     if membership is None or rules is None:
         return replace(watch, checks=[*make_checks(0, honest, mempool, notary), *watch.checks])
-    from quorbit.checks.attackers_proofs import AttackersProofs, can_attackers_prove
-    from quorbit.checks.chain_of_epochs import EpochVoters, OneChain
-    from quorbit.checks.epoch_router import EpochRouter
-
     stranded = None
     if membership.length_ns is not None and isinstance(mempool, Lanes) and setup.submissions is not None:
         stranded = StrandedTransactions(membership, mempool, honest, setup.submissions.patience_ns)
     chain = OneChain(membership, mempool, stranded)
-    router = EpochRouter(setup, chain, watch.recorder, mempool, notary, make_checks)
+    router = epoch_router.EpochRouter(setup, chain, watch.recorder, mempool, notary, make_checks)
     proofs = None
     if can_attackers_prove(membership, setup.committee, honest):
         roots = [check for check in watch.checks if isinstance(check, StateRoots)]
@@ -225,7 +221,5 @@ def _protocol_checks(
         *checkpoint_checks(facts, committee.n, honest, _voting_validators(setup)),
     ]
     if setup.scenario.active_faults:
-        from quorbit.checks.fetched_bytes import FetchedBytes
-
         checks.append(FetchedBytes(setup))
     return checks

@@ -1,7 +1,5 @@
 """Determines which replicas may propose each block, for the validity check."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
 

@@ -4,8 +4,6 @@ The other two need no check here. Log Matching holds because blocks name their p
 covered by the `Agreement` check.
 """
 
-from __future__ import annotations
-
 from quorbit.checks.invariants import Check
 from quorbit.consensus.messages import GENESIS, Block, Message
 from quorbit.consensus.replica import ViewNames

@@ -1,7 +1,5 @@
 """The check that a state from a snapshot behaves like the honest one, which an equal root alone does not show."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from quorbit.checks.invariants import Check, Verdict

@@ -1,7 +1,5 @@
 """The check that all honest replicas' applications reach the same state."""
 
-from __future__ import annotations
-
 from quorbit.checks.invariants import Check
 from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.effects import Reason

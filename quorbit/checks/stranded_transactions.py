@@ -1,7 +1,5 @@
 """Finds transactions that a change of committee has left behind in the mempool of a host that no longer votes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The check that no submitted transaction is ordered twice."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from dataclasses import dataclass

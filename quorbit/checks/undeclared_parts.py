@@ -1,7 +1,5 @@
 """Finds the messages of a user's protocol that have blocks, if no message pays for their transactions."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Set
 
 from quorbit.consensus.epochs.messages import InEpoch

@@ -4,6 +4,9 @@ from quorbit.commands.options import AsJson, ScenarioFile, Seed, Sets, settings_
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.stored_code import RunProtocol, check_stored_file
 from quorbit.commands.terminal import DONE, print_json, print_table, report_user_errors, warn
+lazy from quorbit.bounds.prediction import scenario_bound
+lazy from quorbit.report.run_tables import bound_table
+lazy from quorbit.scenario import load_scenario
 
 
 @report_user_errors
@@ -15,13 +18,8 @@ def bound(
     run_protocol: RunProtocol = False,
 ) -> int:
     """Predict minimum finality or fork rate without a run."""
-    from quorbit.scenario import load_scenario
-
     check_stored_file(scenario, run_protocol)
     loaded = load_scenario(scenario, settings_of(seed, sets))
-    from quorbit.bounds.prediction import scenario_bound
-    from quorbit.report.run_tables import bound_table
-
     with ProgressLine("working out the bound"):
         found = scenario_bound(loaded)
     warn(found.warnings)

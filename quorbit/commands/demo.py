@@ -12,6 +12,10 @@ from quorbit.commands.study import StudyFolder
 from quorbit.commands.study_runner import StudyRunOptions, run_planned_study
 from quorbit.commands.terminal import DONE, print_page, print_table, report_user_errors, report_write_errors
 from quorbit.commands.unix_only import why_no_nodes
+lazy from quorbit.report.globe.page import globe_page
+lazy from quorbit.study.demo import REVERSAL, compare_on_nodes, plan_demo, shown_case
+lazy from quorbit.study.output.study_page import study_page
+lazy from quorbit.virtual.simulation import simulate
 
 NEXT: Final = """Try next:
   quorbit sweep flown_or_fibre            # on Starlink as flown, the answer reverses
@@ -31,10 +35,6 @@ def demo(
     It measures propagation, forks and finality, repeats one run on real nodes, and writes a page with a globe. To
     change the study, copy it with `quorbit scenarios --copy orbit_or_fibre`.
     """
-    from quorbit.report.globe.page import globe_page
-    from quorbit.study.demo import REVERSAL, compare_on_nodes, plan_demo, shown_case
-    from quorbit.virtual.simulation import simulate
-
     plan, folder = plan_demo(), out or STUDIES / "demo"
     code = run_planned_study(
         plan, StudyRunOptions(workers=None, scheduler=None, out=folder, form="table", page_hint=False)
@@ -48,8 +48,6 @@ def demo(
             on_nodes = compare_on_nodes(virtual) if why is None else f"Real nodes were left out: {why}."
         print_table(f"\n{on_nodes}")
     import_matplotlib()
-    from quorbit.study.output.study_page import study_page
-
     with ProgressLine("drawing the page"):
         page = study_page(findings, folder, globe=globe_page(virtual), on_nodes=on_nodes, reversal=REVERSAL)
     with report_write_errors(folder, "--out"):

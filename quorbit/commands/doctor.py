@@ -14,10 +14,15 @@ from io import StringIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
+lazy from importlib import metadata
 
 from quorbit.commands.terminal import DONE, FAILED, print_line
 from quorbit.commands.unix_only import why_no_nodes
 from quorbit.install_advice import install_command
+lazy from quorbit.commands.run import run
+lazy from quorbit.emulate.isolation import IsolationError, check_isolation
+lazy from quorbit.example_menu import Example
+lazy from quorbit.launch.brokers import BROKERS, choose_broker
 
 EXAMPLE: Final = "smoke"
 """The example that is run as a test: four satellites for a few seconds."""
@@ -54,14 +59,8 @@ def doctor() -> int:
 
 def _run() -> Diagnosis:
     """Check `quorbit run` by running the smoke example in a temporary folder."""
-    from importlib import metadata
-
-    from quorbit.example_menu import Example
-
     about, said = "quorbit run", StringIO()
     try:
-        from quorbit.commands.run import run
-
         with TemporaryDirectory() as folder, redirect_stdout(StringIO()), redirect_stderr(said):
             code = run(Example(EXAMPLE).file, out=Path(folder, "run"))
     except ImportError as error:
@@ -87,8 +86,6 @@ def _others() -> Iterator[Diagnosis]:
 
 def _brokers() -> Diagnosis:
     """Check which MQTT brokers are installed for `quorbit run --bus mqtt`."""
-    from quorbit.launch.brokers import BROKERS, choose_broker
-
     about = "quorbit run --bus mqtt"
     if (why := why_no_nodes()) is not None:
         return Diagnosis(about, False, why)
@@ -102,8 +99,6 @@ def _brokers() -> Diagnosis:
 
 def _emulation() -> Diagnosis:
     """Check whether this machine allows the network namespaces that `quorbit emulate` needs."""
-    from quorbit.emulate.isolation import IsolationError, check_isolation
-
     about = "quorbit emulate"
     try:
         check_isolation()

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -30,9 +30,17 @@ from quorbit.commands.terminal import (
     warn,
 )
 from quorbit.time_units import format_duration
-
-if TYPE_CHECKING:
-    from quorbit.emulate.emulation_result import EmulationResult
+lazy from quorbit.emulate.emulation import Emulation
+lazy from quorbit.emulate.emulation_result import FILES, EmulationResult
+lazy from quorbit.emulate.isolation import IsolationError
+lazy from quorbit.emulate.requirements import check_for_emulation
+lazy from quorbit.emulate.running_emulations import FolderError, check_unclaimed, enter, running_here, running_member
+lazy from quorbit.launch.interruption import Interruption
+lazy from quorbit.report.page.emulation_page import emulation_table
+lazy from quorbit.scenario import load_scenario
+lazy from quorbit.scenario.merge.default_length import with_default_seconds
+lazy from quorbit.scenario.programs import program_of
+lazy from quorbit.world.build import build_world
 
 
 def emulate(
@@ -68,10 +76,6 @@ def _emulate_programs(
     path: Path, command: Sequence[str], overrides: Sequence[str], out: Path | None, as_json: bool
 ) -> int:
     """Run an emulation, store its result and print a summary. Returns the exit code."""
-    from quorbit.scenario import load_scenario
-    from quorbit.scenario.merge.default_length import with_default_seconds
-    from quorbit.scenario.programs import program_of
-
     scenario = with_default_seconds(load_scenario(tell_hidden_example(path), overrides))
     if command:
         # The scenario's question and expectation refer to its own programs, not to this command.
@@ -80,14 +84,6 @@ def _emulate_programs(
         except ValueError as error:
             raise typer.BadParameter(str(error), param_hint="PROGRAM") from None
         scenario = scenario.model_copy(update=given)
-    from quorbit.emulate.emulation import Emulation
-    from quorbit.emulate.emulation_result import FILES
-    from quorbit.emulate.isolation import IsolationError
-    from quorbit.emulate.requirements import check_for_emulation
-    from quorbit.emulate.running_emulations import FolderError, check_unclaimed
-    from quorbit.launch.interruption import Interruption
-    from quorbit.world.build import build_world
-
     check_for_emulation(scenario)
     folder = out or run_folder(path.stem, scenario, "emulate")
     check_writable(folder, "--out")
@@ -132,8 +128,6 @@ def _print_result(result: EmulationResult, folder: Path, as_json: bool) -> int:
     if as_json:
         print_json(result.to_dict())
     else:
-        from quorbit.report.page.emulation_page import emulation_table
-
         print_table(emulation_table(result))
         print(f"artefacts in {folder}", file=sys.stderr)
     if result.invalid is not None:
@@ -149,8 +143,6 @@ def _print_result(result: EmulationResult, folder: Path, as_json: bool) -> int:
 
 def _enter_member(name: str, command: Sequence[str], out: Path | None) -> int:
     """Run `command`, or a shell, on the emulated host `name` of a running emulation. Returns the exit code."""
-    from quorbit.emulate.running_emulations import enter, running_member
-
     try:
         return enter(running_member(out or _running_emulation(), name), command)
     except ValueError as error:
@@ -164,8 +156,6 @@ def _running_emulation() -> Path:
 
     Raises ValueError if there is no such emulation, or more than one.
     """
-    from quorbit.emulate.running_emulations import running_here
-
     running = [str(folder) for folder in running_here()]
     if not running:
         raise ValueError(

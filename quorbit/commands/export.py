@@ -9,6 +9,7 @@ from quorbit.commands.options import RunFolder
 from quorbit.commands.run_folder import check_output, read_run
 from quorbit.commands.terminal import DONE, report_user_errors, report_write_errors
 from quorbit.stored_format import UnreadableRunError
+lazy from quorbit.report.exports.formats import export_run
 
 
 @report_user_errors
@@ -23,8 +24,6 @@ def export(
     ],
 ) -> int:
     """Export a run to Cesium, Perfetto, Gephi or Excel."""
-    from quorbit.report.exports.formats import export_run
-
     check_output(file, "FILE")
     with report_write_errors(file, "FILE"):
         try:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -26,11 +26,21 @@ from quorbit.commands.terminal import (
     warn,
 )
 from quorbit.escaping import command_line
-
-if TYPE_CHECKING:
-    from quorbit.commands.fuzz_findings import Destination
-    from quorbit.consensus.replica import Replica
-    from quorbit.fuzz.campaign import Campaign
+lazy from quorbit.commands.fuzz_findings import (
+    Destination,
+    campaign_table,
+    engine_report,
+    first_failure,
+    protocol_report,
+    write_failure,
+)
+lazy from quorbit.consensus.replica import Replica
+lazy from quorbit.fuzz.campaign import STEPS_PER_SCENARIO, Campaign, find_hidden_randomness, run_campaign
+lazy from quorbit.fuzz.engine import DETERMINISM, HASH_SEEDS, run_engine_campaign
+lazy from quorbit.fuzz.twins.enumeration import has_schedules
+lazy from quorbit.node.protocol_registry import PROTOCOLS, load_protocol, protocol_names
+lazy from quorbit.scenario import load_scenario
+lazy from quorbit.scenario.load import advise_on_folder
 
 _MOST_RUNS: Final = 10_000_000
 _MOST_SCHEDULES: Final = 100_000_000
@@ -88,8 +98,6 @@ def fuzz(
     _check_length(minutes, {"--runs": runs, "--twins": twins, "--steps": steps})
     if engine and steps is not None:
         raise typer.BadParameter("cannot be used with --engine, which plays no step schedules", param_hint="--steps")
-    from quorbit.commands.fuzz_findings import Destination
-
     code = None
     if protocol is not None and protocol.endswith(".toml"):
         protocol, code = _protocol_of_scenario(Path(protocol))
@@ -102,8 +110,6 @@ def fuzz(
 
 def _protocol_of_scenario(file: Path) -> tuple[str, Path | None]:
     """Load a scenario, and return the name of its protocol and the folder of its module. Raises ScenarioError."""
-    from quorbit.scenario import load_scenario
-
     consensus = load_scenario(file, to_run=False).consensus
     code = consensus.protocol_folder if consensus.command is None else None
     if code is not None:
@@ -137,10 +143,6 @@ def _fuzz_protocol(
     as_json: bool,
 ) -> int:
     """Fuzz a protocol, print the results, save the shrunk first failure in `out`, and return the exit code."""
-    from quorbit.commands.fuzz_findings import campaign_table, first_failure, protocol_report
-    from quorbit.fuzz.campaign import STEPS_PER_SCENARIO, find_hidden_randomness, run_campaign
-    from quorbit.fuzz.twins.enumeration import has_schedules
-
     replica = _load_fuzzable(protocol)
     schedules = schedules if has_schedules(replica) else 0
     if steps is None and runs is not None:
@@ -189,10 +191,6 @@ def _fuzz_engine(
     The first failure is shrunk to a small example and saved in the folder `out`. If `protocol` is None, each scenario
     uses a random built-in protocol.
     """
-    from quorbit.commands.fuzz_findings import campaign_table, engine_report, write_failure
-    from quorbit.fuzz.engine import DETERMINISM, HASH_SEEDS, run_engine_campaign
-    from quorbit.node.protocol_registry import PROTOCOLS
-
     if protocol is not None:
         _load_fuzzable(protocol)
     check_writable(out.folder, "--out")
@@ -227,9 +225,6 @@ def _exit_code(campaign: Campaign) -> int:
 
 def _load_fuzzable(protocol: str) -> type[Replica]:
     """Load `protocol`. Raises `typer.BadParameter` if it is unknown or has a parameter without a default."""
-    from quorbit.node.protocol_registry import load_protocol, protocol_names
-    from quorbit.scenario.load import advise_on_folder
-
     try:
         replica = load_protocol(protocol)
         replica.Parameters()

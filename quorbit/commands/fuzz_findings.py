@@ -5,10 +5,13 @@ import re
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, TypedDict
+from typing import Final, NamedTuple, TypedDict
 
 import tomli_w
 from msgspec.structs import replace
+from rich.console import Group, RenderableType
+from rich.table import Table
+from rich.text import Text
 
 from quorbit.commands.step_scripts import SUFFIX
 from quorbit.consensus.byzantine import BEHAVIOURS
@@ -30,11 +33,6 @@ from quorbit.node.external.translation import Opaque
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.report.number_format import counted
 from quorbit.result.output_folder import write_scenario_file
-
-if TYPE_CHECKING:
-    from rich.console import Group, RenderableType
-    from rich.table import Table
-
 
 _SHORT_LIST: Final = re.compile(r"\[\n\s+((?:[^\[\]{}]|\[[^\[\]{}\n]*\])*?),?\n\s*\]")
 """Matches a multi-line TOML list whose nested lists, if any, each fit on one line."""
@@ -187,9 +185,6 @@ def _of_schedules(played: Enumeration, rounds: int) -> dict[str, object]:
 def campaign_table(campaign: Campaign, features: Sequence[str] = FEATURES) -> Group:
     """Build the terminal summary of a fuzzing session, which shows how many cases each strategy tried."""
     # The counts keep a short session without failures from being mistaken for a thorough one.
-    from rich.console import Group
-    from rich.text import Text
-
     title = Text.assemble((f"fuzz {campaign.protocol}", "bold"), f", seed {campaign.seed}")
     schedules = campaign.twins.schedules + campaign.aimed.schedules
     parts: list[RenderableType] = [title, *([] if campaign.failed else [_nothing_failed(campaign, schedules)])]
@@ -234,8 +229,6 @@ def _nothing_failed(campaign: Campaign, schedules: int) -> str:
 
 
 def _step_table(title: str, steps: StepResults, features: Sequence[str]) -> Table:
-    from rich.table import Table
-
     table = Table(box=None)
     table.add_column(title)
     table.add_column(f"{steps.schedules:,}", justify="right")
@@ -247,8 +240,6 @@ def _step_table(title: str, steps: StepResults, features: Sequence[str]) -> Tabl
 
 
 def _schedule_table(campaign: Campaign) -> Table:
-    from rich.table import Table
-
     table, both = Table(box=None), (campaign.twins, campaign.aimed)
     table.add_column(f"Twins schedules, n = {space_of(load_protocol(campaign.protocol)).committee.n}")
     table.add_column(f"enumerated, {ROUNDS} rounds", justify="right")
@@ -261,8 +252,6 @@ def _schedule_table(campaign: Campaign) -> Table:
 
 
 def _search_table(campaign: Campaign) -> Table:
-    from rich.table import Table
-
     table = Table(box=None)
     table.add_column("search for attacks on liveness")
     table.add_column(counted(campaign.search.runs, "short run"), justify="right")
@@ -272,8 +261,6 @@ def _search_table(campaign: Campaign) -> Table:
 
 
 def _scenario_table(campaign: Campaign, features: Sequence[str]) -> Table:
-    from rich.table import Table
-
     table = Table(box=None)
     table.add_column("scenarios")
     table.add_column(f"{campaign.runs:,}", justify="right")

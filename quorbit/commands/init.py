@@ -10,6 +10,7 @@ import typer
 from quorbit.atomic_files import staging_folder
 from quorbit.commands.terminal import DONE, report_write_errors
 from quorbit.escaping import command_line
+lazy from quorbit.node.protocol_registry import BUILT_IN
 
 FILES = {
     "my_protocol.py": "the protocol: complete, and short enough to read",
@@ -118,8 +119,6 @@ def init(
 
 def _changes_for(base: str) -> dict[str, str]:
     """Return the replacements that turn the variant of HotStuff into one of the built-in protocol `base`."""
-    from quorbit.node.protocol_registry import BUILT_IN
-
     if base not in BUILT_IN:
         text = f"{base} is not a built-in protocol; use one of {', '.join(BUILT_IN)}"
         raise typer.BadParameter(text, param_hint="--from")

@@ -5,6 +5,7 @@ from typing import Annotated
 import typer
 
 from quorbit.commands.terminal import DONE
+lazy from quorbit.result.schema import SCHEMAS, schema_text
 
 
 def schema(
@@ -13,8 +14,6 @@ def schema(
     ] = None,
 ) -> int:
     """Print a JSON Schema: scenario, result or replica."""
-    from quorbit.result.schema import SCHEMAS, schema_text
-
     if which not in (None, *SCHEMAS):
         raise typer.BadParameter(f"{which}: must be {' or '.join(SCHEMAS)}", param_hint="schema")
     print(schema_text(which))

@@ -5,6 +5,7 @@ from typing import Any, Final
 import typer
 
 from quorbit.commands.unix_only import why_no_nodes
+lazy from quorbit.node.__main__ import main
 
 SETTINGS: Final[dict[str, Any]] = {
     "context_settings": {"allow_extra_args": True, "ignore_unknown_options": True},
@@ -17,6 +18,4 @@ def node(context: typer.Context) -> int:
     """Run replicas as a process on an MQTT broker."""
     if (why := why_no_nodes()) is not None:
         raise typer.BadParameter(why)
-    from quorbit.node.__main__ import main
-
     return main(context.args)

@@ -9,10 +9,12 @@ from typing import Annotated
 
 import typer
 
+lazy from quorbit.commands.run_folder import RUNS
+lazy from quorbit.example_menu import Example, example_names
+lazy from quorbit.node.protocol_registry import protocol_names
+
 
 def complete_example(typed: str) -> list[str]:
-    from quorbit.example_menu import example_names
-
     return [name for name in example_names() if name.startswith(typed)]
 
 
@@ -23,14 +25,10 @@ def complete_scenario(typed: str) -> list[str]:
 
 
 def complete_protocol(typed: str) -> list[str]:
-    from quorbit.node.protocol_registry import protocol_names
-
     return [name for name in protocol_names() if name.startswith(typed)]
 
 
 def complete_run(typed: str) -> list[str]:
-    from quorbit.commands.run_folder import RUNS
-
     found = (str(file.parent) for file in RUNS.glob("*/result.json"))
     return sorted(folder for folder in found if folder.startswith(typed))
 
@@ -40,8 +38,6 @@ def tell_hidden_example(scenario: Path) -> Path:
 
     The local file takes precedence. Returns `scenario` unchanged.
     """
-    from quorbit.example_menu import Example, example_names
-
     if scenario.as_posix() in example_names():
         files = (scenario, scenario.with_name(f"{scenario.name}.toml"))
         file = next((file for file in files if file.is_file()), None)

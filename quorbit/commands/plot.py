@@ -4,9 +4,10 @@ import os
 import sys
 from collections.abc import Collection, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, get_args
+from typing import Annotated, Any, Final, get_args
 
 import typer
+lazy from matplotlib.figure import Figure
 
 from quorbit.commands.options import StudyMetrics, complete_run
 from quorbit.commands.plot_several import draw_runs, draw_variants
@@ -23,12 +24,13 @@ from quorbit.commands.run_folder import (
 )
 from quorbit.commands.stored_code import RunProtocol
 from quorbit.commands.terminal import DONE, print_line, report_user_errors, report_write_errors, warn
-
-if TYPE_CHECKING:
-    from matplotlib.figure import Figure
-
-    from quorbit.result.model import Result
-    from quorbit.study.findings import Findings
+lazy from quorbit.report.figures.canvas import FULL_IN, save_figure
+lazy from quorbit.report.figures.registry import FIGURES, figures_of, standalone_figure
+lazy from quorbit.report.trace.excerpts import find_blocks
+lazy from quorbit.result.model import Result
+lazy from quorbit.study.design.factors import AxisScale
+lazy from quorbit.study.findings import Findings
+lazy from quorbit.study.output.chart import chart, is_drawable
 
 INCH_MM: Final = 25.4
 WIDTHS_MM: Final = {"column": 88.9, "page": 181.9}
@@ -83,8 +85,6 @@ def plot(
 ) -> int:
     """Draw a figure of a run or a study for a paper."""
     import_matplotlib()
-    from quorbit.report.figures.registry import FIGURES
-
     runs, name = _runs_and_figure(words or (), FIGURES)
     run, folder = runs[0], resolve_run_folder(runs[0])
     width_mm = None if width is None else _width_mm(width)
@@ -118,8 +118,6 @@ def _draw_or_list(result: Result, file: Path | None, width_mm: float | None, *, 
 
     Options that ask for another figure are no mistake: they get the list, and exit code 0.
     """
-    from quorbit.report.figures.registry import FIGURES
-
     if file is None:
         return _list_figures(result)
     if for_other_figure or not FIGURES[_USUAL_FIGURE].applies(result):
@@ -145,9 +143,6 @@ def _check_folder_of(file: Path) -> None:
 def _draw(
     result: Result, name: str, file: Path, width_mm: float | None, block: str | None, value_name: str | None
 ) -> None:
-    from quorbit.report.figures.canvas import FULL_IN
-    from quorbit.report.figures.registry import FIGURES, figures_of, standalone_figure
-
     entry = FIGURES[name]
     if not entry.applies(result):
         has = ", ".join(figures_of(result)) or "none at all"
@@ -168,9 +163,6 @@ def _draw(
 def _draw_study(
     study: Findings, out: Path | None, width_mm: float | None, x_scale: str | None, y_scale: str | None
 ) -> int:
-    from quorbit.study.design.factors import AxisScale
-    from quorbit.study.output.chart import chart, is_drawable
-
     scales: dict[str, Any] = {"x_scale": x_scale, "y_scale": y_scale}
     for name, scale in scales.items():
         if scale not in (None, *get_args(AxisScale)):
@@ -185,8 +177,6 @@ def _draw_study(
 
 def _save(figure: Figure, file: Path) -> None:
     """Save a figure, warn about characters that no font has, and print the file's path."""
-    from quorbit.report.figures.canvas import save_figure
-
     with report_write_errors(file, "--out"):
         missing = save_figure(figure, file)
     if missing:
@@ -223,8 +213,6 @@ def _distinct_runs(words: Sequence[str], figures: Collection[str]) -> list[Path]
 
 
 def _list_figures(result: Result) -> int:
-    from quorbit.report.figures.registry import FIGURES, figures_of
-
     names = figures_of(result)
     for name in names:
         print_line(f"{name:<12} {FIGURES[name].summary(result)}")
@@ -248,8 +236,6 @@ def _width_mm(width: str) -> float:
 
 def _block_row(result: Result, name: str) -> int:
     """Return the row in `result.blocks` of the block whose height or hash prefix is `name`."""
-    from quorbit.report.trace.excerpts import find_blocks
-
     try:
         chosen = find_blocks(result, name)
     except LookupError as error:

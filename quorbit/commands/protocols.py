@@ -14,6 +14,9 @@ import typer
 
 from quorbit.commands.options import AsJson, complete_protocol
 from quorbit.commands.terminal import DONE, MISTAKE, print_json
+lazy from quorbit.commands.protocol_facts import LABELS, describe, describe_parameters
+lazy from quorbit.consensus.byzantine import BEHAVIOURS
+lazy from quorbit.node.protocol_registry import hidden_entries, load_protocol, protocol_names
 
 _COLUMNS = {"name": 13, "commit_delays": 19, "period": 16, "fault_bound": 14, "messages_per_block": 10}
 """The columns of the list of protocols, with their widths in characters."""
@@ -45,9 +48,6 @@ def protocols(
 
 
 def _show_protocol(name: str, as_json: bool) -> int:
-    from quorbit.commands.protocol_facts import describe, describe_parameters
-    from quorbit.node.protocol_registry import load_protocol
-
     try:
         described = describe(name) | {"meanings": describe_parameters(load_protocol(name).Parameters)}
     except LookupError as error:
@@ -61,9 +61,6 @@ def _show_protocol(name: str, as_json: bool) -> int:
 
 def _show_protocols(as_json: bool) -> int:
     """Print a line for each protocol. An installed protocol that fails to load gives an error and exit code 2."""
-    from quorbit.commands.protocol_facts import LABELS, describe
-    from quorbit.node.protocol_registry import hidden_entries, protocol_names
-
     if not as_json:
         heads = {"name": "", **LABELS, "messages_per_block": "messages"}
         print(_row(heads), flush=True)
@@ -88,8 +85,6 @@ def _show_protocols(as_json: bool) -> int:
 
 def _show_adversaries(as_json: bool) -> int:
     """Print the behaviours that a `[[fault]]` of kind byzantine can give replicas."""
-    from quorbit.consensus.byzantine import BEHAVIOURS
-
     menu = [
         {"behaviour": name, "does": each.does, "protocols": each.suits, "keys": list(each.takes)}
         for name, each in BEHAVIOURS.items()
@@ -109,8 +104,6 @@ def _row(described: dict[str, Any]) -> str:
 
 
 def _lines(described: dict[str, Any]) -> Iterator[str]:
-    from quorbit.commands.protocol_facts import LABELS
-
     yield described["name"]
     for key, label in LABELS.items():
         yield f"  {label:<17} {described[key]}"

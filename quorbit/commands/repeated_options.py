@@ -6,6 +6,8 @@ from typing import Any, Final
 import typer
 
 from quorbit.escaping import command_line
+lazy from quorbit.scenario.overrides import Setting, key_parts, parse_value
+lazy from quorbit.study.metrics.metric import split_metrics
 
 DESTINATIONS: Final = frozenset({"--out", "--save-lines", "--delays", "--graph", "--passes"})
 """The options that only say where output goes. Scripts override them, and no result depends on them."""
@@ -47,8 +49,6 @@ def _values_by_option(parameters: Sequence[Any], words: Sequence[str]) -> dict[A
 
 def _check_items(name: str, values: Sequence[str]) -> None:
     """Refuse an option that takes a list with commas, unless its last value has all items."""
-    from quorbit.study.metrics.metric import split_metrics
-
     items = dict.fromkeys(item for value in values for item in split_metrics(value))
     if items.keys() - split_metrics(values[-1]):
         raise _repetition_error(name, f"for all values, use {command_line(name, ','.join(items))}")
@@ -59,8 +59,6 @@ def _check_lists_of_tables(assignments: Sequence[str]) -> None:
 
     An empty list is meant to remove the tables, so it is accepted.
     """
-    from quorbit.scenario.overrides import Setting, key_parts
-
     tables_by_key: dict[str, list[list[object]]] = {}
     for setting in map(Setting.read, assignments):
         if (tables := _tables_in(str(setting.value))) is not None:
@@ -72,8 +70,6 @@ def _check_lists_of_tables(assignments: Sequence[str]) -> None:
 
 def _tables_in(written: str) -> list[object] | None:
     """Parse a list of tables. Return None for any other value, and for a mistake, which loading reports."""
-    from quorbit.scenario.overrides import parse_value
-
     try:
         value = parse_value(written)
     except ValueError:

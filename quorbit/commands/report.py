@@ -1,7 +1,7 @@
 """`quorbit report`: writes the HTML report of a stored run, emulation or study."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -22,15 +22,15 @@ from quorbit.commands.run_folder import (
 from quorbit.commands.stored_code import RunProtocol, load_run_protocol
 from quorbit.commands.study_runner import check_form, print_comparison
 from quorbit.commands.terminal import DONE, print_page, report_user_errors, report_write_errors, warn
-
-if TYPE_CHECKING:
-    from quorbit.study.findings import Findings
+lazy from quorbit.report.page.emulation_page import emulation_page
+lazy from quorbit.report.page.run_page import report_page
+lazy from quorbit.study.findings import Findings
+lazy from quorbit.study.output.stored_study import TABLE_FILE, has_mismatched_runs
+lazy from quorbit.study.output.study_page import study_page
+lazy from quorbit.virtual.unasked_runs import reruns_asked
 
 
 def _run_page(run: Path, run_protocol: bool) -> str:
-    from quorbit.report.page.run_page import report_page
-    from quorbit.virtual.unasked_runs import reruns_asked
-
     result = read_run(run)
     if run_protocol:
         load_run_protocol(result.scenario)
@@ -39,9 +39,6 @@ def _run_page(run: Path, run_protocol: bool) -> str:
 
 
 def _study_page(study: Findings, folder: Path) -> str:
-    from quorbit.study.output.stored_study import TABLE_FILE, has_mismatched_runs
-    from quorbit.study.output.study_page import study_page
-
     if has_mismatched_runs(folder, study):
         warn([f"{folder / TABLE_FILE}: does not match this study; quorbit sweep rewrites both files"])
     return study_page(study, folder)
@@ -52,8 +49,6 @@ def _emulation_page(folder: Path) -> str | None:
     result = read_emulation_in(folder)
     if result is None:
         return None
-    from quorbit.report.page.emulation_page import emulation_page
-
     with ProgressLine("drawing"):
         return emulation_page(result, folder)
 

@@ -4,7 +4,7 @@ import math
 import textwrap
 from collections.abc import Sequence
 from statistics import median
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -13,10 +13,10 @@ from quorbit.commands.study import Workers
 from quorbit.commands.study_runner import collect_rows
 from quorbit.commands.terminal import DONE, FAILED, WIDE, print_json, print_line, report_user_errors, warn
 from quorbit.example_menu import published_names
-
-if TYPE_CHECKING:
-    from quorbit.study.metrics.ranking import Estimate
-    from quorbit.study.published import Experiment
+lazy from quorbit.report.number_format import number
+lazy from quorbit.scenario.quantities import unknown_name_message
+lazy from quorbit.study.metrics.ranking import Estimate
+lazy from quorbit.study.published import Experiment
 
 _VERDICTS: Final = {
     "hit": "hit",
@@ -40,8 +40,6 @@ def reproduce(
     as_json: AsJson = False,
 ) -> int:
     """Compare Quorbit with published measurements."""
-    from quorbit.study.published import Experiment
-
     try:
         experiments = [Experiment.named(name) for name in _select_names(ids or ())]
     except ValueError as error:
@@ -76,8 +74,6 @@ def _summarise(found: Sequence[dict[str, Any]]) -> str:
 
 def _select_names(ids: Sequence[str]) -> Sequence[str]:
     """Return `ids`, or the names of all experiments if it is empty. Raises BadParameter for an unknown name."""
-    from quorbit.scenario.quantities import unknown_name_message
-
     known = published_names()
     for name in ids:
         if name not in known:
@@ -136,8 +132,6 @@ def _format_experiment(experiment: Experiment, estimate: Estimate, errors: Seque
 
     Notes below the row cite the publication and say what is known about a miss.
     """
-    from quorbit.report.number_format import number
-
     published, unit = experiment.published, f" {experiment.unit}".rstrip()
     interval, width = "–", published.value / 100
     if estimate.count > 1:  # one run has no interval

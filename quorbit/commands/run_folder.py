@@ -9,18 +9,21 @@ from importlib import import_module
 from itertools import chain
 from pathlib import Path
 from tempfile import mkdtemp
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import typer
 
 from quorbit.commands.terminal import check_writable, report_write_errors
 from quorbit.escaping import command_line
-
-if TYPE_CHECKING:
-    from quorbit.emulate.emulation_result import EmulationResult
-    from quorbit.result.model import Result
-    from quorbit.scenario import Scenario
-    from quorbit.study.findings import Findings
+lazy from quorbit.emulate.emulation_result import EMULATION_FILE, EmulationResult
+lazy from quorbit.result.model import FILES, Result
+lazy from quorbit.result.output_folder import check_output_file
+lazy from quorbit.scenario import Scenario
+lazy from quorbit.scenario.files.bundle_files import input_files
+lazy from quorbit.study.findings import Findings
+lazy from quorbit.study.metrics.metric import split_metrics
+lazy from quorbit.study.output.stored_study import STUDY_FILE, read_stored_study
+lazy from quorbit.study.study_result import reanalyse_stored
 
 RUNS: Final = Path("runs")
 LATEST: Final = "latest"
@@ -32,8 +35,6 @@ LATEST_RUN: Final = RUNS / LATEST
 def run_folder(name: str, scenario: Scenario, bus: str) -> Path:
     """Return a run's default folder, `runs/NAME-seedN-HASH`, where eight digits of HASH identify the inputs."""
     # The hash covers the resolved scenario, the files that it refers to, the code that it names, and the bus.
-    from quorbit.scenario.files.bundle_files import input_files
-
     contents = [file.read_bytes() for file in input_files(scenario)]
     digest = blake2b(digest_size=4)
     for part in (bus.encode(), scenario.toml().encode(), *contents):
@@ -43,8 +44,6 @@ def run_folder(name: str, scenario: Scenario, bus: str) -> Path:
 
 def check_run_folder(folder: Path, scenario: Scenario) -> None:
     """Raise BadParameter if a run of `scenario` cannot be stored in `folder`."""
-    from quorbit.result.model import FILES
-
     check_writable(folder, "--out")
     with report_write_errors(folder, "--out"):
         FILES.check_folder(folder, scenario)
@@ -66,8 +65,6 @@ def store_run(result: Result, folder: Path) -> None:
 
 def check_output(file: Path | None, option: str, inputs: Iterable[Path] = ()) -> None:
     """Raise BadParameter if a page, figure or export may not replace the `file` that `option` names."""
-    from quorbit.result.output_folder import check_output_file
-
     if file is not None:
         with report_write_errors(file, option):
             check_output_file(file, inputs)
@@ -104,8 +101,6 @@ def resolve_run_folder(folder: Path) -> Path:
 
 def tell_newer_study(run: Path, command: str) -> None:
     """Say on stderr which run is meant if `run` is the default, `runs/latest`, and a study is newer than that run."""
-    from quorbit.study.output.stored_study import STUDY_FILE
-
     folder = resolve_run_folder(run)
     files = filter(Path.is_file, chain(folder.glob("*.json"), STUDIES.glob(f"*/{STUDY_FILE}")))
     if run == LATEST_RUN and (newest := max(files, key=os.path.getmtime, default=run)).name == STUDY_FILE:
@@ -115,9 +110,6 @@ def tell_newer_study(run: Path, command: str) -> None:
 
 def read_run(folder: Path) -> Result:
     """Read the stored run that a RUN argument refers to. Raises BadParameter if there is no readable run."""
-    from quorbit.emulate.emulation_result import EMULATION_FILE
-    from quorbit.result.model import Result
-
     place = resolve_run_folder(folder)
     try:
         return Result.read(place)
@@ -148,8 +140,6 @@ def import_matplotlib() -> None:
 
 def read_emulation_in(folder: Path) -> EmulationResult | None:
     """Read the emulation in a folder, or return None if it has none. Raises BadParameter if it is unreadable."""
-    from quorbit.emulate.emulation_result import EMULATION_FILE, EmulationResult
-
     if not (folder / EMULATION_FILE).is_file():
         return None
     try:
@@ -165,8 +155,6 @@ def read_study_in(folder: Path) -> Findings | None:
 
     Raises BadParameter if the study is corrupt, unfinished, or was written by a later release.
     """
-    from quorbit.study.output.stored_study import read_stored_study
-
     try:
         study = read_stored_study(folder)
     except ValueError as error:
@@ -183,9 +171,6 @@ def select_in_study(folder: Path, study: Findings, metrics: str | None, x: str |
 
     Raises BadParameter if a key is unknown or the study's stored runs are missing.
     """
-    from quorbit.study.metrics.metric import split_metrics
-    from quorbit.study.study_result import reanalyse_stored
-
     try:
         return reanalyse_stored(folder, study, split_metrics(metrics or ""), x or "")
     except ValueError as error:

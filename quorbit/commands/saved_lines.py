@@ -10,6 +10,8 @@ import typer
 
 from quorbit.commands.terminal import report_write_errors
 from quorbit.escaping import command_line
+lazy from quorbit.node.external.command import command_of
+lazy from quorbit.node.external.process import recording
 
 _FILES: Final = ("input.jsonl", "output.jsonl")
 
@@ -23,9 +25,6 @@ def saving_lines(folder: Path | None, protocol: str) -> Iterator[None]:
     if folder is None:
         yield
         return
-    from quorbit.node.external.command import command_of
-    from quorbit.node.external.process import recording
-
     command = command_of(protocol)
     if command is None:
         why = f"needs a scenario with consensus.command, and {protocol} is written in Python; use quorbit trace"

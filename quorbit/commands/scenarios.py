@@ -17,6 +17,7 @@ from quorbit.commands.terminal import DONE, WIDE, print_json
 from quorbit.escaping import command_line
 from quorbit.example_menu import FOLDER, Example, ExampleStudy, all_examples
 from quorbit.example_topics import FIRST, group_by_topic
+lazy from quorbit.scenario.quantities import unknown_name_message
 
 _TEXTS = ("title", "question", "expectation")
 
@@ -74,8 +75,6 @@ def _copy_example(name: str) -> None:
     """Copy an example and its data files into the current folder. Refuses to overwrite files with different content."""
     name, examples = name.removesuffix(".toml").removeprefix("studies/"), all_examples()
     if name not in examples:
-        from quorbit.scenario.quantities import unknown_name_message
-
         raise typer.BadParameter(unknown_name_message(name, "example", list(examples)), param_hint="--copy")
     example = examples[name]
     files = example.files()

@@ -5,7 +5,7 @@ import sys
 from contextlib import ExitStack
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -15,13 +15,19 @@ from quorbit.commands.run_folder import RUNS, check_run_folder, run_folder
 from quorbit.commands.terminal import check_writable, print_line, report_user_errors, warn
 from quorbit.commands.unix_only import why_no_nodes
 from quorbit.install_advice import install_command
-
-if TYPE_CHECKING:
-    from quorbit.launch.launcher import NodesProgress
-    from quorbit.launch.serving import Serving
-    from quorbit.result.model import Result
-    from quorbit.scenario import Scenario
-    from quorbit.world.build import World
+lazy from quorbit.launch.access import broker_named
+lazy from quorbit.launch.clock_choice import with_chosen_clock
+lazy from quorbit.launch.launcher import NodesProgress, Options
+lazy from quorbit.launch.serving import Serving, claim_ports
+lazy from quorbit.launch.supported_on_nodes import check_for_nodes
+lazy from quorbit.node.rpc.settings import PORT_STEP, url_of
+lazy from quorbit.report.globe.scene import why_no_globe
+lazy from quorbit.result.model import Result
+lazy from quorbit.scenario import Scenario, load_scenario
+lazy from quorbit.scenario.cities import suggest_city
+lazy from quorbit.scenario.load import with_cities
+lazy from quorbit.scenario.mistakes import Mistake
+lazy from quorbit.world.build import World, build_world
 
 LONGEST_S: Final = 86_400
 """The duration of a served run that nothing ends. Eclipses and other recurring faults are computed for all of it."""
@@ -55,12 +61,6 @@ def serve(
         raise typer.BadParameter(why)
     if find_spec("aiohttp") is None:
         raise typer.BadParameter(f"serving needs the package aiohttp: {install_command('aiohttp')}")
-    from quorbit.launch.access import broker_named
-    from quorbit.launch.launcher import Options
-    from quorbit.launch.supported_on_nodes import check_for_nodes
-    from quorbit.report.globe.scene import why_no_globe
-    from quorbit.world.build import build_world
-
     loaded = _load_to_serve(scenario, settings_of(seed, sets), location)
     check_for_nodes(loaded, served=True)
     if out is None:  # the folder's name depends on how long the chain runs
@@ -99,11 +99,6 @@ def _load_to_serve(file: Path, settings: tuple[str, ...], location: str | None) 
 
     If `location` names a city, a ground station is added there.
     """
-    from quorbit.launch.clock_choice import with_chosen_clock
-    from quorbit.scenario import load_scenario
-    from quorbit.scenario.load import with_cities
-    from quorbit.scenario.mistakes import Mistake
-
     settings = (f"duration_s={LONGEST_S}", *settings)
     scenario = load_scenario(file, settings)
     if scenario.application is None:
@@ -121,10 +116,6 @@ def _choose_serving(world: World, first_port: int, location: str | None) -> Serv
 
     `first_port` is the value of `--port`, and `location` is the value of `--from`.
     """
-    from quorbit.launch.serving import Serving, claim_ports
-    from quorbit.node.rpc.settings import PORT_STEP
-    from quorbit.scenario.cities import suggest_city
-
     try:
         endpoint = None if location is None else world.endpoint(location)
     except ValueError as error:
@@ -147,8 +138,6 @@ class _Announcement:
         self._calls = 0
 
     def __call__(self, progress: NodesProgress) -> None:
-        from quorbit.node.rpc.settings import url_of
-
         warn(new := progress.warnings[len(self.warned) :])
         self.warned += new
         if self._printed or progress.virtual_s <= 0:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from itertools import chain, combinations
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -14,11 +14,27 @@ from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import check_output
 from quorbit.commands.stored_code import RunProtocol, check_stored_file
 from quorbit.commands.terminal import DONE, print_json, print_line, print_table, report_user_errors, warn
-
-if TYPE_CHECKING:
-    from quorbit.network.delay_map import DelayMap
-    from quorbit.scenario import Scenario
-    from quorbit.world.build import World
+lazy from quorbit.analysis.block_propagation import arrival_rows
+lazy from quorbit.analysis.network_statistics import route_histories, span_s, survey
+lazy from quorbit.analysis.station_coverage import watched_s, why_uncounted
+lazy from quorbit.bounds.run_setup import contact_row
+lazy from quorbit.commands.sky_domains import show_domains
+lazy from quorbit.commands.sky_exports import delay_rows, write_delays, write_links, write_view
+lazy from quorbit.commands.sky_passes import write_passes
+lazy from quorbit.commands.sky_tables import arrival_tables, route_tables, sky_tables
+lazy from quorbit.network.delay_map import DelayMap
+lazy from quorbit.node.capacity import LIFT_LIMIT_HINT, LIMITS_VARIABLE
+lazy from quorbit.node.protocol_registry import protocol_of
+lazy from quorbit.report.exports.testbed_delays import TESTBEDS
+lazy from quorbit.scenario import Scenario
+lazy from quorbit.scenario.load import load_scenario, with_cities
+lazy from quorbit.scenario.merge.default_length import MINUTE_S, has_default_length
+lazy from quorbit.scenario.merge.run_length import given_limit_s
+lazy from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT
+lazy from quorbit.scenario.value_lists import values_of
+lazy from quorbit.world.build import World, build_world
+lazy from quorbit.world.contact_waits import describe_disconnected_replicas, longest_wait_s, snapshot_option_warning
+lazy from quorbit.world.resource_estimate import change_needs, require_resources
 
 _STEPS_S: Final = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600)
 _MOST_STEPS: Final = 12
@@ -114,25 +130,17 @@ def sky(
         raise typer.BadParameter("goes with --at alone", param_hint="--passes")
     if (out or show) and not view:
         raise typer.BadParameter("goes with --view", param_hint="--out" if out else "--open")
-    from quorbit.scenario.load import with_cities
-
     check_stored_file(scenario, run_protocol)
     loaded, settings, at_s = _load_for_times(scenario, settings_of(seed, sets), at_s, domains=domains)
     for option, file in {"--out": out, "--delays": delays, "--graph": graph, "--passes": passes}.items():
         check_output(file, option, loaded.files())
     loaded = with_cities(loaded, [*(between or ()), *(spread_from or ())])
     if view:
-        from quorbit.commands.sky_exports import write_view
-
         write_view(out or Path("sky.html"), loaded, at_s, show)
     elif passes:
-        from quorbit.commands.sky_passes import write_passes
-
         _check_span(loaded, max((*at_s, loaded.duration_s)), delays=False)
         write_passes(passes, loaded, at_s)
     elif domains or data:
-        from quorbit.commands.sky_domains import show_domains
-
         if domains:
             _check_span(loaded, loaded.duration_s, delays=False)  # a cut is followed to the end of the run
         again = ("quorbit", "run", scenario, *chain.from_iterable(("--set", setting) for setting in settings))
@@ -150,11 +158,6 @@ def _load_for_times(
     file: Path, settings: tuple[str, ...], at_s: tuple[float, ...], *, domains: bool
 ) -> tuple[Scenario, tuple[str, ...], tuple[float, ...]]:
     """Load a scenario whose run covers the times of flight `at_s`. Return it, its settings and the times to show."""
-    from quorbit.scenario.load import load_scenario
-    from quorbit.scenario.merge.default_length import MINUTE_S, has_default_length
-    from quorbit.scenario.merge.run_length import given_limit_s
-    from quorbit.scenario.quantities import MAX_TIME_S
-
     loaded, more = load_scenario(file, settings, to_run=domains), []
     if loaded.duration_blocks is not None or has_default_length(loaded):  # only a run can tell how long blocks take
         length_s = given_limit_s(loaded) or MINUTE_S
@@ -173,9 +176,6 @@ def _load_for_times(
 
 def _seconds_of(written: Sequence[str]) -> tuple[float, ...]:
     """Parse the values of `--at` into seconds. They are numbers, or ranges such as 0..86400:3600."""
-    from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT
-    from quorbit.scenario.value_lists import values_of
-
     try:
         at_s = tuple(float(value) for text in written for value in values_of(text))
     except ValueError as error:
@@ -200,12 +200,6 @@ def _show_network(
     If `between` lists endpoints, only the routes between them are printed. `delays` and `graph` are optional output
     files, for the delays (CSV) and the links (GraphML).
     """
-    from quorbit.analysis.network_statistics import span_s, survey
-    from quorbit.analysis.station_coverage import watched_s, why_uncounted
-    from quorbit.commands.sky_exports import delay_rows, write_delays, write_links
-    from quorbit.world.build import build_world
-    from quorbit.world.contact_waits import describe_disconnected_replicas, longest_wait_s
-
     with ProgressLine("building the network") as line:
         until_s = span_s(scenario, at_s)
         _check_span(scenario, until_s, delays=bool(between))
@@ -239,8 +233,6 @@ def _show_network(
     if as_json:
         print_json(found | {"delays": [row.exported() for row in rows]})
     else:
-        from quorbit.commands.sky_tables import route_tables, sky_tables
-
         print_table(route_tables(found, rows) if between else sky_tables(found))
 
 
@@ -258,9 +250,6 @@ def _check_span(scenario: Scenario, until_s: float, *, delays: bool) -> None:
 
     If `delays` is set, the cost of computing the delays is included.
     """
-    from quorbit.node.capacity import LIFT_LIMIT_HINT, LIMITS_VARIABLE
-    from quorbit.world.resource_estimate import change_needs, require_resources
-
     interval_s = scenario.network.reconfiguration_interval_s
     if scenario.shell and until_s > _MOST_CHOICES * interval_s and os.environ.get(LIMITS_VARIABLE) != "off":
         raise typer.BadParameter(
@@ -273,9 +262,6 @@ def _check_span(scenario: Scenario, until_s: float, *, delays: bool) -> None:
 
 
 def _contacts(world: World) -> dict[str, object]:
-    from quorbit.bounds.run_setup import contact_row
-    from quorbit.node.protocol_registry import protocol_of
-
     consensus = world.scenario.consensus
     try:
         return contact_row(world, protocol_of(consensus.protocol, consensus.protocol_folder))
@@ -311,8 +297,6 @@ def _delays_between(world: World, names: Sequence[str]) -> DelayMap:
 
 
 def _histories(delays: DelayMap, until_s: float, line: ProgressLine) -> list[dict[str, object]]:
-    from quorbit.analysis.network_statistics import route_histories
-
     pairs = list(combinations(range(len(delays.endpoints)), 2))
     histories = route_histories(delays, pairs, round(until_s * 1e9), line.each)
     start = delays.at(0)
@@ -325,10 +309,6 @@ def _histories(delays: DelayMap, until_s: float, line: ProgressLine) -> list[dic
 
 def _show_arrivals(scenario: Scenario, at_s: Sequence[float], places: Sequence[str], as_json: bool) -> None:
     """Print how long a block from each endpoint in `places` takes to reach all satellites."""
-    from quorbit.analysis.block_propagation import arrival_rows
-    from quorbit.world.build import build_world
-    from quorbit.world.contact_waits import snapshot_option_warning
-
     with ProgressLine("building the network") as line:
         world = build_world(
             scenario.model_copy(update={"committee": (), "follower": (), "client": ()}), line.begin, to_run=False
@@ -342,8 +322,6 @@ def _show_arrivals(scenario: Scenario, at_s: Sequence[float], places: Sequence[s
         satellites = 0 if world.constellation is None else len(world.constellation)
         print_json({"satellites": satellites, "arrivals": rows})
     else:
-        from quorbit.commands.sky_tables import arrival_tables
-
         print_table(arrival_tables(rows))
 
 
@@ -352,9 +330,6 @@ def _export_delays(scenario: Scenario, at_s: Sequence[float], form: str) -> None
 
     `at_s` gives the start and the end of the period to export. The end defaults to the end of the run.
     """
-    from quorbit.report.exports.testbed_delays import TESTBEDS
-    from quorbit.world.build import build_world
-
     if form not in TESTBEDS:
         raise typer.BadParameter(f"{form}: must be {', '.join(TESTBEDS)}", param_hint="--export")
     with ProgressLine("building the network") as line:

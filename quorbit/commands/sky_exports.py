@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, permutations
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import typer
 
@@ -13,10 +13,12 @@ from quorbit.commands.terminal import print_page, report_write_errors, warn
 from quorbit.escaping import write_csv
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.delay_map import DelayMap
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
-    from quorbit.world.build import World
+lazy from quorbit.analysis.link_graph import link_graph, write_graph
+lazy from quorbit.analysis.network_statistics import span_s
+lazy from quorbit.report.globe.page import render_scene_page
+lazy from quorbit.report.globe.sky_scene import sky_scene
+lazy from quorbit.scenario import Scenario
+lazy from quorbit.world.build import World, build_world
 
 
 class DelayRow(NamedTuple):
@@ -59,8 +61,6 @@ def write_delays(file: Path, rows: Iterable[DelayRow]) -> None:
 
 def write_links(file: Path, world: World, at_s: float) -> None:
     """Write all satellites, stations and links at `at_s` as a GraphML file."""
-    from quorbit.analysis.link_graph import link_graph, write_graph
-
     if world.topology is None:
         raise typer.BadParameter(
             "this scenario has no satellites, so there are no links to write", param_hint="--graph"
@@ -71,11 +71,6 @@ def write_links(file: Path, world: World, at_s: float) -> None:
 
 def write_view(file: Path, scenario: Scenario, at_s: Sequence[float], show: bool) -> None:
     """Write an HTML page that shows the constellation on a globe. With `show`, open it in the browser."""
-    from quorbit.analysis.network_statistics import span_s
-    from quorbit.report.globe.page import render_scene_page
-    from quorbit.report.globe.sky_scene import sky_scene
-    from quorbit.world.build import build_world
-
     with ProgressLine("building the network") as line:
         # Replicas are not drawn, and the scenario need not define any.
         world = build_world(

@@ -5,17 +5,19 @@ A step script is a file from `quorbit fuzz` that lists the events, such as messa
 
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import typer
+lazy from rich.text import Text
 
 from quorbit.commands.saved_lines import saving_lines
 from quorbit.commands.terminal import DONE, FAILED, print_json, print_table, warn
 from quorbit.escaping import command_line
-
-if TYPE_CHECKING:
-    from quorbit.fuzz.trial import Trial
-    from quorbit.report.trace.excerpts import Excerpt
+lazy from quorbit.fuzz.steps.cluster import check_script
+lazy from quorbit.fuzz.steps.replay import describe
+lazy from quorbit.fuzz.steps.script import read_script
+lazy from quorbit.fuzz.trial import Trial
+lazy from quorbit.report.trace.excerpts import Excerpt
 
 SUFFIX: Final = ".steps.toml"
 
@@ -27,8 +29,6 @@ def is_script(file: Path) -> bool:
 
 def run_script(file: Path, out: Path | None, as_json: bool, save_lines: Path | None = None, **unused: object) -> int:
     """Replay the fuzzer's script in `file`, print whether any check failed, and return the exit code."""
-    from rich.text import Text
-
     excerpt, trial = play_script(file, save_lines, **unused)
     warn([] if out is None else [f"nothing is written to {out}: a script of steps has no artefacts"])
     if as_json:
@@ -46,10 +46,6 @@ def play_script(file: Path, save_lines: Path | None = None, **unused: object) ->
     `save_lines` is a folder in which to record an external protocol program's input and output. Raises BadParameter if
     any of the other command-line options, passed as `unused`, is set.
     """
-    from quorbit.fuzz.steps.cluster import check_script
-    from quorbit.fuzz.steps.replay import describe
-    from quorbit.fuzz.steps.script import read_script
-
     for name, value in unused.items():
         if value is not None and value is not False and value != []:
             why = f"does not apply to a script of steps such as {file}; leave it out"

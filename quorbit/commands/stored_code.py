@@ -5,13 +5,29 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import json
+lazy import tomllib
 
 import typer
 
-if TYPE_CHECKING:
-    from quorbit.node.external.command import Command
-    from quorbit.scenario import Scenario
+lazy from quorbit.migrations.scenarios import is_stored
+lazy from quorbit.network.tables.json_and_toml import parse_toml
+lazy from quorbit.network.tables.text_files import read_text
+lazy from quorbit.node.applications.registry import application_needs_import, load_application
+lazy from quorbit.node.attack_registry import attack_needs_import, load_attack
+lazy from quorbit.node.external.command import Command, command_of
+lazy from quorbit.node.protocol_registry import file_to_import, is_kept_in, needs_import
+lazy from quorbit.node.protocol_source import KEPT, is_kept
+lazy from quorbit.node.user_files.file_use import RefusedWriteError, refusing_writes
+lazy from quorbit.report.replay import not_executed, would_write
+lazy from quorbit.result.model import FILES
+lazy from quorbit.scenario import Scenario, ScenarioError, stored_scenario
+lazy from quorbit.scenario.checks.protocol import attacks_of, load_scenario_protocol
+lazy from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, SCENARIO_FILE, WRITTEN_FILE
+lazy from quorbit.scenario.merge.layers import value_at
+lazy from quorbit.study.runs.first_runs import FIRST_RUNS
+lazy from quorbit.virtual.unasked_runs import are_reruns_asked
 
 RunProtocol = Annotated[
     bool,
@@ -24,11 +40,6 @@ RunProtocol = Annotated[
 
 def check_stored_file(file: Path, run_protocol: bool) -> None:
     """Do what `check_own_code` does if `file` is the scenario of a stored run, since loading it imports that code."""
-    from quorbit.node.protocol_source import is_kept
-    from quorbit.scenario import stored_scenario
-    from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, SCENARIO_FILE
-    from quorbit.study.runs.first_runs import FIRST_RUNS
-
     file = file if file.is_file() else Path(f"{file}.toml")
     if run_protocol or not file.is_file() or not is_kept(file.parent / PROTOCOL_FOLDER):
         return
@@ -37,10 +48,6 @@ def check_stored_file(file: Path, run_protocol: bool) -> None:
 
 
 def _is_stored_copy(file: Path) -> bool:
-    from quorbit.migrations.scenarios import is_stored
-    from quorbit.network.tables.json_and_toml import parse_toml
-    from quorbit.network.tables.text_files import read_text
-
     with suppress(OSError, ValueError):  # loading it reports that
         return is_stored(parse_toml(read_text(file, keep_blanks=True).text))
     return False
@@ -48,12 +55,6 @@ def _is_stored_copy(file: Path) -> bool:
 
 def check_own_code(scenario: Scenario) -> None:
     """Raise ScenarioError unless all code that a stored scenario would load equals the user's own files."""
-    from quorbit.node.applications.registry import application_needs_import
-    from quorbit.node.attack_registry import attack_needs_import
-    from quorbit.node.protocol_registry import needs_import
-    from quorbit.report.replay import not_executed
-    from quorbit.scenario.checks.protocol import attacks_of
-
     name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
     code = [("protocol", name, folder)] if needs_import(name, folder) else []
     code += [("attack", attack, folder) for attack in attacks_of(scenario) if attack_needs_import(attack)]
@@ -66,10 +67,6 @@ def check_own_code(scenario: Scenario) -> None:
 
 def _is_own_copy(name: str, folder: Path) -> bool:
     """Return True if `folder` has the stored code `name`, and only files that the user has too."""
-    from quorbit.node.external.command import command_of
-    from quorbit.node.protocol_registry import is_kept_in
-    from quorbit.node.protocol_source import KEPT
-
     if not is_kept_in(name, folder):
         return False
     run = folder.resolve().parent
@@ -87,12 +84,6 @@ def _is_own_copy(name: str, folder: Path) -> bool:
 
 def _list_origins(run: Path) -> list[Path]:
     """Return the user's folders below the working directory from which a run has copied its code, except copies."""
-    import json
-
-    from quorbit.node.protocol_source import is_kept
-    from quorbit.result.model import FILES
-    from quorbit.scenario.merge.layers import value_at
-
     with suppress(OSError, ValueError, RecursionError):  # a study's first runs have no such file
         content = json.loads((run / FILES.numbers).read_bytes())
         keys = ("scenario", "consensus", "protocol_folder"), ("scenario", "application", "folder")
@@ -111,8 +102,6 @@ def _is_original(own: Path, stored: Path, run: Path) -> bool:
 
 def _is_own_command(command: Command, folders: list[Path]) -> bool:
     """Return True if a scenario in `folders` has this command line, which is code too."""
-    import tomllib
-
     for file in (file for folder in folders for file in folder.glob("*.toml")):
         with suppress(OSError, ValueError, LookupError, TypeError):  # it may be any other file
             if tomllib.loads(file.read_text(encoding="utf-8-sig"))["consensus"]["command"] == list(command.words):
@@ -122,11 +111,6 @@ def _is_own_command(command: Command, folders: list[Path]) -> bool:
 
 def load_without_writing(scenario: Scenario) -> None:
     """Do what `load_run_protocol` does, but raise ScenarioError if the code has written a file, or is about to."""
-    from quorbit.node.user_files.file_use import RefusedWriteError, refusing_writes
-    from quorbit.report.replay import would_write
-    from quorbit.scenario.files.bundle_files import WRITTEN_FILE
-    from quorbit.virtual.unasked_runs import are_reruns_asked
-
     named = scenario.consensus.protocol_folder, None if scenario.application is None else scenario.application.folder
     folders = [] if are_reruns_asked() else [folder for folder in named if folder is not None]
     for file in filter(Path.is_file, (folder / WRITTEN_FILE for folder in folders)):
@@ -141,13 +125,6 @@ def load_without_writing(scenario: Scenario) -> None:
 
 def load_run_protocol(scenario: Scenario) -> None:
     """Load a stored run's protocol, attacks and application, after naming their files. Raises ScenarioError."""
-    from quorbit.node.applications.registry import application_needs_import, load_application
-    from quorbit.node.attack_registry import attack_needs_import, load_attack
-    from quorbit.node.external.command import command_of
-    from quorbit.node.protocol_registry import file_to_import, needs_import
-    from quorbit.scenario import ScenarioError
-    from quorbit.scenario.checks.protocol import attacks_of, load_scenario_protocol
-
     name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
     if (command := command_of(name)) is not None:
         print(f"running the program of this run: {str(command)!r} in {command.folder!r}", file=sys.stderr, flush=True)

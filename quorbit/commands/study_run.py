@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
+from difflib import get_close_matches
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -11,11 +12,16 @@ import typer
 from quorbit.commands.run_folder import read_study_in
 from quorbit.commands.terminal import warn
 from quorbit.escaping import command_line
+from quorbit.network.tables.text_files import without_controls
+lazy from quorbit.example_menu import example_names
+lazy from quorbit.result.model import Result
+lazy from quorbit.scenario import Scenario, make_scenario
+lazy from quorbit.scenario.quantities import in_short
+lazy from quorbit.study.findings import Findings
+lazy from quorbit.study.output.stored_study import TABLE_FILE, read_rows
+lazy from quorbit.study.runs.run_draws import DRAWS_FILE, read_run_tables
 
 if TYPE_CHECKING:
-    from quorbit.result.model import Result
-    from quorbit.scenario import Scenario
-    from quorbit.study.findings import Findings
     from quorbit.study.runs.row import Row
     from quorbit.study.runs.run_draws import StoredTables
 
@@ -43,8 +49,6 @@ class StudyRun:
         return f"{self.folder.resolve().name}-repetition{self.row.repetition}"
 
     def load(self, settings: Sequence[str]) -> Scenario:
-        from quorbit.scenario import make_scenario
-
         return make_scenario(self.stored.tables, settings, folder=self.stored.folder)
 
     def tell_if_same(self, result: Result) -> None:
@@ -87,18 +91,11 @@ def find_study_run(path: Path, variant: str | None, repetition: int | None, sett
 
 def _also_names_scenario(folder: Path) -> bool:
     """Return True if `folder` is also short for a scenario file beside it, or is the name of an example."""
-    from quorbit.example_menu import example_names
-
     return Path(f"{folder}.toml").is_file() or folder.as_posix() in example_names()
 
 
 def _choose_variant(folder: Path, study: Findings, asked: str | None) -> str:
     """Return the name of the variant that has `asked` as its name, or else as its label in tables."""
-    from difflib import get_close_matches
-
-    from quorbit.network.tables.text_files import without_controls
-    from quorbit.scenario.quantities import in_short
-
     names = list(study.design.variants)
     if asked in names:
         return asked
@@ -112,8 +109,6 @@ def _choose_variant(folder: Path, study: Findings, asked: str | None) -> str:
 
 
 def _find_row(folder: Path, study: Findings, variant: str, repetition: int) -> Row:
-    from quorbit.study.output.stored_study import TABLE_FILE, read_rows
-
     rows = {row.repetition: row for row in read_rows(folder, study) if row.variant == variant}
     if not rows:
         raise incomplete_study(f"{folder}: lacks the {TABLE_FILE} of its runs", study)
@@ -123,8 +118,6 @@ def _find_row(folder: Path, study: Findings, variant: str, repetition: int) -> R
 
 
 def _read_tables(folder: Path, study: Findings, row: Row) -> StoredTables:
-    from quorbit.study.runs.run_draws import DRAWS_FILE, read_run_tables
-
     try:
         stored = read_run_tables(folder, row)
     except ValueError as error:
@@ -139,7 +132,5 @@ def _read_tables(folder: Path, study: Findings, row: Row) -> StoredTables:
 
 def incomplete_study(problem: str, study: Findings) -> typer.BadParameter:
     """Return the error for a study's folder that lacks something, with the command that makes the study anew."""
-    from quorbit.network.tables.text_files import without_controls
-
     command = f": {without_controls(study.command)}" if study.command else ""
     return typer.BadParameter(f"{problem}; run the study again{command}", param_hint="STUDY")

@@ -13,16 +13,20 @@ from contextvars import ContextVar
 from functools import wraps
 from io import TextIOWrapper
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TextIO
+from typing import Any, Final, TextIO
+lazy import webbrowser
 
 import typer
+lazy from rich.console import RenderableType
 
 from quorbit.install_advice import install_command
 from quorbit.network.tables.text_files import without_controls
 from quorbit.node.signal_handlers import handling
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
+lazy from quorbit.commands.literal_console import LiteralConsole
+lazy from quorbit.network.clock import TimeStandsStillError
+lazy from quorbit.node.contract import ProtocolError, format_protocol_error
+lazy from quorbit.scenario import ScenarioError
+lazy from quorbit.stored_format import UnreadableRunError
 
 WIDE = 120
 DONE, FAILED, MISTAKE, INVALID, INTERRUPTED = 0, 1, 2, 3, 130
@@ -60,11 +64,6 @@ def report_user_errors[**Arguments](command: Callable[Arguments, int]) -> Callab
 
     @wraps(command)
     def careful(*args: Arguments.args, **kwargs: Arguments.kwargs) -> int:
-        from quorbit.network.clock import TimeStandsStillError
-        from quorbit.node.contract import ProtocolError, format_protocol_error
-        from quorbit.scenario import ScenarioError
-        from quorbit.stored_format import UnreadableRunError
-
         before = _RESULTS.set(_RESULTS.get() or sys.stdout)  # one command may call another
         try:
             with redirect_stdout(sys.stderr):
@@ -134,8 +133,6 @@ def print_verbatim(text: str) -> None:
 
 def print_page(file: Path, show: bool) -> None:
     """Print the path of an HTML page and, if `show` is set, open it in the browser."""
-    import webbrowser
-
     print_line(file)
     if show:
         webbrowser.open(file.resolve().as_uri())
@@ -143,8 +140,6 @@ def print_page(file: Path, show: bool) -> None:
 
 def print_table(renderable: RenderableType) -> None:
     """Print a rich renderable on stdout, `WIDE` characters wide for a file or a pipe, and flush."""
-    from quorbit.commands.literal_console import LiteralConsole
-
     stdout = _RESULTS.get() or sys.stdout
     LiteralConsole(stdout, None if stdout.isatty() else WIDE).print(renderable, crop=False)
     stdout.flush()

@@ -3,9 +3,12 @@
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
+lazy from rich.console import Group, RenderableType
+lazy from rich.table import Table
+lazy from rich.text import Text
 
 from quorbit.commands.options import AsJson, complete_run
 from quorbit.commands.progress import ProgressLine
@@ -14,13 +17,32 @@ from quorbit.commands.step_scripts import is_script, play_script
 from quorbit.commands.stored_code import RunProtocol, check_own_code, check_stored_file, load_without_writing
 from quorbit.commands.terminal import DONE, print_json, print_table, report_user_errors, warn
 from quorbit.time_units import parse_seconds
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from quorbit.report.races import Race
-    from quorbit.report.trace.excerpts import Excerpt
-    from quorbit.result.model import Result
+lazy from quorbit.example_menu import example_names
+lazy from quorbit.node.user_files.file_use import RefusedWriteError
+lazy from quorbit.report.race_tables import (
+    RIVAL_COLUMNS,
+    describe_race,
+    list_heights,
+    race_as_json,
+    receipt_rows,
+    rival_rows,
+)
+lazy from quorbit.report.races import Race, Races
+lazy from quorbit.report.replay import RunReplayer, would_write
+lazy from quorbit.report.trace.excerpts import (
+    Excerpt,
+    Selection,
+    around_failure,
+    excerpt,
+    find_blocks,
+    find_race,
+    first_final,
+)
+lazy from quorbit.result.model import Result
+lazy from quorbit.scenario import load_scenario
+lazy from quorbit.scenario.files.code_files import CodeFiles
+lazy from quorbit.virtual.simulation import simulate
+lazy from quorbit.virtual.unasked_runs import only_reading, reruns_asked
 
 MOST_LINES: Final = 200
 """Maximum number of lines printed as text. `--json` prints all of them."""
@@ -71,8 +93,6 @@ def trace(
     run_protocol: RunProtocol = False,
 ) -> int:
     """Print the messages and events of a run."""
-    from quorbit.virtual.unasked_runs import reruns_asked
-
     if around not in (None, "failure"):
         raise typer.BadParameter(f"{around}: must be failure", param_hint="--around")
     if between and (len(between) != 2 or between[0] > between[1]):
@@ -98,8 +118,6 @@ def trace(
 
 
 def _print_trace(found: Excerpt, race: Race | None, replicas: frozenset[int], as_json: bool) -> None:
-    from quorbit.report.race_tables import race_as_json
-
     warn([found.doubt] if found.doubt else [])
     if as_json:
         events = [{"at_s": each.at_s, "replicas": each.replicas, "text": each.text} for each in found.lines]
@@ -114,9 +132,6 @@ def _print_trace(found: Excerpt, race: Race | None, replicas: frozenset[int], as
 
 
 def _point_to_races(result: Result) -> None:
-    from quorbit.report.race_tables import list_heights
-    from quorbit.report.races import Races
-
     races = Races(result)
     if races.heights:
         print(f"{list_heights(races)}; --block shows each", file=sys.stderr)
@@ -124,14 +139,6 @@ def _point_to_races(result: Result) -> None:
 
 def _result(run: Path, line: ProgressLine, run_protocol: bool) -> Result:
     """Read the stored run in a folder or, if `run` is a scenario, simulate it now."""
-    from quorbit.example_menu import example_names
-    from quorbit.node.user_files.file_use import RefusedWriteError
-    from quorbit.report.replay import would_write
-    from quorbit.scenario import load_scenario
-    from quorbit.scenario.files.code_files import CodeFiles
-    from quorbit.virtual.simulation import simulate
-    from quorbit.virtual.unasked_runs import only_reading, reruns_asked
-
     is_scenario = run.suffix == ".toml" and not (run.parent / "result.json").exists()
     if not is_scenario and (run.exists() or str(run) not in example_names()):
         return read_run(run)
@@ -161,9 +168,6 @@ def _excerpt(
     If no option is set, return the events that led to the run's failure. If the run did not fail, return the events of
     its first final block.
     """
-    from quorbit.report.replay import RunReplayer
-    from quorbit.report.trace.excerpts import Selection, around_failure, excerpt, find_blocks, find_race, first_final
-
     chosen = block is not None or bool(replicas) or window_s is not None
     if around and chosen:
         raise typer.BadParameter("goes without --block, --replica and --between", param_hint="--around")
@@ -196,11 +200,6 @@ def _explain_missing_violation(result: Result) -> str:
 
 def _race_tables(race: Race, replicas: frozenset[int]) -> RenderableType:
     """Build the tables of a race's blocks, and of their receptions by `replicas`, or else by a sample."""
-    from rich.console import Group
-    from rich.text import Text
-
-    from quorbit.report.race_tables import RIVAL_COLUMNS, describe_race, receipt_rows, rival_rows
-
     shown = sorted(replicas) or race.sample_replicas(MOST_REPLICAS).tolist()
     blocks = _headed_table(RIVAL_COLUMNS, rival_rows(race))
     receipts = _headed_table(("Replica", "Received, after the first proposal"), receipt_rows(race, shown))
@@ -212,8 +211,6 @@ def _race_tables(race: Race, replicas: frozenset[int]) -> RenderableType:
 
 
 def _headed_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> RenderableType:
-    from rich.table import Table
-
     table = Table(box=None, pad_edge=False)
     for name in head:
         table.add_column(name, overflow="fold")
@@ -224,10 +221,6 @@ def _headed_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> Rendera
 
 def _table(found: Excerpt) -> RenderableType:
     """Build a table of event times and descriptions that wraps at the terminal's width."""
-    from rich.console import Group
-    from rich.table import Table
-    from rich.text import Text
-
     table = Table(box=None, show_header=False, pad_edge=False)
     table.add_column(justify="right", no_wrap=True)
     table.add_column()

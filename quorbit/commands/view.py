@@ -18,6 +18,10 @@ from quorbit.commands.run_folder import (
 )
 from quorbit.commands.stored_code import RunProtocol, load_run_protocol
 from quorbit.commands.terminal import DONE, print_page, report_user_errors, report_write_errors
+lazy from quorbit.report.globe.page import globe_page, render_scene_page
+lazy from quorbit.report.globe.scene import why_no_globe
+lazy from quorbit.report.page.emulation_page import emulation_scene
+lazy from quorbit.result.model import Result
 
 
 @report_user_errors
@@ -33,11 +37,6 @@ def view(
     """Write an interactive globe of a run, as HTML."""
     check_output(out, "--out")
     import_matplotlib()
-    from quorbit.report.globe.page import globe_page, render_scene_page
-    from quorbit.report.globe.scene import why_no_globe
-    from quorbit.report.page.emulation_page import emulation_scene
-    from quorbit.result.model import Result
-
     folder = resolve_run_folder(run)
     result = read_emulation_in(folder) or read_run(run)
     if (why := why_no_globe(result.scenario)) is not None:

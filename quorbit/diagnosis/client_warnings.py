@@ -1,27 +1,23 @@
 """Warnings about clients' transactions: they reached no replica, no leader proposed them, or no link carried them."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from quorbit.diagnosis.coverage_gaps import coverage_warning
 from quorbit.network.arrays import NEVER_NS
 from quorbit.node.transactions.client_mempools import ClientRecord, Lanes
+from quorbit.node.transactions.mempool import Pool
 from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.world.fault_effects import FaultEffect
+from quorbit.world.fault_windows import Episodes
 from quorbit.world.missing_routes import describe_uncovered_stations
 from quorbit.world.network_objects import build_delay_map
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.node.transactions.mempool import Pool
-    from quorbit.world.fault_effects import FaultEffect
-    from quorbit.world.fault_windows import Episodes
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup
+lazy from quorbit.measure.metrics import BlockMetrics
 
 NOTABLE_SHARE: Final = 0.05
 """Share of a client's transactions that must be lost or overdue for a warning."""

@@ -1,7 +1,5 @@
 """The times by which a rerun is compared with its run, and the words for them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorbit.time_units import format_duration

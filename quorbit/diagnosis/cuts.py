@@ -4,33 +4,26 @@ A cut lasts if a fault without an end causes it, or if no route is found at samp
 store and forward, the contacts of the run's second half and of the next day count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
+lazy from scipy.sparse import csgraph, csr_matrix
 
 from quorbit.consensus.byzantine.withholding import Silent
 from quorbit.diagnosis.gossip_splits import has_fixed_peers, peers_remedy
-from quorbit.network.arrays import SECOND_NS
-from quorbit.network.delay_map import Outage
-from quorbit.network.model import DAY_NS
+from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
+from quorbit.network.delay_map import DelayMap, Outage
+from quorbit.network.delivery.faults import Window
+from quorbit.network.model import DAY_NS, ContactSource
 from quorbit.network.routes.contacts import links_in_contact
 from quorbit.network.routes.crossings import count_crossings
 from quorbit.network.spreading.peer_mesh import adjacency, components, reached_from
+from quorbit.scenario import Fault
 from quorbit.scenario.fault_kinds import FAULTS, harm_of, is_loss_on_lasers
-from quorbit.world.fault_windows import outages_of, total_blackholes
+from quorbit.world.fault_windows import Episodes, outages_of, total_blackholes
 from quorbit.world.network_objects import build_delay_map, network_model_of
-
-if TYPE_CHECKING:
-    from quorbit.network.arrays import BoolArray, IntArray
-    from quorbit.network.delay_map import DelayMap
-    from quorbit.network.delivery.faults import Window
-    from quorbit.network.model import ContactSource
-    from quorbit.scenario import Fault
-    from quorbit.world.fault_windows import Episodes
-    from quorbit.world.run_settings import Setup
+lazy from quorbit.world.run_settings import Setup
 
 MOST_SAMPLES, LEAST_SAMPLES, FEW_SATELLITES = 2_000, 16, 25
 """Routes that change are looked up at up to this many times, before a missing one counts as lasting. Few satellites
@@ -59,8 +52,6 @@ class Sides:
         if np.array_equal(passes, passes.T):
             self.of[:] = components(passes)
         else:
-            from scipy.sparse import csgraph  # slow to import, and most runs do not need it
-
             self.of[:] = csgraph.connected_components(_graph(np.argwhere(passes), len(passes)), connection="strong")[1]
 
     def reached_from(self, host: int) -> BoolArray:
@@ -287,13 +278,9 @@ def _contacts_ahead(source: ContactSource, outages: Sequence[Outage], hosts: int
 
 def _reached(links: IntArray, nodes: int, sources: Sequence[int]) -> BoolArray:
     """Return a matrix [source, node] that is True if a path of `links`, which are rows of (from, to), leads there."""
-    from scipy.sparse import csgraph
-
     found: BoolArray = np.isfinite(csgraph.dijkstra(_graph(links, nodes), indices=sources, unweighted=True))
     return found
 
 
 def _graph(links: IntArray, nodes: int) -> Any:
-    from scipy.sparse import csr_matrix
-
     return csr_matrix((np.ones(len(links)), (links[:, 0], links[:, 1])), shape=(nodes, nodes))

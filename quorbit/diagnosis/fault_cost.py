@@ -1,7 +1,5 @@
 """What a rerun without some of a run's faults has measured. `virtual/reruns/` makes the reruns."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from quorbit.measure.result_structs import ReportPart

@@ -3,8 +3,6 @@
 It is no violation, because the enclosing protocol may be built to outlast such a group.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 

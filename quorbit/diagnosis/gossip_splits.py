@@ -1,10 +1,8 @@
 """Finds out whether faults have split a gossip graph whose peers are never replaced."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import chain, pairwise
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -14,9 +12,7 @@ from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.peer_mesh import adjacency, components
 from quorbit.scenario.merge.default_network import replacement_ns
 from quorbit.world.changing_peers import reachability_of
-
-if TYPE_CHECKING:
-    from quorbit.world.run_settings import Setup
+lazy from quorbit.world.run_settings import Setup
 
 MOST_PHASES: Final = 20
 """Number of periods between changes of the faults that are examined, the longest first."""

@@ -1,9 +1,8 @@
 """Warns of faults that changed nothing, or that may have missed the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
+
+lazy from pyarrow import Table
 
 from quorbit.measure.block_log import BlockLog
 from quorbit.scenario.fault_kinds import FAULTS, harm_of
@@ -11,9 +10,7 @@ from quorbit.scenario.quantities import seconds
 from quorbit.world.fault_effects import FaultEffect
 from quorbit.world.first_leader import takes_down_only
 from quorbit.world.run_settings import Setup
-
-if TYPE_CHECKING:
-    from pyarrow import Table
+lazy from quorbit.node.external.protocol import why_inapplicable
 
 
 def idle_fault_warnings(setup: Setup, begun: Sequence[FaultEffect], *, too_short: bool = False) -> Iterator[str]:
@@ -29,8 +26,6 @@ def idle_fault_warnings(setup: Setup, begun: Sequence[FaultEffect], *, too_short
             "hold messages back with later(), or compare now_ns with a time"
         )
     for fault in begun:
-        from quorbit.node.external.protocol import why_inapplicable
-
         if fault.of_dish or fault.stray_timers or (fault.struck_ns == () and may_strike_later):
             continue
         if fault.struck_ns == ():

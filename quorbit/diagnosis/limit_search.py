@@ -1,7 +1,5 @@
 """What the search for a run's limit has measured. `virtual/reruns/` makes the reruns."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Annotated
 

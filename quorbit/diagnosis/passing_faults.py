@@ -1,19 +1,13 @@
 """Tells whether a chain had to wait for faults that passed before any view timed out."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import numpy as np
 
 from quorbit.diagnosis.cuts import open_pairs_at, sides_of
 from quorbit.diagnosis.stop_causes import has_quorum, voters_at
 from quorbit.diagnosis.unrouted_leaders import leader_of
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.measure.stalls import Period
-    from quorbit.world.run_settings import Setup
+from quorbit.measure.metrics import BlockMetrics
+from quorbit.measure.stalls import Period
+from quorbit.world.run_settings import Setup
 
 
 def hit_needed_replicas(setup: Setup, whole: BlockMetrics, period: Period) -> bool:

@@ -1,21 +1,16 @@
 """Warns if Tendermint's timer for lost votes, which CometBFT does not have, may decide the recovery from a fault."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from quorbit.consensus.protocols.tendermint import REPEAT, TendermintParameters, Timeouts
+from quorbit.network.traffic_statistics import NetworkUsage
 from quorbit.scenario.fault_kinds import FAULTS, Crash
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import format_duration
 from quorbit.world.fault_effects import FaultEffect
 from quorbit.world.run_settings import Setup, view_ns_of
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.network.traffic_statistics import NetworkUsage
+lazy from quorbit.measure.metrics import BlockMetrics
 
 
 def resend_warning(

@@ -1,21 +1,17 @@
 """Finds the parts of a stall in which too few replicas for a quorum had a route to each other."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from enum import Enum, auto
 from functools import cache, partial
 from itertools import groupby, pairwise
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.diagnosis.cuts import fault_windows, open_pairs_at, routes_at, sides_of
 from quorbit.diagnosis.stop_causes import has_quorum, voters_at
+from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.stalls import Period, RouteGap, total_ns
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup
 
 PARTS: Final = 4
 """Gaps count as a cause if one began with the stall, or if they fill one of this many parts of it. A brief gap during

@@ -1,27 +1,22 @@
 """Says what a run's length has left out, and which key gives it enough blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from math import ceil
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.consensus.replica import Dag
 from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.measure.pauses import STALL_FACTOR
 from quorbit.measure.statistics import MS
 from quorbit.network.space.constants import DAY_S
+from quorbit.scenario import Scenario
 from quorbit.scenario.assumptions.network import duration_for_handovers_s
 from quorbit.scenario.merge.default_length import ENOUGH_BLOCKS, follows_time
 from quorbit.scenario.merge.run_length import find_longer_length, given_blocks
 from quorbit.scenario.unused.keys import unused_keys
 from quorbit.time_units import format_duration
-from quorbit.world.run_settings import protocol_parameters
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.scenario import Scenario
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup, protocol_parameters
+lazy from quorbit.measure.metrics import BlockMetrics
 
 MISSED_EVENTS: Final = "missed_events"
 FEW_BLOCKS: Final = "few_blocks"

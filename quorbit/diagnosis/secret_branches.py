@@ -1,7 +1,5 @@
 """Finds the secret branch that will replace final blocks once its miners publish it, after the run has ended."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Warnings about how a run is set up, which need none of its events."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The warning that a written `select` has put host groups on the same satellites or stations."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final

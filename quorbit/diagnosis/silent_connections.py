@@ -1,24 +1,20 @@
 """Finds a recovery that was mostly the wait of connections for their next retransmission, and not the protocol's."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.diagnosis.caveats import RunCaveat
+from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.recovery import recovery
 from quorbit.network.arrays import SECOND_NS
+from quorbit.network.transport.silences import Silence
 from quorbit.scenario.assumptions.alternatives import is_cutting
 from quorbit.scenario.quantities import milliseconds
 from quorbit.scenario.transport_keys import ETCD_GIVE_UP_S
 from quorbit.time_units import format_duration
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.network.transport.silences import Silence
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup
 
 SILENT_CONNECTIONS: Final = "silent_connections"
 EXAMINED: Final = 8

@@ -1,26 +1,19 @@
 """Finds out whether a chain has split: honest replicas build different branches, and are cut apart for good."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
-from quorbit.diagnosis.cuts import find_lasting_cut, inactive_hosts, lasting_begins_ns, lasting_episodes
-from quorbit.diagnosis.stop_causes import Cause
-from quorbit.measure.block_log import NOT_YET
-
-if TYPE_CHECKING:
-    from quorbit.consensus.messages import Block
-    from quorbit.diagnosis.cuts import Cut, Sides
-    from quorbit.diagnosis.stop_causes import Stop
-    from quorbit.measure.block_log import BlockLog
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.network.arrays import BoolArray, FloatArray
-    from quorbit.world.run_settings import Setup
+from quorbit.consensus.messages import Block
+from quorbit.diagnosis.cuts import Cut, Sides, find_lasting_cut, inactive_hosts, lasting_begins_ns, lasting_episodes
+from quorbit.diagnosis.stop_causes import Cause, Stop
+from quorbit.measure.block_log import NOT_YET, BlockLog
+from quorbit.measure.metrics import BlockMetrics
+from quorbit.network.arrays import BoolArray, FloatArray
+from quorbit.world.run_settings import Setup
 
 
 class Split(NamedTuple):

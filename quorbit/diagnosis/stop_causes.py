@@ -4,12 +4,10 @@ A last pause is unusual if it is the longest, and over four times the usual one.
 and Gasper `MISSED_EPOCHS` epochs. A chain without empty blocks may be idle, if its leader has no transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from itertools import groupby
 from math import ceil
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -20,6 +18,7 @@ from quorbit.consensus.replica import Chained, Checkpoints, Lockstep
 from quorbit.consensus.types import Committee, ReplicaId, View
 from quorbit.diagnosis.client_warnings import count_waiting, keeps_transactions
 from quorbit.diagnosis.cuts import (
+    Sides,
     crashed_hosts,
     cut_off_hosts,
     find_lasting_cut,
@@ -37,10 +36,12 @@ from quorbit.diagnosis.run_length import advise_length
 from quorbit.diagnosis.stall_warnings import find_short_run
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.epochs_as_chain import VIEW_BITS
+from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.throughput import count_backlog
 from quorbit.network.arrays import NEVER_NS
 from quorbit.node.transactions.client_mempools import Lanes
+from quorbit.node.transactions.mempool import Pool
 from quorbit.scenario.quantities import in_short
 from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.world.missing_routes import (
@@ -49,14 +50,8 @@ from quorbit.world.missing_routes import (
     explain_missing_isls,
     largest_connected_group,
 )
-from quorbit.world.run_settings import protocol_parameters
+from quorbit.world.run_settings import Setup, protocol_parameters
 from quorbit.world.stakes import format_stake
-
-if TYPE_CHECKING:
-    from quorbit.diagnosis.cuts import Sides
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.node.transactions.mempool import Pool
-    from quorbit.world.run_settings import Setup
 
 LOCKSTEP_LEADERS: Final = 3
 """Streamlet needs notarised blocks in three consecutive epochs (Chan and Shi, AFT 2020)."""

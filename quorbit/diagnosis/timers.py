@@ -1,9 +1,7 @@
 """Finds out whether timers, and not the network, make most of a run's time to finality."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import numpy as np
 
@@ -11,11 +9,8 @@ from quorbit.consensus.pace import units_per_s
 from quorbit.consensus.replica import Chained, Dag, LaneCuts
 from quorbit.measure.result_structs import LESS, ReportPart, Unit
 from quorbit.measure.statistics import MS, percentile
-from quorbit.world.run_settings import epoch_length_ns, leader_timeout
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics, PropagationMetrics
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup, epoch_length_ns, leader_timeout
+lazy from quorbit.measure.metrics import BlockMetrics, PropagationMetrics
 
 MOST_DOUBLINGS: Final = 20
 """Timeouts double with each view that fails in a row. Further doublings outlast any pause."""

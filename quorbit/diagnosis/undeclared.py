@@ -1,7 +1,5 @@
 """The caveat on a user's protocol that is fast because none of its messages pays for the transactions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Set
 
 from quorbit.diagnosis.caveats import RunCaveat

@@ -1,21 +1,16 @@
 """Finds the leaders that held a chain up because they had no route to a quorum, which the other replicas still had."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 import numpy as np
 
 from quorbit.diagnosis.cuts import open_pairs_at, routes_at, sides_of
 from quorbit.diagnosis.route_gaps import ONSET_BLOCKS, ONSET_PROBES
 from quorbit.diagnosis.stop_causes import has_quorum
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.measure.stalls import Period
-    from quorbit.network.arrays import BoolArray
-    from quorbit.world.run_settings import Setup
+from quorbit.measure.metrics import BlockMetrics
+from quorbit.measure.stalls import Period
+from quorbit.network.arrays import BoolArray
+from quorbit.world.run_settings import Setup
 
 
 def find_unrouted_leaders(

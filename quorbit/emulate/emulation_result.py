@@ -1,7 +1,5 @@
 """The result of an emulation: the programs' outcomes, the traffic between them, and how late packets were."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final

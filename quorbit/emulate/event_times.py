@@ -4,27 +4,23 @@ Each event has a key, such as a block hash. An event's delay is measured from th
 member is one emulated host.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from statistics import median
-from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
+from typing import Annotated, Final, NamedTuple
 
 import msgspec
 import numpy as np
+lazy import pyarrow as pa
+lazy from pyarrow import Table
 
 from quorbit.emulate.log_events import LoggedEvent
 from quorbit.measure.result_structs import ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE
-
-if TYPE_CHECKING:
-    from pyarrow import Table
-
-    from quorbit.network.delay_map import DelayMap
+from quorbit.network.delay_map import DelayMap
 
 Happened = dict[tuple[str, str | float, int], int]
 """The time of the first occurrence of each (event, key, member)."""
@@ -83,8 +79,6 @@ COLUMNS: Final = {
 
 def log_events_table(rows: Sequence[EventRow]) -> Table:
     """Convert `rows`, the events found in the programs' logs, into the Arrow table `log_events`."""
-    import pyarrow as pa
-
     return pa.table(
         {
             name: pa.array([row[place] for row in rows], getattr(pa, kind)())

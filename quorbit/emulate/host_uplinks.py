@@ -1,7 +1,5 @@
 """The limits of emulated hosts on what they send: an uplink that their connections share, and a rate per connection."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from heapq import heappop, heappush

@@ -1,7 +1,5 @@
 """Start, control and kill the emulated hosts ("members"), each isolated in its own Linux namespaces."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -4,8 +4,6 @@ All other keys act, or belong to a feature that `requirements` refuses. `tests/l
 for every key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

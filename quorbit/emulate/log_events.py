@@ -1,7 +1,5 @@
 """Extract events, each with a key and a timestamp, from the logs of emulated programs."""
 
-from __future__ import annotations
-
 import re
 import signal
 import time
@@ -9,16 +7,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from quorbit.emulate.log_text import without_colours
 from quorbit.emulate.log_values import read_value
 from quorbit.node.signal_handlers import handling
 from quorbit.scenario.formulas import Formula
-
-if TYPE_CHECKING:
-    from quorbit.emulate.timestamp_output import LogGrowth
-    from quorbit.scenario.programs import LogEvent
+from quorbit.scenario.programs import LogEvent
+lazy from quorbit.emulate.timestamp_output import LogGrowth
 
 PORTION_BYTES: Final = 1 << 17
 PATTERN_LIMIT_S: Final = 2.0

@@ -1,7 +1,5 @@
 """Clean up program output: strip terminal escape sequences, and find a log's last line."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final

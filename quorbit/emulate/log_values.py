@@ -1,7 +1,5 @@
 """The numbers and timestamps that programs write in their logs."""
 
-from __future__ import annotations
-
 import re
 import time
 from contextlib import suppress

@@ -14,8 +14,6 @@ program, with the fields of `isolation.StartedProgram`; finally {"stop": SECONDS
 It is started by its path and imports only the standard library, so that it starts quickly.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import ipaddress

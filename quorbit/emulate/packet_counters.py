@@ -3,8 +3,6 @@
 A histogram records lateness, which is how long after its due time a packet was delivered.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter
 from collections.abc import Iterator

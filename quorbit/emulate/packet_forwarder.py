@@ -5,8 +5,6 @@ packets are forwarded, so TCP, UDP and QUIC work. A large offloaded segment pass
 segmentation header, and counts as the packets that it represents.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import time

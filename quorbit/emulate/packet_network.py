@@ -1,11 +1,9 @@
 """Build the packet network of an emulation from the network model that simulations use."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.emulate.host_uplinks import HostUplinks
 from quorbit.emulate.packet_forwarder import InOrder
@@ -13,17 +11,15 @@ from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.faults import NetworkFault, RandomFault, with_duplicates
 from quorbit.network.delivery.forwarding import Direct, Forwarding
+from quorbit.network.delivery.queued_links import Fabric
 from quorbit.network.model import DeliveryParts
 from quorbit.network.routes.precomputed_delays import EVERYBODY, Timetable
 from quorbit.node.random_streams import numpy_random, python_random
+from quorbit.scenario import Scenario
 from quorbit.world.host_rates import host_limits_of
 from quorbit.world.network_objects import build_delay_map, network_model_of
 from quorbit.world.run_settings import conditions_of
-
-if TYPE_CHECKING:
-    from quorbit.network.delivery.queued_links import Fabric
-    from quorbit.scenario import Scenario
-    from quorbit.world.build import World
+lazy from quorbit.world.build import World
 
 MTU_BYTES: Final = 1500
 

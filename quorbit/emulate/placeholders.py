@@ -1,20 +1,16 @@
 """Expand placeholders such as `{address}` and `{peers}` in the commands and environments of emulated programs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.emulate.isolation import StartedProgram
+from quorbit.scenario import Program
 from quorbit.scenario.programs import NODE_PLACEHOLDER
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Program
-    from quorbit.world.build import World
+lazy from quorbit.world.build import World
 
 NETWORK: Final = IPv4Address("10.0.0.0")
 PREFIX_BITS: Final = 16

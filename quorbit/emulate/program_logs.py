@@ -1,18 +1,14 @@
 """Read the logs of emulated programs: their readiness, their events and their last line."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.emulate.isolation import IsolationError
 from quorbit.emulate.log_events import LoggedEvent, LogPattern, RunStart, needs_clock, read_log_events
 from quorbit.emulate.log_text import last_line, without_colours
 from quorbit.emulate.timestamp_output import LogClock, LogGrowth
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Program
+from quorbit.scenario import Program
 
 _READ_AGAIN_BYTES: Final = 4_096
 """Overlap between consecutive reads of a log, in case the `ready` text was only partly written."""

@@ -1,21 +1,17 @@
 """Check that a scenario can be emulated, before any program starts."""
 
-from __future__ import annotations
-
 import os
 import shutil
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from quorbit.scenario import Scenario
 from quorbit.scenario.checks.programs import check_program
 from quorbit.scenario.features import IN_SECONDS, Feature, features_of
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import LEADER
 from quorbit.scenario.name_lookup import Places
 from quorbit.world.resource_estimate import check_needs
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
-    from quorbit.world.build import World
+lazy from quorbit.world.build import World
 
 SUPPORTS: Final = frozenset(
     {

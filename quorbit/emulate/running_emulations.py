@@ -1,7 +1,5 @@
 """Lock and find the folders of running emulations, and run a shell or command inside one of their emulated hosts."""
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

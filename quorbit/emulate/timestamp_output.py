@@ -1,7 +1,5 @@
 """Timestamp log lines by watching the log files grow with inotify."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import time

@@ -1,7 +1,5 @@
 """The scenarios of the attacks that `quorbit.fuzz.pauses` judges, each drawn so that its attackers can do harm."""
 
-from __future__ import annotations
-
 import random
 from typing import Final
 

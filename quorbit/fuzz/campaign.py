@@ -3,8 +3,6 @@
 It stops at its count or time limit, or at the first failure.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import sys
 import time

@@ -1,7 +1,5 @@
 """Lets a campaign end the batches that its worker processes have begun."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from ctypes import c_bool
 from itertools import takewhile

@@ -4,8 +4,6 @@ The committee, the adversaries and the first faults come from `draw`. The other 
 so a new key or menu entry is fuzzed automatically. Keys that scenario validation rejects are then removed.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable, Iterator, Sequence

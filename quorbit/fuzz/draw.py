@@ -3,8 +3,6 @@
 A scenario is drawn as the tables of a scenario file, so a failing one can be saved and run again.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable, Collection, Iterator, Sequence

@@ -3,8 +3,6 @@
 The two digests differ if a run depends on the iteration order of a set, or on earlier runs in its process.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence

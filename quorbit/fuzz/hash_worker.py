@@ -4,8 +4,6 @@ That variable fixes the iteration order of sets of strings, which otherwise diff
 the worker exchange pickles over pipes. The worker exits when its input is closed.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import subprocess

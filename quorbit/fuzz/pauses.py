@@ -3,8 +3,6 @@
 Each run is compared with one in which the attackers are only silent, because the protocol has to bear that anyway.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

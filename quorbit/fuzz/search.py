@@ -6,8 +6,6 @@ with one in which that replica is silent, because a slowdown that a crash would 
 are below Δ and no message is lost, so a replica that commits nothing for long has stalled.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -1,7 +1,5 @@
 """Shrinking: from a scenario that fails to a smaller one that fails in the same way."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from copy import deepcopy

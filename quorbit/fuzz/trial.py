@@ -1,7 +1,5 @@
 """A trial: one run of a fuzzed scenario, with the checks that failed and the kinds of event that occurred."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Access to the broker: which one a run uses, and the credentials of the launcher and each node."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 It is a program of its own: it is started by its path and imports nothing of Quorbit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

@@ -7,8 +7,6 @@ private folder, and never in a command line or an environment, which other users
 A broker must never lose a message silently, so all limits of its queues to slow readers are lifted.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import importlib.util

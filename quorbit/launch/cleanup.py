@@ -1,7 +1,5 @@
 """Starts and controls the cleanup process, a helper that stops a run's processes even if the launcher is killed."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -9,8 +9,6 @@ command to keep running, and {"restart": PATH} restarts the command with that lo
 only the standard library, to be ready at once.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

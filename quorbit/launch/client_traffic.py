@@ -4,8 +4,6 @@ Clients do not react to replicas, so they need no processes of their own. The si
 each transaction will arrive. After the run, this module reconstructs what became of the transactions.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,13 +1,7 @@
 """The choice of the clock by which a scenario runs on node processes."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from quorbit.launch.supported_on_nodes import in_real_time
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
+from quorbit.scenario import Scenario
 
 
 def with_chosen_clock(scenario: Scenario, *, needs_real_time: bool = False) -> Scenario:

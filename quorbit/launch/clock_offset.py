@@ -1,8 +1,6 @@
 """Estimates the offset of another machine's clock from timed requests (Cristian, "Probabilistic clock
 synchronization", 1989)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ All calls go through the scheduler, so the launcher need not reach the workers. 
 loop, which has its own thread: a launcher that is busy still renews its leases.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets
@@ -15,7 +13,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from distributed import Client
 from distributed.comm.core import CommClosedError
@@ -32,10 +30,8 @@ from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.node.contract import TRACEBACK
 from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.watchdog import TIMEOUT_VARIABLE
+from quorbit.scenario import Scenario
 from quorbit.scenario.files.bundle_files import Portable
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
 
 PROBES: Final = 20
 """Number of requests in one measurement of a worker's clock."""

@@ -1,7 +1,5 @@
 """Merge the event traces that node processes report into one ordered trace, for the observers that simulations use."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile

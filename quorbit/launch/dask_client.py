@@ -1,7 +1,5 @@
 """The connection to a Dask scheduler, for studies and for runs on real nodes."""
 
-from __future__ import annotations
-
 import importlib.metadata
 from collections.abc import Callable, Mapping
 from typing import Any, Final

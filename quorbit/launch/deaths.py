@@ -1,7 +1,5 @@
 """The deaths and pauses of node processes that the scenario did not plan, and the warnings that name them."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice

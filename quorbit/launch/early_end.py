@@ -1,19 +1,15 @@
 """Ends a run in real time once the replicas of an algorithm without a chain have finished."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.checks.finishing import FinishLog
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.process.trace_log import FinishedRecord, TraceRecord
-
-if TYPE_CHECKING:
-    from quorbit.launch.launcher_channel import LauncherChannel
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup
+lazy from quorbit.launch.launcher_channel import LauncherChannel
 
 _POLL_S: Final = 0.02
 

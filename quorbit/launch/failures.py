@@ -4,8 +4,6 @@ A run ends with a partial result. A served chain goes on without a silent node, 
 if the others have a quorum.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Assigns the replicas of a run to node processes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final

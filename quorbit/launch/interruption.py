@@ -1,7 +1,5 @@
 """Turns Ctrl-C and similar signals into a request to stop, so that a run can still keep its result."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import select

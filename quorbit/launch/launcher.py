@@ -1,7 +1,5 @@
 """The launcher: runs a scenario on real processes. It starts a broker and the nodes, and collects their traces."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os
@@ -39,21 +37,21 @@ from quorbit.network.mqtt.probe import SizeCheck
 from quorbit.node.applications.abci import CONNECT_TIMEOUT_S as APPLICATION_TIMEOUT_S
 from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.process.frame_types import Heartbeat, run_name
+from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
 from quorbit.node.user_files.file_use import RefusedWriteError
+from quorbit.result.model import Result
+from quorbit.scenario import Scenario
 from quorbit.virtual.leader_search import find_leaders
 from quorbit.virtual.reruns.sample_monitor import SampleMonitor
 from quorbit.virtual.unasked_runs import describe_write
+from quorbit.world.build import World
 from quorbit.world.resource_estimate import check_processes
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
     from quorbit.launch.cluster import Cluster
-    from quorbit.node.process.hosted_replica import NodeReport
-    from quorbit.result.model import Result
-    from quorbit.scenario import Scenario
-    from quorbit.world.build import World
 
 CONNECT_TIMEOUT_S = 15.0
 READY_TIMEOUT_S = 30.0

@@ -1,7 +1,5 @@
 """The launcher's MQTT channel to the nodes: it publishes configurations and run status, and receives their reports."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

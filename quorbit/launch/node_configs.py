@@ -1,7 +1,5 @@
 """Builds the configuration that the launcher sends to each replica of a run on real nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The interface through which the launcher controls one node process, and its implementation on this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

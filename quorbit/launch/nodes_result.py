@@ -1,12 +1,9 @@
 """Builds the result of a run on real processes, with the observers, checks and metrics that simulations use."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
 import msgspec
 import numpy as np
@@ -54,6 +51,8 @@ from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import Envelope
 from quorbit.result.build_result import EngineReport, build_result
+from quorbit.result.model import Result
+from quorbit.scenario import Mqtt
 from quorbit.scenario.features import Feature
 from quorbit.time_units import three_digits
 from quorbit.virtual.reruns.sample_monitor import UNMONITORED, SampleMonitor
@@ -62,10 +61,6 @@ from quorbit.world.fault_effects import fault_effects
 from quorbit.world.fault_windows import merge_intervals
 from quorbit.world.load_takers import LoadTakers
 from quorbit.world.run_settings import Setup
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
-    from quorbit.scenario import Mqtt
 
 MIN_SLOW_HANDLERS = 3
 UNSAVED_S = 1.5 * HEARTBEAT_S

@@ -4,8 +4,6 @@ It claims the ports, starts any ABCI applications, keeps sending the nodes their
 their states.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import socket

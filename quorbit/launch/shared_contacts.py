@@ -4,14 +4,13 @@ A contact plan does not tell: that depends on the messages. So a trial run check
 start, and the nodes' traces are checked afterwards, which also covers later contacts and the load of a served chain.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import redirect_stdout, suppress
 from dataclasses import replace
 from io import StringIO
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.early_arrivals import EarlyArrivals
 from quorbit.node.contract import ProtocolError
 from quorbit.node.user_files.file_use import RefusedWriteError
@@ -20,10 +19,7 @@ from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.scenario.mistakes import Mistake
 from quorbit.virtual.assemble import assemble
 from quorbit.virtual.unasked_runs import leaving_no_trace
-
-if TYPE_CHECKING:
-    from quorbit.network.delivery.channel import Channel
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup
 
 TRIAL_MESSAGES: Final = 3_000
 _SLICE, _MAX_SLICES = 250, 400

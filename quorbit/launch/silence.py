@@ -1,7 +1,5 @@
 """Notices that a node of a run in real time has frozen, without mistaking a busy or suspended machine for that."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """A hash of the installed code, by which stored runs and other machines are known to have the same."""
 
-from __future__ import annotations
-
 import os
 from functools import cache
 from hashlib import blake2b

@@ -1,7 +1,5 @@
 """Supervision of one node: start its process, kill it when the scenario crashes it, restart it when it has died."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

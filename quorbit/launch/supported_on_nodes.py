@@ -1,9 +1,8 @@
 """The features that real nodes support, and the check that a scenario uses no others."""
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
+from quorbit.scenario import Scenario
 from quorbit.scenario.features import IN_SECONDS, Feature, features_of
 from quorbit.scenario.merge.default_length import with_default_seconds
 from quorbit.scenario.merge.default_network import without_queues
@@ -11,9 +10,6 @@ from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.unused.missing_load import refuse_missing_load
 from quorbit.world.client_settings import refuse_external_application
 from quorbit.world.resource_estimate import check_needs
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
 
 SUPPORTS: Final = frozenset(
     {

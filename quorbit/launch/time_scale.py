@@ -4,14 +4,12 @@ A short simulation shows when each process would send, receive and deliver messa
 and queues for a core. The waits in those queues predict how late messages would be delivered.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
@@ -24,13 +22,11 @@ from quorbit.node.signing import SigningKey, is_signed
 from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import patience_s, watched
 from quorbit.node.wire import Envelope
+from quorbit.result.model import Result
 from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.virtual.assemble import assemble
 from quorbit.virtual.unasked_runs import leaving_no_trace
 from quorbit.world.run_settings import Setup
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
 
 SEND, RECEIVE, DELIVER = 10.0, 5.0, 1.0
 """CPU time to send a frame, to receive one and to deliver a message, as multiples of one Ed25519 verification. They

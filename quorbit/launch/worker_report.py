@@ -1,7 +1,5 @@
 """The launcher's findings about the Dask workers of a run, and the metrics and warnings that follow from them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

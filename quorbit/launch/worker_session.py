@@ -7,8 +7,6 @@ Nodes are never left running. A separate cleanup process ends them if the worker
 launcher stops calling.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import sqlite3

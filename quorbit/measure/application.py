@@ -1,7 +1,5 @@
 """Application metrics: how many transactions the application executed, with what results, and its final state."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Annotated

@@ -5,8 +5,6 @@ Under overload these readings are a random walk with a drift, whose steps are in
 Below capacity they are stationary: their steps cancel, and the test errs on the side of "stable".
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from dataclasses import dataclass, replace

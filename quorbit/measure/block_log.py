@@ -3,8 +3,6 @@
 The `BlockLog` observes the trace. All block metrics are computed from it after the run, with numpy.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter
 from collections.abc import Callable, Container, Iterable

@@ -1,7 +1,5 @@
 """Measures the transaction latency of censored clients and compares it with that of all other clients."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Annotated
 

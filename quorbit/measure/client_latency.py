@@ -1,11 +1,9 @@
 """Measures the latency of each client's transactions, and finds the slowest client."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import numpy as np
 
@@ -13,10 +11,8 @@ from quorbit.measure.confirmation import Finished, times_taken_ns
 from quorbit.measure.result_structs import LESS, MORE, NEITHER, AtMost, OutOf, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import IntArray
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.node.transactions.client_mempools import Lanes
+lazy from quorbit.measure.metrics import BlockMetrics
+lazy from quorbit.node.transactions.client_mempools import Lanes
 
 _OF_ITS_OWN: Final = OutOf(".submitted", "transactions")
 

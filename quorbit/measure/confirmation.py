@@ -5,26 +5,22 @@ client waits for f + 1 replies, because one of them must then be honest. With cr
 Replies are computed after the run, so they add no load and do not change it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
+from quorbit.consensus.messages import AnyPayload
+from quorbit.consensus.types import Committee
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.result_structs import ReportPart
 from quorbit.measure.statistics import MS, around_median, reached_at
 from quorbit.network.arrays import FAR_NS, BoolArray, IntArray
-
-if TYPE_CHECKING:
-    from quorbit.consensus.messages import AnyPayload
-    from quorbit.consensus.types import Committee
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.network.model import NetworkModel
-    from quorbit.node.transactions.client_mempools import Lanes
+lazy from quorbit.measure.metrics import BlockMetrics
+lazy from quorbit.network.model import NetworkModel
+lazy from quorbit.node.transactions.client_mempools import Lanes
 
 TYPICAL: Final = 21
 """Largest number of transactions around the median whose parts are averaged. Each needs its routes again."""

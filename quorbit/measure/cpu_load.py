@@ -1,7 +1,5 @@
 """The load of the replicas' modelled CPUs, and the time that messages waited for them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Annotated
 

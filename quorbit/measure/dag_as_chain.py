@@ -1,7 +1,5 @@
 """Presents the commit order of a DAG protocol as a chain, so that metrics and checks can treat it like any other."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from quorbit.consensus.messages import GENESIS, Block, Message

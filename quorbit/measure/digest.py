@@ -1,7 +1,5 @@
 """The digest of a run: a hash of its trace, which changes if any event changes."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from struct import Struct
 

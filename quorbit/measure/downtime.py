@@ -1,7 +1,5 @@
 """Measures how many replicas are down at once, and for how long the remaining replicas lack a quorum."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Presents the blocks of all epochs as one chain, so that metrics can treat it like any other."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

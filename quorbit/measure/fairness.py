@@ -1,7 +1,5 @@
 """Measures who proposed the final chain: chain quality, fairness among replicas, and shares of orbital planes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Measures how long it takes non-voting hosts (followers) to receive each block and a proof that it is final."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import numpy as np

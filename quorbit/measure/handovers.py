@@ -1,7 +1,5 @@
 """Measures the epochs of a run: who voted in each, and the pause and the bytes of each handover."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Annotated

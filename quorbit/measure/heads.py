@@ -1,10 +1,8 @@
 """Measures the heads of a protocol whose head may change while commits last: wrong votes, reorganisations, splits."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
@@ -14,12 +12,10 @@ from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.head_results import HeadMetrics, MainChain
 from quorbit.measure.statistics import MS, summary
+from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.node.trace_observers import Observer
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-    from quorbit.node.wire import Envelope
+from quorbit.node.wire import Envelope
+lazy from quorbit.measure.metrics import BlockMetrics
 
 VotingValidators = Callable[[ReplicaId, int], int]
 """`validators(replica, view)` gives those for which the replica votes in the view, as `Replica.voting_validators`."""

@@ -1,7 +1,5 @@
 """Measures transaction latency over time, in windows of the time of submission, and when transactions waited."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from itertools import pairwise
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Takes the lead-in of a window (`at_s`), or of a run that counts blocks, out of a run's counters."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, is_dataclass, replace

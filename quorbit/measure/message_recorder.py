@@ -5,13 +5,13 @@ the median block, the first block, blocks with a view change, and blocks spread 
 sample can be obtained by repeating the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
+lazy import pyarrow
+lazy import pyarrow as pa
 
 from quorbit.consensus.messages import GENESIS, Message, number_in
 from quorbit.consensus.types import ReplicaId, View
@@ -21,9 +21,6 @@ from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.network.bus import Directions
 from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
-
-if TYPE_CHECKING:
-    import pyarrow
 
 MAX_STORED: Final = 50_000
 """Maximum number of messages stored in a result, counted once per receiver."""
@@ -157,8 +154,6 @@ class Recorder(Observer):
 
         Also return the block log rows of the blocks whose messages are all in that table.
         """
-        import pyarrow as pa
-
         kept, rows = self._select_sample(MAX_STORED)
         sent = [each for each, stays in zip(self._sent, kept.tolist(), strict=True) if stays]
         copies = [len(each.targets) for each in sent]

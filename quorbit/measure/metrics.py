@@ -4,8 +4,6 @@ A block's times are measured from its proposal, before it is signed. A block's *
 and up at that moment. The proposer counts as receiving the block at time 0.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

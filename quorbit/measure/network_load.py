@@ -1,7 +1,5 @@
 """Network metrics: the load of links, delivered and lost messages, and each replica's bandwidth."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict

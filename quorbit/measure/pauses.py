@@ -1,7 +1,5 @@
 """Measures the pauses between commits of new blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Records the values that a protocol reports with `Measured`, and computes their statistics."""
 
-from __future__ import annotations
-
 from array import array
 from collections import defaultdict
 from collections.abc import Container, Iterator

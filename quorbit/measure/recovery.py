@@ -1,8 +1,6 @@
 """Measures recovery from a temporary fault: blocks committed and lost during it, and the time to resume and
 catch up."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated
 

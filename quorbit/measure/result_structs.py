@@ -1,8 +1,6 @@
 """The base class and annotations of result structs, which make each number's definition, unit and source
 machine-readable."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Container, Iterator, Mapping
 from functools import cache

@@ -1,7 +1,5 @@
 """Measures how often a longest chain reverses blocks, by confirmation depth, and the revenue of Byzantine miners."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

@@ -1,11 +1,10 @@
 """The figures that summaries print: those of a running chain, without the effects of the run's start and end."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import numpy as np
+lazy from pyarrow import Table
 
 from quorbit.consensus.replica import Checkpoints
 from quorbit.measure.client_latency import ClientMetrics
@@ -15,9 +14,6 @@ from quorbit.measure.result_structs import LESS, MORE, NEITHER, OF_TRANSACTIONS,
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
 from quorbit.node.transactions.client_intake import KINDS
-
-if TYPE_CHECKING:
-    from pyarrow import Table
 
 
 class RunningChain(ReportPart, frozen=True, kw_only=True):

@@ -19,8 +19,6 @@ A `CarriedCertificate` has only the first quorum. The engines deliver simultaneo
 numbers, so the last table would lose every tie. Such votes are therefore counted as if their order were random.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence

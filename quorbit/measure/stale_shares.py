@@ -1,12 +1,11 @@
 """Measures whose blocks go stale: the shares of each host group, and who loses far more than the others."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import Annotated, Final, NamedTuple
 
 import numpy as np
+lazy from scipy.special import bdtr
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.measure.head_results import HeadMetrics
@@ -139,8 +138,6 @@ def contradicts_estimate(count: int, of: int, estimated: float, tests: int) -> b
     low, high = wilson(count, of) if of else (0.0, 1.0)
     if low <= estimated <= high:
         return False  # most runs end here, without the time for the import
-    from scipy.special import bdtr
-
     so_few = bdtr(count, of, estimated / TOLERATED_FACTOR)
     so_many = bdtr(of - count, of, 1 - min(1.0, estimated * TOLERATED_FACTOR))
     return bool(2 * min(so_few, so_many) < FALSE_CONTRADICTIONS / tests)

@@ -15,8 +15,6 @@ The last pause also counts if the outcome is stopped or undecided, unless the ru
 The lead-in of a window after time 0 never counts.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Callable, Sequence

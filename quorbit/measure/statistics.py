@@ -1,8 +1,6 @@
 """Statistics shared by all metrics: summaries, percentiles, rates with confidence intervals, and the Gini
 coefficient."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from statistics import NormalDist

@@ -4,8 +4,6 @@ Under an unstable load, latency grows with the length of the run. The growth of 
 warning says that the latency covers only the transactions that became final.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Annotated

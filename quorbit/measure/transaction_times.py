@@ -1,21 +1,17 @@
 """Lists what became of each transaction that a client has sent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
 
+from quorbit.consensus.messages import AnyPayload
 from quorbit.measure.block_log import NOT_YET
 from quorbit.network.arrays import BoolArray, IntArray
-
-if TYPE_CHECKING:
-    from quorbit.consensus.messages import AnyPayload
-    from quorbit.measure.confirmation import Finished
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.node.transactions.client_mempools import Lanes
+lazy from quorbit.measure.confirmation import Finished
+lazy from quorbit.measure.metrics import BlockMetrics
+lazy from quorbit.node.transactions.client_mempools import Lanes
 
 _OUTSIDE: Final = NOT_YET
 """The client of a transaction that a served chain got from outside its scenario."""

@@ -1,7 +1,5 @@
 """Records when the votes of one phase reach each replica, for the heights whose signers are not known yet."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -15,10 +13,10 @@ from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
 from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.bus import Directions
 from quorbit.node.trace_observers import Observer
+from quorbit.node.wire import Envelope
 
 if TYPE_CHECKING:
     from quorbit.node.keys import Notary
-    from quorbit.node.wire import Envelope
 
 _Arrivals = IntArray | dict[int, int]
 """A message's arrival time by replica, or `NEVER_NS`. A unicast has a dict, which costs far less than an array."""

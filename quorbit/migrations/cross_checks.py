@@ -1,7 +1,5 @@
 """The comparisons with fuller network models that releases 1.3.0 to 1.10.0 stored. They are only read, as data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 The stored files stay as they are. The scenario gets copies in UTF-8, in the user's cache.
 """
 
-from __future__ import annotations
-
 import os
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32_LE
 from functools import cache

@@ -7,8 +7,6 @@ A file takes each step from its own format on. This is what it lacks or gains, b
 - 7 to 9: its `scenario.toml` has no `schema`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorbit.emulate.event_times import log_events_table

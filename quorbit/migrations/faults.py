@@ -4,8 +4,6 @@ A run's scenario names its drawn victims, but a study's do not. Victims and host
 so they cannot be written out here.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorbit.network.space.link_names import between_replicas, joins_satellites

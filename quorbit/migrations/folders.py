@@ -3,8 +3,6 @@
 Without hashes, an edited file cannot be told from a stored one. So it counts as the result's, and is kept with it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -32,14 +32,14 @@ A file takes each step from its own format on. This is what it lacks or gains, b
   it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from copy import deepcopy
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import numpy as np
+lazy import pyarrow as pa
+lazy from pyarrow import Table
 
 from quorbit.consensus.replica import Checkpoints
 from quorbit.diagnosis.stop_causes import Cause, Stop
@@ -53,9 +53,6 @@ from quorbit.result.columns import latency_windows_table, messages_table, transa
 from quorbit.result.outcome import STOPPED, beside_main_chain, decide_outcome
 from quorbit.result.stored_run import LazyTable
 from quorbit.stored_format import Migration, StoredFormat, unchanged
-
-if TYPE_CHECKING:
-    from pyarrow import Table
 
 
 def _table(found: Mapping[str, Any], name: str) -> Table:
@@ -84,8 +81,6 @@ def _with_block_bounds(found: dict[str, Any]) -> dict[str, Any]:
 
     The per-block bounds become null columns. The flag `bound.ok` is derived from the text in `bound.check`.
     """
-    import pyarrow as pa
-
     blocks, check = _table(found, "blocks"), found["bound"]["check"]
     for column, kind in (("bound_ns", pa.int64()), ("bound_lifted_by", pa.string())):
         if column not in blocks.column_names:
@@ -96,8 +91,6 @@ def _with_block_bounds(found: dict[str, Any]) -> dict[str, Any]:
 
 def _with_messages(found: dict[str, Any]) -> dict[str, Any]:
     """Add empty `loads`, `messages`, `events` and `records` tables, which format 1 did not store."""
-    import pyarrow as pa
-
     int64, text = pa.int64(), pa.string()
     new: Mapping[str, Mapping[str, pa.DataType]] = {
         "loads": {"link": pa.int32(), "begin_ns": int64, "end_ns": int64, "messages": int64, "bytes": int64},
@@ -147,8 +140,6 @@ def _without_future_arrivals(found: dict[str, Any]) -> dict[str, Any]:
 
 def _with_cpu_times(found: dict[str, Any]) -> dict[str, Any]:
     """Migrate a stored result from format 5 to 6: the table `replicas` gets the null column `cpu_ns`."""
-    import pyarrow as pa
-
     replicas = _table(found, "replicas")
     if "cpu_ns" not in replicas.column_names:
         replicas = replicas.append_column("cpu_ns", pa.nulls(len(replicas), pa.int64()))

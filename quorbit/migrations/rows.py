@@ -8,8 +8,6 @@ A file takes each step from its own format on. This is what it lacks or gains, b
 The oldest rows have no lower bound for the median.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorbit.result.outcome import has_halted

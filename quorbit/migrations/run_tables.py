@@ -4,8 +4,6 @@ In the table of a study in format 12 or earlier, a halted chain gets a steady th
 is inferred for runs that plainly stopped or split, and is otherwise empty.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

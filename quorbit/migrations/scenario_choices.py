@@ -3,8 +3,6 @@
 A value stays wherever today's default would change the run. Elsewhere, a later override means what it does in a file.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorbit.consensus.execution_on_arrival import can_execute_on_arrival

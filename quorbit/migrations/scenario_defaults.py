@@ -1,7 +1,5 @@
 """What a stored scenario means by a key that it lacks. These values never change, whatever becomes of the defaults."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from math import inf
 from typing import Any, Final

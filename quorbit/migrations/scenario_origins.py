@@ -1,7 +1,5 @@
 """Guesses `[origin]` and `real_chain.preset` for a stored scenario of 1.2.0 or earlier, which has neither."""
 
-from __future__ import annotations
-
 from math import isclose
 from typing import Any
 

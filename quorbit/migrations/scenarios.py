@@ -7,8 +7,6 @@ beside it in Windows-1252, UTF-32 or UTF-16 without a byte-order mark are read f
 in `~/.cache/quorbit/`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import deepcopy
 from math import inf

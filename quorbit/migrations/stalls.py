@@ -3,19 +3,14 @@
 It is read on first use. A migration of the format would read the largest table whenever such a run is opened.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.latency_windows import LatencyWindow
 from quorbit.measure.stalls import Period
 from quorbit.network.arrays import BoolArray, IntArray
 from quorbit.scenario.shared_parameters import waits_for_transactions
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 
 def read_commits(result: Result) -> tuple[IntArray, BoolArray]:

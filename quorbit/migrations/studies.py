@@ -17,8 +17,6 @@ Up to format 7, a study keeps its stored sentences, and has no `contrasts` until
 it has the longest pause, but no longest stall.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

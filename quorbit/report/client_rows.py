@@ -1,15 +1,11 @@
 """The rows of a run's tables that give the latency of each client."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.measure.client_latency import ClientMetrics, slowest_first
 from quorbit.report.number_format import counted, format_percent, time_text
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 MOST_IN_SUMMARY: Final = 6
 MOST_IN_DETAIL: Final = 30

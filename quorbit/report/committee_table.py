@@ -1,20 +1,16 @@
 """The table that says who loses: a row for each host group, with its stake and its losses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rich.table import Table
 from rich.text import Text
 
 from quorbit.measure.statistics import Rate, proportion
 from quorbit.report.number_format import counted, format_estimate, format_percent, interval_text, number
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import ConsensusMetrics
-    from quorbit.measure.stale_shares import CommitteeShare
-    from quorbit.scenario import Scenario
+from quorbit.scenario import Scenario
+lazy from quorbit.measure.metrics import ConsensusMetrics
+lazy from quorbit.measure.stale_shares import CommitteeShare
 
 MOST_ROWS: Final = 12
 """The summary shows at most this many host groups: those that lose most."""

@@ -1,17 +1,12 @@
 """Describes a run's epochs and followers for reports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
+from quorbit.measure.statistics import Summary
 from quorbit.report.number_format import counted, megabytes, time_text
-
-if TYPE_CHECKING:
-    from quorbit.measure.followers import FollowerMetrics
-    from quorbit.measure.handovers import EpochMetrics
-    from quorbit.measure.statistics import Summary
-    from quorbit.result.model import Result
+lazy from quorbit.measure.followers import FollowerMetrics
+lazy from quorbit.measure.handovers import EpochMetrics
+lazy from quorbit.result.model import Result
 
 
 def membership_rows(result: Result) -> Iterator[tuple[str, str]]:

@@ -1,10 +1,9 @@
 """Renders a result for Jupyter notebooks: its answer, its summary table and its first figure."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from html import escape
-from typing import TYPE_CHECKING
+
+from rich.table import Table
 
 from quorbit.report.answer.compose import answer, other_violations
 from quorbit.report.answer.line import OPTION_LABEL, Line
@@ -13,11 +12,7 @@ from quorbit.report.figures.canvas import Drawing
 from quorbit.report.figures.registry import FIGURES, figures_of, standalone_figure
 from quorbit.report.run_tables import cells, head
 from quorbit.report.summary import summary_table
-
-if TYPE_CHECKING:
-    from rich.table import Table
-
-    from quorbit.result.model import Result
+from quorbit.result.model import Result
 
 
 def notebook_html(result: Result) -> str:

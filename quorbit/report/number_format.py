@@ -1,21 +1,17 @@
 """Formats numbers, times, percentages and lists of replicas for display, with no more digits than are known."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from decimal import Decimal
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.measure.statistics import Rate
 from quorbit.scenario.quantities import in_short
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, format_duration, three_digits, unit_of
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import ConsensusMetrics
-    from quorbit.result.model import LatenessPercentiles
+lazy from quorbit.measure.metrics import ConsensusMetrics
+lazy from quorbit.result.model import LatenessPercentiles
 
 _SMALLEST_SHOWN: Final = 0.0005
 """Smaller non-zero numbers are displayed as "<0.0005"."""

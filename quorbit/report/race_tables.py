@@ -1,7 +1,5 @@
 """Describes the races of a longest chain in words and tables, for `quorbit trace`, the figure and the page."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import Any, Final

@@ -3,12 +3,10 @@
 They come from the tables `blocks` and `arrivals`, which are complete in every run, unlike its sample of messages.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cached_property
 from statistics import mode
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import numpy as np
 
@@ -17,9 +15,7 @@ from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.report.figures.block_times import is_mined
 from quorbit.report.trace.event_words import DIGITS
 from quorbit.result.outcome import on_main_chain
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 Fate = Literal["won", "stale", "undecided"]
 NO_BLOCK: Final = -1

@@ -1,16 +1,16 @@
 """The detailed tables of a run and of a lower bound, for `--verbose`, report pages and notebooks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 import numpy as np
 from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from quorbit.measure.network_load import uplink_if_busiest
+from quorbit.measure.censorship import Censorship
+from quorbit.measure.downtime import Downtime
+from quorbit.measure.metrics import ConsensusMetrics
+from quorbit.measure.network_load import NetworkMetrics, uplink_if_busiest
 from quorbit.measure.statistics import NORMAL_95, Rate, Summary
 from quorbit.measure.throughput import format_growth
 from quorbit.node.transactions.client_intake import KINDS
@@ -42,20 +42,15 @@ from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import beside_main_chain, count_blocks, on_main_chain
 from quorbit.result.run_stalls import has_stall_in_lead_in, kept_up_until_last_stall
 from quorbit.result.stable_leader import lasting_leaders, sole_leader
+from quorbit.scenario.models import Consensus
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import MILLISECONDS, SECONDS, column_unit, format_duration, unit_of
-
-if TYPE_CHECKING:
-    from quorbit.bounds.prediction import ScenarioBound
-    from quorbit.measure.application import ApplicationMetrics
-    from quorbit.measure.censorship import Censorship
-    from quorbit.measure.cpu_load import ComputeMetrics
-    from quorbit.measure.downtime import Downtime
-    from quorbit.measure.metrics import ConsensusMetrics
-    from quorbit.measure.network_load import NetworkMetrics
-    from quorbit.measure.recovery import FaultRecovery
-    from quorbit.result.model import Result
-    from quorbit.scenario.models import Consensus
+lazy from quorbit.bounds.prediction import ScenarioBound
+lazy from quorbit.launch.supported_on_nodes import needs_stepping
+lazy from quorbit.measure.application import ApplicationMetrics
+lazy from quorbit.measure.cpu_load import ComputeMetrics
+lazy from quorbit.measure.recovery import FaultRecovery
+lazy from quorbit.result.model import Result
 
 DEPTHS = 6
 """Number of reversal depths that get their own row, besides the greatest depth."""
@@ -563,8 +558,6 @@ def add_nodes(table: Table, result: Result) -> None:
     """For a run on real processes, add rows on late messages, broker outages and killed processes."""
     engine = result.engine
     if engine.clock == "stepped":
-        from quorbit.launch.supported_on_nodes import needs_stepping  # a simulation does not load the launcher
-
         may_share_contacts = result.network.storage is not None
         advice = "" if may_share_contacts or needs_stepping(result.scenario) else "; --clock wall measures them"
         table.add_row("Clock", f"stepped: times are modelled{advice}")

@@ -1,17 +1,13 @@
 """Says which city has what share of the stake, since weights are relative and are dealt to cities in turn."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.report.committee_table import weight_heading
 from quorbit.scenario.host_values import station_hosts
 from quorbit.scenario.quantities import in_short
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 _MOST_NAMED: Final = 12
 

@@ -1,15 +1,14 @@
 """The terminal summary of a run: its title, the answer, a short table and the checks. `--verbose` adds all tables."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
 from rich.table import Table
 from rich.text import Text
 
+from quorbit.measure.statistics import Summary
 from quorbit.report.answer.chainless_sentences import has_no_chain
 from quorbit.report.answer.compose import Answer, answer, answers_invalid, has_reversals, violation_text
 from quorbit.report.answer.limit_sentences import summarise_search
@@ -39,10 +38,7 @@ from quorbit.report.run_tables import (
 from quorbit.report.stake_rows import stake_rows
 from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import SPLIT
-
-if TYPE_CHECKING:
-    from quorbit.measure.statistics import Summary
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 P99_SAMPLES: Final = 100
 """With fewer samples than this, the summary shows the maximum instead of the 99th percentile."""

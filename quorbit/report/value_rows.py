@@ -1,16 +1,12 @@
 """Describes in words the values that a protocol has reported."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.report.number_format import counted
 from quorbit.scenario.quantities import in_short
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 _MOST_NAMED: Final = 6
 

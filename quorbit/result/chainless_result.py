@@ -1,9 +1,6 @@
 """Gives the result of an algorithm without a chain its outcome, checks and warnings, none of which is about blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -17,11 +14,9 @@ from quorbit.result.outcome import FINISHED, PARTLY_FINISHED, UNFINISHED, UNSAFE
 from quorbit.scenario.merge.default_length import has_default_length
 from quorbit.scenario.quantities import seconds
 from quorbit.scenario.unused.used_parts import UsedParts
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
-    from quorbit.world.fault_effects import FaultEffect
-    from quorbit.world.run_settings import Setup
+from quorbit.world.fault_effects import FaultEffect
+from quorbit.world.run_settings import Setup
+lazy from quorbit.result.model import Result
 
 
 def without_chain(

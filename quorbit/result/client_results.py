@@ -1,9 +1,5 @@
 """Computes the parts of a run's result that describe its clients."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from msgspec.structs import replace
 
 from quorbit.measure.client_latency import measure_clients, slowest_first
@@ -17,15 +13,13 @@ from quorbit.measure.confirmation import (
 )
 from quorbit.measure.statistics import MS, summary
 from quorbit.measure.transaction_times import list_transactions
+from quorbit.network.arrays import BoolArray
+from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.scenario.quantities import seconds
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.measure.running_chain import RunningChain
-    from quorbit.measure.throughput import WorkloadMetrics
-    from quorbit.network.arrays import BoolArray
-    from quorbit.node.transactions.client_mempools import Lanes
-    from quorbit.world.run_settings import Setup
+lazy from quorbit.measure.metrics import BlockMetrics
+lazy from quorbit.measure.running_chain import RunningChain
+lazy from quorbit.measure.throughput import WorkloadMetrics
+lazy from quorbit.world.run_settings import Setup
 
 
 class ClientResults:

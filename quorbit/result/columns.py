@@ -3,12 +3,13 @@
 Times are integer nanoseconds since the start of the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import numpy as np
+lazy import pyarrow
+lazy import pyarrow as pa
+lazy from pyarrow import Table
 
 from quorbit.bounds.compare import BlockBounds
 from quorbit.bounds.zero_load import FAR
@@ -21,13 +22,8 @@ from quorbit.measure.transaction_times import TransactionTimes
 from quorbit.network.arrays import IntArray
 from quorbit.network.routes.handover import ReconfigurationCounts
 from quorbit.network.traffic_statistics import NetworkUsage
+from quorbit.node.cpu import Work
 from quorbit.world.run_settings import Setup
-
-if TYPE_CHECKING:
-    import pyarrow
-    from pyarrow import Table
-
-    from quorbit.node.cpu import Work
 
 COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
     "blocks": {
@@ -140,8 +136,6 @@ def blocks_table(metrics: BlockMetrics, bounds: BlockBounds, recorded: IntArray)
 
     `recorded` has the row numbers of the blocks whose messages were recorded.
     """
-    import pyarrow as pa
-
     block_log, blocks = metrics.block_log, metrics.block_log.blocks
     final = set(metrics.chain.rows.tolist())
     finality = dict(zip(*(each.tolist() for each in metrics.finality_ns), strict=True))
@@ -171,8 +165,6 @@ def blocks_table(metrics: BlockMetrics, bounds: BlockBounds, recorded: IntArray)
 
 def arrivals_table(metrics: BlockMetrics) -> Table:
     """Build the table `arrivals`: when each voter received and committed each block."""
-    import pyarrow as pa
-
     block_log = metrics.block_log
     shape = block_log.held_ns.shape
     held, committed = block_log.held_ns.reshape(-1), block_log.committed_ns.reshape(-1)
@@ -186,21 +178,15 @@ def arrivals_table(metrics: BlockMetrics) -> Table:
 
 
 def transactions_table(times: TransactionTimes) -> Table:
-    import pyarrow as pa
-
     return _table("transactions", *(pa.array(column, mask=column == NOT_YET) for column in times))
 
 
 def latency_windows_table(windows: Sequence[LatencyWindow]) -> Table:
-    import pyarrow as pa
-
     columns = ([getattr(each, name) for each in windows] for name in COLUMNS["latency_windows"])
     return _table("latency_windows", *(pa.array(column, pa.int64()) for column in columns))
 
 
 def links_table(carried: NetworkUsage) -> Table:
-    import pyarrow as pa
-
     uses = list(carried.links.values())
     return _table(
         "links",
@@ -226,8 +212,6 @@ def loads_table(carried: NetworkUsage) -> Table:
 
 def replicas_table(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage, work: Sequence[Work]) -> Table:
     """Build the table `replicas`: each replica's endpoint, weight, final blocks, traffic and CPU time."""
-    import pyarrow as pa
-
     n, membership, weights = setup.hosts, setup.config.membership, setup.committee.weights
     if membership is not None:  # all voters of a run with epochs have the same weight
         weights += tuple(weights[0] if host in membership.terms else 0.0 for host in range(len(weights), n))
@@ -251,8 +235,6 @@ def messages_table(recorded: Table, end_ns: int) -> Table:
 
     A message that had not arrived by the end of the run, `end_ns`, gets a null arrival time.
     """
-    import pyarrow as pa
-
     # Through a list: pyarrow's own functions for nulls take longer to import than a short run lasts.
     due_ns = np.array([-1 if each is None else each for each in recorded["due_ns"].to_pylist()], dtype=np.int64)
     arrived = pa.array(due_ns, mask=(due_ns < 0) | (due_ns > end_ns))
@@ -265,8 +247,6 @@ def events_table(disturbances: Sequence[Disturbance], turns: Mapping[int, Reconf
     `disturbances` has the replicas' view changes, crashes and restarts. `turns` maps each time to the numbers of links
     that were set up then.
     """
-    import pyarrow as pa
-
     of_links = [(at_ns, event, None, None, count) for at_ns, event, count in _new_links(turns or {})]
     events = sorted([*((*each, None) for each in disturbances), *of_links], key=lambda event: event[0])
     kinds = (pa.int64(), pa.string(), pa.int32(), pa.int64(), pa.int64())
@@ -274,8 +254,6 @@ def events_table(disturbances: Sequence[Disturbance], turns: Mapping[int, Reconf
 
 
 def values_table(series: Mapping[str, ValueSeries]) -> Table:
-    import pyarrow as pa
-
     def joined(column: str, kind: type) -> Any:
         return np.concatenate([np.zeros(0, kind), *(getattr(each, column) for each in series.values())])
 
@@ -295,8 +273,6 @@ def records_table(records: Sequence[tuple[int, bytes]]) -> Table:
 
     `records` has (replica, encoded event) pairs, ordered by replica and then by time.
     """
-    import pyarrow as pa
-
     kinds = (pa.int32(), pa.binary())
     return _table("records", *(pa.array([record[i] for record in records], kind) for i, kind in enumerate(kinds)))
 
@@ -311,6 +287,4 @@ def _new_links(turns: Mapping[int, ReconfigurationCounts]) -> Iterator[tuple[int
 
 def _table(name: str, *columns: Any) -> pyarrow.Table:
     """Build a table from column arrays, given in the order of `COLUMNS[name]`."""
-    import pyarrow as pa
-
     return pa.table(dict(zip(COLUMNS[name], columns, strict=True)))

@@ -4,22 +4,17 @@ Any change of safety or progress counts. A figure of the whole run, such as medi
 `SMALL_RATIO`, and a tail or a part of the run by `NOTABLE_RATIO`. Counts must also exceed their sampling error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from math import sqrt
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from quorbit.diagnosis.compared_times import NOTABLE_RATIO
+from quorbit.measure.client_latency import ClientMetrics
 from quorbit.measure.stalls import total_ns
-from quorbit.measure.statistics import MS
+from quorbit.measure.statistics import MS, Rate, Summary
 from quorbit.result.outcome import UNDECIDED, UNSAFE
 from quorbit.result.run_stalls import stalls_of
-
-if TYPE_CHECKING:
-    from quorbit.measure.client_latency import ClientMetrics
-    from quorbit.measure.statistics import Rate, Summary
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 SMALL_RATIO: Final = 1.05
 """The smallest change that counts in a figure of the whole run. Tails and parts of a run vary more."""

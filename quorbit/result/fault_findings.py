@@ -11,17 +11,13 @@ Any removal also changes which message gets which random loss, delay or peer. So
 draws: reruns that keep all faults, and only draw the network's random numbers anew.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from quorbit.diagnosis.compared_times import NOTABLE_RATIO
 from quorbit.result.compared_figures import SAFE, SMALL_RATIO, Figure, list_figures
 from quorbit.scenario.fault_kinds import FAULTS
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 EXPLAINED: Final = 0.5
 """Single removals explain a joint gain if their gains add up to this share of it."""

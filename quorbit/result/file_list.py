@@ -1,7 +1,5 @@
 """The list of the files that Quorbit has stored in a folder, by which it tells them from the user's."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterator

@@ -1,17 +1,12 @@
 """The lower bound with which a run's median finality is compared."""
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING
 
 import numpy as np
 
 from quorbit.measure.running_chain import final_after
 from quorbit.measure.statistics import MS, percentile
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 
 def median_bound_ms(result: Result) -> float | None:

@@ -1,24 +1,19 @@
 """Decides what happened in a run. Terminal, pages and studies open with this outcome, and none decides it again."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import numpy as np
+lazy from pyarrow import Table
 
 from quorbit.diagnosis.stop_causes import Stop
+from quorbit.measure.head_results import MainChain
 from quorbit.measure.metrics import is_stale
 from quorbit.measure.result_structs import LESS, NEITHER, ReportPart, Unit
 from quorbit.measure.stale_shares import BlockCounts, find_losers, number_races
+from quorbit.network.arrays import BoolArray
 from quorbit.scenario.quantities import in_short
-
-if TYPE_CHECKING:
-    from pyarrow import Table
-
-    from quorbit.diagnosis.splits import Split
-    from quorbit.measure.head_results import MainChain
-    from quorbit.network.arrays import BoolArray
+lazy from quorbit.diagnosis.splits import Split
 
 UNSAFE: Final = "unsafe"
 SPLIT: Final = "split"

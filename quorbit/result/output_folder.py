@@ -11,8 +11,6 @@ At every step of that, each of the two results is complete in some folder:
 4. `incoming-HASH/` disappears. If a killed writer has left it, the next one keeps it as an earlier result.
 """
 
-from __future__ import annotations
-
 import errno
 import filecmp
 import os

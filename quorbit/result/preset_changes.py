@@ -1,7 +1,5 @@
 """Says how a scenario differs from the preset of its chain. A result stores that, because presets change."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any, Final

@@ -1,12 +1,10 @@
 """Gives `measure/stalls.py` what a result recorded."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -30,13 +28,11 @@ from quorbit.measure.statistics import MS
 from quorbit.migrations.stalls import is_idle, read_commits, read_windows
 from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
 from quorbit.result.outcome import UNDECIDED
+from quorbit.scenario import Scenario
 from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.models import Fault
 from quorbit.scenario.shared_parameters import parameters_by_group, waits_for_transactions
-
-if TYPE_CHECKING:
-    from quorbit.result.model import FaultReport, Result
-    from quorbit.scenario import Scenario
-    from quorbit.scenario.models import Fault
+lazy from quorbit.result.model import FaultReport, Result
 
 NEGLIGIBLE_DELAY: Final = 0.02
 """An added delay below this share of Δ and of a pause makes neither a timeout nor that pause, even over ten steps."""

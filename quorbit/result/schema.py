@@ -1,7 +1,5 @@
 """Generates the JSON Schema of `result.json` from the result structs."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from types import NoneType

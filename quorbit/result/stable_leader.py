@@ -1,16 +1,11 @@
 """Finds a leader that keeps the lead for many blocks, as in PBFT or Raft, and whether a fault on replicas hit it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import compress, groupby
-from typing import TYPE_CHECKING
 
 from quorbit.network.arrays import NEVER_NS
 from quorbit.scenario.quantities import in_short, seconds
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 
 def sole_leader(result: Result) -> int | None:

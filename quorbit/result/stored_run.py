@@ -3,8 +3,6 @@
 A folder has the run's numbers as JSON, a Parquet file for each table, and the scenario with the files that it names.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import tomllib
@@ -16,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from uuid import uuid4
 
 import msgspec
+lazy from pyarrow import ArrowException, OSFile, Table, memory_map, parquet
 
 from quorbit.escaping import command_line
 from quorbit.measure.result_structs import ReportPart
@@ -26,9 +25,6 @@ from quorbit.result.table_checks import find_layout_damage, find_value_damage, s
 from quorbit.scenario import Scenario, ScenarioError, stored_scenario
 from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, SCENARIO_FILE, Portable
 from quorbit.stored_format import StoredFormat, UnreadableRunError, installed_version
-
-if TYPE_CHECKING:
-    from pyarrow import Table
 
 LARGE_BYTES: Final = 2**20
 """Tables in files of at least this size are read lazily, on first use."""
@@ -48,8 +44,6 @@ class LazyTable:
 
         If the table later proves to be corrupt, `damaged(message)` is called to build the exception to raise.
         """
-        from pyarrow import OSFile, memory_map, parquet
-
         # The working directory, and the target of a link such as runs/latest, may change before the first use.
         self._file, self._damaged = file.parent.resolve() / file.name, damaged
         self._status = file.stat()
@@ -64,8 +58,6 @@ class LazyTable:
 
     def read(self) -> Table:
         """Read the table. Raises `UnreadableRunError` if it is damaged, or was overwritten in place, as `cp` does."""
-        from pyarrow import ArrowException, parquet
-
         overwritten = f"{self._file}: has been overwritten since the run was opened; open the run again"
         if self._is_resized():  # reading a mapping past the end of its file would kill the process
             raise UnreadableRunError(overwritten)
@@ -267,8 +259,6 @@ class RunFiles(msgspec.Struct, frozen=True):
         `digest` is the hash that identifies the run. Raises `UnreadableRunError` if the table is damaged or belongs to
         another run.
         """
-        from pyarrow import ArrowException
-
         file, damaged = folder / f"{name}.parquet", partial(self.damage_error, folder)
         if not file.exists():
             return None

@@ -1,15 +1,12 @@
 """Checks of stored tables, so that a damaged folder is reported when it is read and not by a crash in a figure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy from pyarrow import Schema, Table, compute, types
 
 from quorbit.result.columns import COLUMNS
-
-if TYPE_CHECKING:
-    from pyarrow import Schema, Table
 
 _TEXT, _INTEGERS, _NUMBERS, _FLAGS, _BYTES = "text", "integers", "numbers", "true or false", "bytes"
 _LOG_EVENTS: Final = ("event", "key", "member", "at_ns", "first_member", "after_ns")
@@ -91,8 +88,6 @@ def find_value_damage(name: str, table: Table, rows: Mapping[str, int]) -> str |
 
     The table must already have the right columns. `rows` maps each table's name to its number of rows.
     """
-    from pyarrow import compute
-
     for column in _NEVER_NULL.get(name, ()):
         if table[column].null_count:
             return f"the column `{column}` of {name}.parquet has empty cells"
@@ -104,8 +99,6 @@ def find_value_damage(name: str, table: Table, rows: Mapping[str, int]) -> str |
 
 
 def _holds(schema: Schema, column: str, content: str) -> bool:
-    from pyarrow import types
-
     kind = schema.field(column).type
     kind = kind.value_type if types.is_dictionary(kind) else kind
     tests = {

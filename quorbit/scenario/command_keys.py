@@ -15,6 +15,7 @@ from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import Scenario
+lazy from quorbit.node.external.protocol import protocol_of_command
 
 _COMMAND: Final = ("consensus", "command")
 _PROTOCOL: Final = ("consensus", "protocol")
@@ -73,8 +74,6 @@ def resolve_command(tables: dict[str, object], folder: Path, overridden: Collect
     try:
         command = command.hashed()
         command.snapshot()  # read the files now, before the user can edit them
-        from quorbit.node.external.protocol import protocol_of_command
-
         name = CommandName(protocol_of_command(command).facts.name, command)
     except (LookupError, OSError) as error:
         return ResolvedCommand(failed=True, mistakes=[Mistake(_COMMAND, str(error), keys["command"])])

@@ -1,7 +1,5 @@
 """Arithmetic formulas over named values, such as `epoch * 8 + slot`: those of a log line, or the metrics of a run."""
 
-from __future__ import annotations
-
 import ast
 import operator
 from collections.abc import Callable, Iterator, Mapping

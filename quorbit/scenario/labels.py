@@ -4,8 +4,6 @@ A key declares its label in its annotation: `block_max_bytes: Annotated[Count, L
 follows from the end of the key's name, unless the label states one. Protocol parameters are labelled from their names.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator, Mapping

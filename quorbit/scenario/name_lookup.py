@@ -21,6 +21,8 @@ from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.network_keys import Elements, Shell, Walker
 from quorbit.scenario.place_names import PlaceNames, city_key
 from quorbit.scenario.quantities import did_you_mean, in_short, unknown_name_message
+lazy from quorbit.network.space.elements import median_epoch, read_elements
+lazy from quorbit.network.space.usable_satellites import fleet_at
 
 GROUND: Final = "ground"
 TERRESTRIAL: Final = "terrestrial"
@@ -144,12 +146,8 @@ class Places:
 
         The planes are detected from the orbits at the scenario's start time.
         """
-        from quorbit.network.space.usable_satellites import fleet_at  # brings Skyfield, which takes long to load
-
         files = [other.file for other in self.draft.shell if isinstance(other, Elements)]
         try:
-            from quorbit.network.space.elements import median_epoch
-
             plane_of = fleet_at(shell.file, self.draft.start or median_epoch(files)).planes.plane_of
         except ValueError, OSError:
             raise UnreadableError("file") from None  # the file has its own check
@@ -376,8 +374,6 @@ class Places:
 
 def _catalogue_numbers(shell: Elements) -> tuple[str, ...]:
     try:
-        from quorbit.network.space.elements import read_elements
-
         return tuple(dict.fromkeys(read_elements(shell.file).names))
     except ValueError, OSError:
         raise UnreadableError("file") from None  # the file has its own check

@@ -5,8 +5,6 @@ Keys are dotted and reach into arrays by index or by name: `consensus.delta_ms`,
 file name is resolved against the working directory if the file exists there.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The JSON Schema of a scenario file, generated from the scenario models."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from quorbit.scenario.merge.origin import TABLE

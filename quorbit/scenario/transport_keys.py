@@ -1,7 +1,5 @@
 """The `[network.transport]` table: TCP or QUIC connections between replicas."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal
 
 from pydantic import Field, Strict

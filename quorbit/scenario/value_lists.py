@@ -1,7 +1,5 @@
 """Lists of values in one line of text: `10,20,50`, and `10..100:10` for 10, 20, … 100."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from decimal import Decimal, InvalidOperation

@@ -1,15 +1,14 @@
 """The parts of `quorbit demo`: the study `orbit_or_fibre`, and one of its cases on real nodes."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.example_menu import STUDIES
+from quorbit.launch import LaunchError
+from quorbit.result.model import Result
 from quorbit.scenario import Scenario
 from quorbit.study.plan import Plan, plan_study
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.launch.brokers import choose_broker
+lazy from quorbit.launch.launcher import Options, simulate_on_nodes
 
 NODE_PROCESSES: Final = 2
 REVERSAL: Final = (
@@ -30,10 +29,6 @@ def shown_case(plan: Plan) -> Scenario:
 
 def compare_on_nodes(virtual: Result) -> str:
     """Repeat a run on real node processes by the wall clock. Return a sentence on both, or on why that failed."""
-    from quorbit.launch import LaunchError
-    from quorbit.launch.brokers import choose_broker
-    from quorbit.launch.launcher import Options, simulate_on_nodes
-
     try:
         options = Options(broker=choose_broker(), processes=NODE_PROCESSES, tell=lambda sentence: None)
     except ValueError as error:

@@ -3,8 +3,6 @@
 They are the files in `scenarios/papers/` that have a table `[published]` beside `[study]`.
 """
 
-from __future__ import annotations
-
 import math
 import tomllib
 from collections.abc import Sequence

@@ -1,30 +1,26 @@
 """Latency statistics that other benchmarks publish but Quorbit's results lack, computed from a run's commits."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 import msgspec
 import numpy as np
 
+from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.replica import Dag
+from quorbit.consensus.types import ReplicaId
 from quorbit.measure.statistics import percentile
+from quorbit.network.arrays import FloatArray
 from quorbit.node.downtimes import hosts_up
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.trace_observers import Observer
+from quorbit.result.model import Result
+from quorbit.scenario import Scenario
 from quorbit.virtual.simulation import simulate
+from quorbit.world.build import World
 from quorbit.world.load_takers import LoadTakers
 from quorbit.world.run_settings import Setup
-
-if TYPE_CHECKING:
-    from quorbit.consensus.messages import Block, Message
-    from quorbit.consensus.types import ReplicaId
-    from quorbit.network.arrays import FloatArray
-    from quorbit.result.model import Result
-    from quorbit.scenario import Scenario
-    from quorbit.world.build import World
 
 Statistic = Literal["first_commit", "pair_mean", "pair_bucket_median", "round_trip", "arrival_p95"]
 """The names of the latency statistics that publications use:

@@ -11,29 +11,24 @@ or a view has timed out. Unequal stakes have no rotations, so it then goes on un
 share. It also covers several delays of a batch, and several round trips of the farthest client.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from math import ceil
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.pace import blocks_in_flight
 from quorbit.consensus.replica import Dag
+from quorbit.consensus.types import BlockId, ReplicaId, View
+from quorbit.measure.block_log import BlockLog
+from quorbit.network.clock import Action, VirtualClock
+from quorbit.network.transport.connections import Connections
 from quorbit.node.trace_observers import Observer
+from quorbit.node.transactions.mempool import Pool
 from quorbit.scenario.merge.default_length import ENOUGH_BLOCKS
 from quorbit.virtual.leader_turns import LeaderTurns
 from quorbit.virtual.load_build_up import BuildUp, find_supply_delays
 from quorbit.virtual.window_opening import WindowOpening
-from quorbit.world.run_settings import protocol_parameters
-
-if TYPE_CHECKING:
-    from quorbit.consensus.messages import Block, Message
-    from quorbit.consensus.types import BlockId, ReplicaId, View
-    from quorbit.measure.block_log import BlockLog
-    from quorbit.network.clock import Action, VirtualClock
-    from quorbit.network.transport.connections import Connections
-    from quorbit.node.transactions.mempool import Pool
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup, protocol_parameters
 
 LEAD_IN_BLOCKS: Final = 3
 """Final blocks that no metric counts. The first ones have no load yet, and meet idle links and processors."""

@@ -1,7 +1,5 @@
 """Sets up the clients of a virtual-time run: their transaction streams, target replicas and mempools."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Measures what a running simulation costs, forecasts the rest, and says when its memory reaches the limit."""
 
-from __future__ import annotations
-
 import math
 import os
 import sys

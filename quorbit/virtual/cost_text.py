@@ -1,13 +1,7 @@
 """Puts the forecast of a run's cost into words."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from quorbit.time_units import three_digits
-
-if TYPE_CHECKING:
-    from quorbit.virtual.cost_meter import Cost
+lazy from quorbit.virtual.cost_meter import Cost
 
 
 def describe_cost(cost: Cost) -> str:

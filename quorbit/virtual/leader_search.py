@@ -4,15 +4,16 @@ A run is deterministic, so a trial without a fault equals the run until that fau
 next proposal, whose proposer is the leader. This needs no help from the protocol.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from concurrent.futures import BrokenExecutor
 from contextlib import redirect_stdout, suppress
 from dataclasses import replace
 from io import StringIO
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from quorbit.consensus.messages import Block, Message
+from quorbit.consensus.replica import Replica
+from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.node.contract import ProtocolError
 from quorbit.node.fresh_modules import SecondImportError
 from quorbit.node.isolated_calls import isolated
@@ -24,19 +25,14 @@ from quorbit.node.watchdog import HANDLER_TIMEOUT_S
 from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
 from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.scenario.mistakes import Mistake, ScenarioError
+from quorbit.scenario.models import Scenario
 from quorbit.scenario.quantities import seconds
 from quorbit.virtual.assemble import assemble
 from quorbit.virtual.event_loop import Progress, run_events
 from quorbit.virtual.unasked_runs import are_reruns_asked, describe_write, leaving_no_trace, reruns_asked
-from quorbit.world.build import build_world
+from quorbit.world.build import World, build_world
 from quorbit.world.fault_leaders import FaultLeaders, Leader
-
-if TYPE_CHECKING:
-    from quorbit.consensus.messages import Block, Message
-    from quorbit.consensus.replica import Replica
-    from quorbit.consensus.types import BlockId, ReplicaId
-    from quorbit.scenario.models import Scenario
-    from quorbit.world.build import World
+lazy from quorbit.node.worker_process import call_in_new_process
 
 
 class _ProposerWatch(Observer):
@@ -116,8 +112,6 @@ class _Trial(NamedTuple):
             no_trace = leaving_no_trace(code, shares_modules=False)
             with suppress(SecondImportError), no_trace, muting_handlers(), isolated():
                 return self.run(world, None, progress, last_resort)
-        from quorbit.node.worker_process import call_in_new_process  # slow to import, and rarely needed
-
         try:
             return call_in_new_process(
                 _run_alone, self, world.scenario, world.leaders, code.modules, are_reruns_asked()

@@ -1,28 +1,21 @@
 """Decides how many leaders' turns a run that counts blocks must cover, so that each kind of leader has its share."""
 
-from __future__ import annotations
-
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from math import ceil
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from quorbit.consensus.replica import leaders_rotate
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.diagnosis.timeout_advice import FEW_PER_BLOCK, FEW_VIEW_CHANGES
+from quorbit.measure.block_log import BlockLog
 from quorbit.network.arrays import NEVER_NS
+from quorbit.network.clock import VirtualClock
 from quorbit.world.host_rates import has_unequal_links
 from quorbit.world.host_strata import stratify
-from quorbit.world.run_settings import protocol_parameters, view_ns_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from quorbit.measure.block_log import BlockLog
-    from quorbit.network.clock import VirtualClock
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup, protocol_parameters, view_ns_of
 
 _TOLERANCE: Final = 0.05
 """The relative difference that is accepted between some replicas' share of the counted turns and of the stake."""

@@ -1,22 +1,18 @@
 """Tells a run that counts blocks how long its load takes to reach the chain, and whether it is still building up."""
 
-from __future__ import annotations
-
 from math import sqrt
 from statistics import fmean, median
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
+from quorbit.consensus.messages import Block
 from quorbit.measure.throughput import FULL
 from quorbit.network.arrays import FAR_NS, SECOND_NS
 from quorbit.node.transactions.batches import DIGEST_BYTES
+from quorbit.node.transactions.mempool import Pool
 from quorbit.virtual.client_streams import replica_chooser
-
-if TYPE_CHECKING:
-    from quorbit.consensus.messages import Block
-    from quorbit.node.transactions.mempool import Pool
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup
 
 _LIGHT: Final = 0.5
 """A load is light if its backlog gains less than this share after the first blocks."""

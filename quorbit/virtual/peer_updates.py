@@ -4,8 +4,6 @@ Routes take long to compute, and a gap in which nothing is sent does no harm. So
 when a host gossips, and from then on while hosts are separated.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorbit.network.arrays import NEVER_NS, SECOND_NS

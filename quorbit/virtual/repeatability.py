@@ -1,11 +1,9 @@
 """Checks that a replica program is deterministic, by recording a run and replaying it into a fresh process."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
@@ -13,11 +11,8 @@ from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.contract import ProtocolError
 from quorbit.node.external.command import CommandName
 from quorbit.node.external.process import ProgramError, ProgramProcess, handler_timeout_s, quote, recording
-from quorbit.scenario import ScenarioError
+from quorbit.scenario import Scenario, ScenarioError
 from quorbit.virtual.simulation import simulate
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
 
 MAX_LINES: Final = 20_000
 """The number of lines after which a recorded run stops. Nondeterminism that shows only later is not found."""

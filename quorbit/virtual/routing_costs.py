@@ -1,21 +1,17 @@
 """Tells the forecast what routes cost if many miners gossip in orbit."""
 
-from __future__ import annotations
-
 import math
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.routes.search_meter import SEARCHES
 from quorbit.network.spreading.gossip import Gossip, GossipRules
+from quorbit.scenario import Scenario
 from quorbit.virtual.cost_meter import Routing
 from quorbit.world.resource_estimate import needs_of
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
-    from quorbit.world.run_settings import Setup
+lazy from quorbit.world.run_settings import Setup
 
 MANY_MINERS: Final = 1_000
 """From this many gossiping miners, blocks and their routes take nearly all the time. Among fewer, orbits do too."""

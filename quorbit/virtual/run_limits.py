@@ -1,20 +1,17 @@
 """The limits that only a running simulation can check. `world.resource_estimate` has those that are known before."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.network.arrays import SECOND_NS
 from quorbit.node.capacity import LIFT_LIMIT_HINT, LIMITS_VARIABLE
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.time_units import format_duration, three_digits
-
-if TYPE_CHECKING:
-    from quorbit.measure.block_log import BlockLog
-    from quorbit.virtual.assemble import Machine
-    from quorbit.world.run_settings import Setup
+lazy from quorbit.measure.block_log import BlockLog
+lazy from quorbit.node.external.replica import ProgramReplica
+lazy from quorbit.virtual.assemble import Machine
+lazy from quorbit.world.run_settings import Setup
 
 MAX_BLOCKS: Final = 100_000
 """Maximum number of blocks in a run with one replica. Simulating them takes about a minute."""
@@ -58,8 +55,6 @@ def check_short_timers(machine: Machine, environment: Mapping[str, str] = os.env
     """Raise `ScenarioError` if a replica program's short timers, at their rate so far, exceed `MAX_SHORT_TIMERS`."""
     if machine.setup.config.command is None or environment.get(LIMITS_VARIABLE) == "off":
         return
-    from quorbit.node.external.replica import ProgramReplica
-
     replicas = [host.replica for host in machine.hosts if isinstance(host.replica, ProgramReplica)]
     fired = sum(replica.short_timers for replica in replicas)
     if fired < MIN_TIMERS_TO_EXTRAPOLATE:

@@ -1,24 +1,19 @@
 """Ends a run that counts blocks once its chain has stopped, because those blocks would never come."""
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
+from quorbit.checks.observers import Watch
 from quorbit.diagnosis.cuts import fault_windows
 from quorbit.diagnosis.run_length import has_nothing_to_propose
 from quorbit.diagnosis.stop_causes import find_stop, is_idle, lacks_hosts
+from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS
+from quorbit.network.clock import VirtualClock
+from quorbit.node.transactions.mempool import Pool
 from quorbit.result.build_result import block_metrics
-from quorbit.world.run_settings import view_ns_of
-
-if TYPE_CHECKING:
-    from quorbit.checks.observers import Watch
-    from quorbit.measure.metrics import BlockMetrics
-    from quorbit.network.clock import VirtualClock
-    from quorbit.node.transactions.mempool import Pool
-    from quorbit.virtual.block_counter import BlockCounter
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup, view_ns_of
+lazy from quorbit.virtual.block_counter import BlockCounter
 
 _GROWTH: Final = 1.25
 """Each check waits for a pause this many times as long as the last one, since it reads the whole block log."""

@@ -1,7 +1,5 @@
 """Keeps the runs that the user has not asked for, such as reruns and trials, from the files of the user's code."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

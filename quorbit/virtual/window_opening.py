@@ -4,13 +4,10 @@ Each block that finds its windows open shortens the pauses, so that more windows
 may need several rotations for that, or never get there.
 """
 
-from __future__ import annotations
-
 from math import sqrt
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from quorbit.network.transport.connections import TransportCounters
+lazy from quorbit.network.transport.connections import TransportCounters
 
 _DECLINE: Final = 0.1
 """Windows are still opening if the number of messages in slow start falls by more than this share."""

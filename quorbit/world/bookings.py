@@ -1,30 +1,27 @@
 """Matches the rows of `network.bookings` to a scenario's stations and satellites, and compares them with the orbits."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import DAY_NS
 from quorbit.network.routes.ground_schedule import GroundWindow
+from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constellation import Constellation, ElementShell
 from quorbit.network.space.endpoint_names import pad_satellite
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.tables.table_files import TableError
 from quorbit.network.tables.text_files import Files, describe_files, warning_on_lines
+from quorbit.scenario import Scenario
 from quorbit.scenario.files.booking_files import BookingRow, booking_mistake, read_bookings
 from quorbit.scenario.files.time_windows import check_overlaps, format_timestamp, unix_ns
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.network_keys import Walker
 from quorbit.scenario.place_names import place_key
 from quorbit.scenario.quantities import in_short, seconds, unknown_name_message
-
-if TYPE_CHECKING:
-    from quorbit.network.routes.orbit_delays import OrbitDelays
-    from quorbit.scenario import Scenario
+lazy from quorbit.network.space.elements import read_elements
 
 _MOST_NAMES: Final = 10
 """Number of unknown names that get a warning each; the rest are counted."""
@@ -151,8 +148,6 @@ def _satellite_indices(constellation: Constellation) -> dict[str, int]:
     Names are normalised, and ambiguous ones are left out.
     """
     # A satellite is named by its endpoint, with or without "sat/" and the shell, or by the name in its element set.
-    from quorbit.network.space.elements import read_elements
-
     titles = {
         f"sat/{shell.name}/{number}": title
         for shell in constellation.shells

@@ -1,17 +1,11 @@
 """Builds a run's changing gossip graph from its faults and routes."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.peer_mesh import PeerMesh
 from quorbit.network.spreading.reachability import Reachability
 from quorbit.node.random_streams import python_random
 from quorbit.scenario.merge.default_network import replacement_ns
-
-if TYPE_CHECKING:
-    from quorbit.world.run_settings import Setup
+lazy from quorbit.world.run_settings import Setup
 
 
 def reachability_of(setup: Setup, end_ns: int) -> Reachability:

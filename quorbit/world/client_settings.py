@@ -1,19 +1,14 @@
 """Converts `[[client]]` and `[workload]` into the settings for transaction submission, mempools and batches."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from quorbit.consensus.replica import Dag, ProtocolFacts
 from quorbit.node.applications.registry import ApplicationConfig
 from quorbit.node.transactions.batch_exchange import BatchRules
+from quorbit.scenario import Scenario
 from quorbit.scenario.files.data_files import Transactions, read_transactions
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.quantities import milliseconds
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
 
 
 @dataclass(frozen=True, eq=False)

@@ -1,7 +1,5 @@
 """Chooses the voters of each epoch and the followers, from the orbits or from a file, and numbers all hosts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass

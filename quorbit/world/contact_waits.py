@@ -3,13 +3,11 @@
 A contact is a period in which a link exists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from math import ceil
 from statistics import median
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
@@ -20,9 +18,7 @@ from quorbit.network.routes.contacts import ContactPlan
 from quorbit.network.routes.slowest_delivery import longest_delivery_ns
 from quorbit.scenario.quantities import in_short, seconds
 from quorbit.time_units import format_duration
-
-if TYPE_CHECKING:
-    from quorbit.world.build import World
+lazy from quorbit.world.build import World
 
 LONGEST_DAYS: Final = 32
 """Maximum number of days of contacts to search for a route between every pair of replicas."""

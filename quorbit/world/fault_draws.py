@@ -6,8 +6,6 @@ with `every_s` counts as lasting from its first window on. A named target is not
 `crashes_per_day`, where it is only at risk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from math import inf
 

@@ -1,22 +1,17 @@
 """Computes the downtime of each node, and counts the effect that each fault had on a run."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from quorbit.network.delivery.faults import Window
 from quorbit.node.checked_attack import stray_timers_key
+from quorbit.scenario import Fault
 from quorbit.scenario.fault_kinds import FAULTS, OutageFault
 from quorbit.scenario.quantities import in_short, seconds
 from quorbit.world.fault_windows import active_intervals, merge_intervals
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Fault
-    from quorbit.world.build import World
+lazy from quorbit.world.build import World
 
 Crashes = list[list[tuple[int, Window]]]
 """For each replica, its crashes as (fault index, time window)."""

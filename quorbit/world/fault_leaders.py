@@ -3,8 +3,6 @@
 Unlike a drawn target, the leader never enters the scenario: a stored run that is changed may have another leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 

@@ -4,11 +4,9 @@ A fixed window gives one episode. An orbital condition or random crashes may giv
 not the fault's own window or target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
@@ -18,19 +16,16 @@ from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.faults import Window
 from quorbit.network.space.conditions import LOOKED_BACK_S, SAMPLE_S, windows
 from quorbit.network.space.constellation import Constellation
+from quorbit.network.space.links import Topology
 from quorbit.network.space.random_crashes import Hazard, constant_hazard, radiation_hazards
 from quorbit.network.spreading.dissemination import Flood
 from quorbit.node.random_streams import python_random
+from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS, harm_of
 from quorbit.scenario.merge.run_length import joins_flight
 from quorbit.scenario.quantities import seconds
 from quorbit.world.fault_targets import Directory, Target
 from quorbit.world.resource_estimate import crash_need, repetition_need, require_resources, sampling_need
-
-if TYPE_CHECKING:
-    from quorbit.network.space.links import Topology
-    from quorbit.scenario import Fault, Scenario
-
 
 REBOOT_S: Final = 60.0
 """Default time in seconds for which a node is down after a random crash."""

@@ -1,10 +1,8 @@
 """Warnings about a scenario's data files: guesses made while parsing, and physically impossible values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
@@ -13,15 +11,13 @@ from quorbit.network.space.constants import SPEED_OF_LIGHT_KM_S
 from quorbit.network.space.terrestrial import MILLISECOND_NS, great_circle_km
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.tables.pair_files import read_pair_rows
+from quorbit.scenario import Scenario
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.data_files import read_region_table, read_rtts, read_transactions
 from quorbit.scenario.load import load_warnings
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import in_short
 from quorbit.world.network_objects import stations_of, terrestrial_delays_ns
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
 
 _FIBRE_KM_PER_MS: Final = SPEED_OF_LIGHT_KM_S / 1000 / 1.468
 """Speed of light in a fibre's core, by the refractive index of Corning's SMF-28 at 1,550 nm."""

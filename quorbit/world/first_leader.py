@@ -4,8 +4,6 @@ The chain of the whole flight has long since replaced a leader that is down. A n
 show a stall that the flight does not have.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
@@ -13,17 +11,16 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.consensus.byzantine.withholding import Silent
-from quorbit.consensus.types import ReplicaId
+from quorbit.consensus.replica import ProtocolFacts
+from quorbit.consensus.types import Committee, ReplicaId
 from quorbit.network.arrays import NEVER_NS
 from quorbit.network.space.constants import DAY_S
+from quorbit.scenario import Fault
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import seconds
 from quorbit.world.fault_windows import Episode, episodes_since
 
 if TYPE_CHECKING:
-    from quorbit.consensus.replica import ProtocolFacts
-    from quorbit.consensus.types import Committee
-    from quorbit.scenario import Fault
     from quorbit.world.build import World
 
 _ROTATIONS: Final = 4

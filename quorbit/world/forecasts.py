@@ -1,9 +1,7 @@
 """Predicts the delays and positions of a world without its faults, for protocols that ask for a forecast."""
 
-from __future__ import annotations
-
 from functools import cached_property, lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 import numpy as np
@@ -16,9 +14,7 @@ from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.name_lookup import ORBIT, place_of
 from quorbit.world.host_positions import HostPositions, named_places
 from quorbit.world.network_objects import build_delay_map, network_model_of
-
-if TYPE_CHECKING:
-    from quorbit.world.build import World
+lazy from quorbit.world.build import World
 
 MAX_DELAYS: Final = 1_000_000
 """Limit on the delays that are sent to a real node, or cached in virtual time: 8 MB."""

@@ -1,21 +1,16 @@
 """The peers with which each replica gossips."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from quorbit.network.arrays import BoolArray
 from quorbit.network.spreading.dissemination import Peers
 from quorbit.network.spreading.gossip import Gossip, GossipRules, regular_peers
 from quorbit.network.spreading.peer_mesh import adjacency, components
 from quorbit.node.random_streams import python_random
+from quorbit.scenario import Scenario
 from quorbit.scenario.files.data_files import read_peers
 from quorbit.scenario.merge.default_network import replacement_ns
 from quorbit.scenario.mistakes import Mistake
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
 
 
 def peers_of(scenario: Scenario, n: int) -> Peers:

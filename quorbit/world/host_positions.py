@@ -1,13 +1,10 @@
 """Predicts where the hosts of a world are and whether they are sunlit, for protocols that ask for that."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import numpy as np
 
 from quorbit.network.arrays import IntArray, dots
 from quorbit.network.space.conditions import Shadow
+from quorbit.network.space.frames import Epoch
 from quorbit.network.space.ground import positions_itrs_km, up_vectors
 from quorbit.node.forecast_table import Coordinates
 from quorbit.scenario.cities import NAMED_ONLY, cities
@@ -15,9 +12,8 @@ from quorbit.scenario.models import DEFAULT_START
 from quorbit.scenario.name_lookup import GROUND, ORBIT, TERRESTRIAL, place_of
 from quorbit.scenario.place_names import city_key
 from quorbit.world.network_objects import stations_of
-
-if TYPE_CHECKING:
-    from quorbit.world.build import World
+lazy from quorbit.network.space.sunlight import sun_itrs_km
+lazy from quorbit.world.build import World
 
 
 def named_places(world: World) -> dict[str, Coordinates]:
@@ -38,8 +34,6 @@ class HostPositions:
     """The positions and the sunlight of a world's hosts, at any time."""
 
     def __init__(self, world: World) -> None:
-        from quorbit.network.space.frames import Epoch  # brings skyfield, which a run without orbits does not need
-
         scenario, sky, self._hosts = world.scenario, world.constellation, world.hosts
         self._epoch = Epoch(scenario.start or DEFAULT_START, scenario.flown_s) if sky is None else sky.epoch
         self._in_orbit = self._hosts_in(ORBIT)
@@ -56,8 +50,6 @@ class HostPositions:
 
     def rows(self, at_s: float) -> IntArray:
         """Return each host's row of a `PositionTable`."""
-        from quorbit.network.space.sunlight import sun_itrs_km
-
         position_km = np.full((len(self._hosts), 3), np.nan)
         is_sunlit = np.ones(len(self._hosts), dtype=bool)
         if self._satellites is not None:

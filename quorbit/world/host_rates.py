@@ -1,18 +1,13 @@
 """The bit rates that belong to hosts and not to their places: uplinks, and limits on each connection."""
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
 
 from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_GBPS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.transport.uplinks import HostLimits
 from quorbit.scenario.host_values import own_values
 from quorbit.scenario.models import Scenario
-
-if TYPE_CHECKING:
-    from quorbit.world.build import World
+lazy from quorbit.world.build import World
 
 
 def host_limits_of(world: World) -> HostLimits | None:

@@ -3,20 +3,16 @@
 A few blocks from all miners together would miss the one slow host, or give it far too much weight.
 """
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
 from quorbit.network.arrays import IntArray
 from quorbit.scenario.host_values import endpoints_with_antenna
 from quorbit.world.host_rates import uplinks_gbps
-
-if TYPE_CHECKING:
-    from quorbit.node.cpu import Cpu
-    from quorbit.world.run_settings import Setup
+lazy from quorbit.node.cpu import Cpu
+lazy from quorbit.world.run_settings import Setup
 
 SIMILAR_RATES: Final = 4
 """Link rates that count as similar differ by less than this factor."""

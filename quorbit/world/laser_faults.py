@@ -1,7 +1,5 @@
 """Tells lasers from other links in the targets of faults on messages, because a laser also relays."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

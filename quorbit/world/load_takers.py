@@ -3,12 +3,9 @@
 A user would not submit to a replica that is down or cut off, and only that replica could pass its share on.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 import numpy as np
 
@@ -19,11 +16,8 @@ from quorbit.network.spreading.reachability import Reachability
 from quorbit.node.downtimes import Takers, hosts_up
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Feature
-from quorbit.world.fault_windows import total_blackholes
-
-if TYPE_CHECKING:
-    from quorbit.world.fault_windows import Episode
-    from quorbit.world.run_settings import Setup
+from quorbit.world.fault_windows import Episode, total_blackholes
+lazy from quorbit.world.run_settings import Setup
 
 
 class LoadTakers:

@@ -1,10 +1,8 @@
 """Converts a scenario's `[network]` table into the dissemination settings that engines use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
@@ -12,14 +10,12 @@ from quorbit.consensus.replica import Lottery, ProtocolFacts
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.compact import CompactRules
 from quorbit.network.spreading.dissemination import Dissemination, Peers
+from quorbit.scenario import Network
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
 from quorbit.scenario.features import Feature, Features
 from quorbit.world.gossip_peers import peers_of
 from quorbit.world.host_rates import has_own_uplinks
-
-if TYPE_CHECKING:
-    from quorbit.scenario import Network
-    from quorbit.world.build import World
+lazy from quorbit.world.build import World
 
 ARRIVALS_KNOWN: Final = frozenset(
     {

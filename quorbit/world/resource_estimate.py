@@ -8,8 +8,6 @@ A long run of an ordinary scenario may take days. An extreme value, such as a ti
 a mistake of units, so it is allowed only seconds of CPU time.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Iterable, Iterator, Mapping

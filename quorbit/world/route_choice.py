@@ -1,7 +1,5 @@
 """Decides whether a scenario's miners in orbit keep only the routes of the pairs that talk."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorbit.network.routes.orbit_delays import LazyOrbitDelays

@@ -3,8 +3,6 @@
 The constants are measured like those of `resource_estimate`.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from quorbit.network.routes.isl_cache import CACHED_STEPS

@@ -1,7 +1,5 @@
 """Converts a scenario into the run configuration that hosts and channels use, with times in nanoseconds."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
@@ -26,6 +24,7 @@ from quorbit.node.cpu import Cpu
 from quorbit.node.external.command import command_of
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.run_config import RunConfig
+from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS, harm_of
 from quorbit.scenario.features import Features, features_of
 from quorbit.scenario.load import has_written_leader
@@ -45,7 +44,6 @@ from quorbit.world.slowest_route import scale_with_slowest_route
 from quorbit.world.stakes import committee_with, format_stake
 
 if TYPE_CHECKING:
-    from quorbit.scenario import Fault, Scenario
     from quorbit.world.build import World
 
 SLOWEST_TRANSFER_BITS_PER_S = 100e6

@@ -1,14 +1,9 @@
 """The slowest route of a world, from which the defaults of Δ and of the redial timeout follow."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from quorbit.network.delay_map import Among
-
-if TYPE_CHECKING:
-    from quorbit.world.build import World
+lazy from quorbit.world.build import World
 
 
 def scale_with_slowest_route(world: World, members: int, rule: Callable[[float], float], least: float) -> float:

@@ -1,7 +1,5 @@
 """Converts stakes, which may be fractional or very large, to integer numbers of votes."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from dataclasses import replace
 from decimal import Decimal

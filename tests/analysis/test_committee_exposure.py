@@ -1,7 +1,5 @@
 """The exposure of committees to eclipses and to the loss of planes, against samples and a count by hand."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

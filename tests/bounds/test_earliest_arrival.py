@@ -1,7 +1,5 @@
 """Earliest arrivals while delays change: nothing is there sooner, and something can be there then."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """Races between branches against published formulae, and runs against the races."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import pytest

@@ -1,7 +1,5 @@
 """One browser for all tests of pages; without Chromium they skip."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

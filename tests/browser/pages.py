@@ -1,7 +1,5 @@
 """Pages in tests: opened from disk in a real browser, with all that they ask for and complain about."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The globe in a real browser: it asks for nothing, says what the result says, and obeys mouse, keys and address."""
 
-from __future__ import annotations
-
 import math
 import re
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """A run that goes on, in a real browser: its globe has more blocks each time, and in the end all of them."""
 
-from __future__ import annotations
-
 from threading import Event, Thread
 
 import pytest

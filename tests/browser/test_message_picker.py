@@ -1,7 +1,5 @@
 """The slider under the diagram of messages draws what matplotlib would have drawn for the block that was picked."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reports in a real browser: they open from disk, ask for nothing, say what the result says, and keep nobody out."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A Δ that nobody has chosen decides how protocols compare where leaders are down, so a run says so."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit import simulate

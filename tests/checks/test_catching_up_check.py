@@ -1,7 +1,5 @@
 """The check that a host which is up and connected catches up."""
 
-from __future__ import annotations
-
 import re
 
 import numpy as np

@@ -1,7 +1,5 @@
 """A run that makes little progress names the cause, in its warnings and in its answer."""
 
-from __future__ import annotations
-
 from io import StringIO
 
 import msgspec

@@ -1,7 +1,5 @@
 """The checks, event by event: what each lets pass and what it does not."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

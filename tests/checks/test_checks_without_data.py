@@ -1,7 +1,5 @@
 """A check that saw no data is not applicable, and no output counts it as passed."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

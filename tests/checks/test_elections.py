@@ -1,7 +1,5 @@
 """The check of elected leaders, event by event: what it lets pass and what it does not."""
 
-from __future__ import annotations
-
 from quorbit.checks.raft_guarantees import Elections
 from quorbit.consensus.protocols.raft import AppendEntries, Raft
 from quorbit.protocol import GENESIS, Block, Committee, Height, Payload, ReplicaId, View

@@ -1,7 +1,5 @@
 """The check that a replica which catches up is sent what it missed about once."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit.consensus.protocols.pbft import Pbft

@@ -1,7 +1,5 @@
 """No submission is ordered twice: the check, and the rule of the DAG protocols that it guards."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Faults that leave fewer votes than a quorum for good: the outcome tells of them, or else a warning."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit import load_scenario, simulate

@@ -93,7 +93,7 @@ make the advised command quick, and its exit code."""
 @pytest.fixture(autouse=True)
 def _files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", in_this_process)
     for name, text in FILES.items():
         Path(name).write_text(text)
 

@@ -42,7 +42,7 @@ def test_whatever_is_missing_comes_with_what_to_do_and_harms_no_run(
     def refuse() -> None:
         raise isolation.IsolationError("no network: allow it with sysctl")
 
-    monkeypatch.setattr(isolation, "check_isolation", refuse)
+    monkeypatch.setattr(doctor, "check_isolation", refuse)
     monkeypatch.setattr(brokers, "BROKERS", ())
     monkeypatch.setattr(doctor, "find_spec", lambda name: None)
     monkeypatch.setattr("shutil.which", lambda *_, **__: None)

@@ -1,7 +1,5 @@
 """`quorbit init`: four files, all or none, and never over what is there."""
 
-from __future__ import annotations
-
 import runpy
 import sys
 from pathlib import Path

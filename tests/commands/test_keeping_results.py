@@ -118,7 +118,7 @@ def test_json_is_the_result_alone_whatever_a_protocol_prints(tiny: Path, capsys:
 def test_a_list_of_protocols_is_json_whatever_their_modules_print(
     tiny: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("quorbit.node.protocol_registry.protocol_names", lambda: ["loud:Loud"])
+    monkeypatch.setattr("quorbit.commands.protocols.protocol_names", lambda: ["loud:Loud"])
     assert main(["protocols", "--json"]) == 0
     out, err = capsys.readouterr()
     assert [each["name"] for each in json.loads(out)] == ["loud:Loud"]

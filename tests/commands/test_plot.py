@@ -1,7 +1,5 @@
 """`quorbit plot`: files for papers, and one sentence for each mistake."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

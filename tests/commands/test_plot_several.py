@@ -17,12 +17,12 @@ from pyarrow import parquet
 from quorbit import load_scenario, run_study, simulate
 from quorbit.cli import main
 from quorbit.commands import plot_several
-from quorbit.report.figures import several_runs as drawing
 from quorbit.report.figures.several_runs import MOST_CURVES, LabelledRun, several_runs
 from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.study.design.run_labels import label_runs
 from quorbit.study.output.stored_study import read_stored_study
 from quorbit.study.runs import first_runs
+from quorbit.study.study_result import _in_this_process
 from tests.ideal import make_scenario
 from tests.releases.folders import find_stored
 
@@ -276,7 +276,7 @@ def test_a_run_that_the_code_has_changed_is_marked(monkeypatch, capsys):
 
 @pytest.mark.validate
 def test_of_too_many_variants_the_first_the_fastest_and_the_slowest_are_drawn(monkeypatch, digests, capsys):
-    monkeypatch.setattr(drawing, "MOST_CURVES", 3)
+    monkeypatch.setattr("quorbit.commands.plot_several.MOST_CURVES", 3)
     run_study("lab.toml", vary={"network.delay_ms": [10, 20, 30], "committee.0.count": [4, 5]}, repeat=1, out="study")
     figure = draw_study("study")
     assert len(digests) == 3
@@ -327,7 +327,7 @@ SMALL_HUB = 'chain = "cosmos_hub"\nduration_s = 7\ncommittee = [{ name = "produc
 )
 def test_the_repeated_runs_are_those_of_any_kind_of_study(command, digests, monkeypatch, capsys):
     Path("hub.toml").write_text(SMALL_HUB)
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", in_this_process)
     assert main([*command.split(), "--repeat", "1", "--out", "study"]) == 0
     shutil.move("study", "elsewhere/moved")
     Path("lab.toml").write_text("")
@@ -339,8 +339,6 @@ def test_the_repeated_runs_are_those_of_any_kind_of_study(command, digests, monk
 
 
 def in_this_process(groups, file, workers):
-    from quorbit.study.study_result import _in_this_process
-
     return _in_this_process(groups, file)
 
 

@@ -1,7 +1,5 @@
 """Examples: run, listed, copied and completed by name, from any folder."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -20,8 +20,6 @@ are what is persisted, timers that are set, and messages that change nothing. Wh
 itself at once, and is counted.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence

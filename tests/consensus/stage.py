@@ -1,7 +1,5 @@
 """What unit tests of replicas share: a seat, signed-looking votes, certificates, blocks."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 Four votes are 60 %, five 80 %, three 40 % and two 20 %. Replica 1 leads slots 1 to 4, replica 2 slots 5 to 8.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The assembler: what it makes of the signatures that it hears, in protocols that it does not know."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Autobahn: lanes that grow by acknowledgements, votes for cuts, and what survives a view change."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """The block tree: whatever is held has its ancestors; what is final is a list."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Adversaries one by one: what each makes of the words of the replica inside, and that it counts its misbehaviours."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Whole runs in which a replica catches up: over thin links, and beside a Byzantine replica that hinders it."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

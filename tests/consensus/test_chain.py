@@ -1,7 +1,5 @@
 """Missing ancestors: asked for late, downwards, in pieces, from one replica after the other."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit.consensus import chain

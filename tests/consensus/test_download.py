@@ -1,7 +1,5 @@
 """The download of final blocks: the size of its requests, and blocks that arrive newest first."""
 
-from __future__ import annotations
-
 from quorbit.consensus.epochs.chain_server import ChainServer, LogEntry
 from quorbit.consensus.epochs.download import Download
 from quorbit.consensus.epochs.messages import BlockRange, FinalityProof, SyncRequest, chain_digests

@@ -1,7 +1,5 @@
 """The state machine of all fetches: sizes, timeouts, turns, and what any two liars among seven can do to it."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

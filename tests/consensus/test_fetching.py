@@ -1,7 +1,5 @@
 """The limits on what a replica serves to peers that catch up."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Groups: a protocol among some of the replicas does what it does where there are no others."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

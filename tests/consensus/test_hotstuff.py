@@ -1,7 +1,5 @@
 """Chained HotStuff against its paper: Yin et al., PODC 2019 (arXiv 1803.05069). One sentence a test."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """HotStuff-2 against its paper (ePrint 2023/397). One rule a test; what is shared is in `test_hotstuff`."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit.consensus.chained import PHASE

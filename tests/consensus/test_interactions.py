@@ -4,8 +4,6 @@
 these texts only if you understand it.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Jolteon against its paper (arXiv 2106.10362, section 3). One rule a test; what is shared is in `test_hotstuff`."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit.consensus.chained import PHASE

@@ -1,7 +1,6 @@
 """Longest chain against Nakamoto, 2008. One sentence a test."""
 
-from __future__ import annotations
-
+import random
 from collections import Counter
 from typing import Any
 
@@ -88,8 +87,6 @@ def test_uniform_ties_are_fair() -> None:
 
 
 def random_of(seed: int) -> Any:
-    import random
-
     return random.Random(seed)
 
 

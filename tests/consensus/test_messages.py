@@ -1,10 +1,9 @@
 """Messages: blocks are what they hash to, certificates say what was signed."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 
+from quorbit.consensus.messages import Certificate
 from quorbit.protocol import (
     GENESIS,
     Ancestors,
@@ -85,8 +84,6 @@ def test_ancestors_weigh_their_transactions() -> None:
 
 
 def test_a_certificate_that_does_not_say_what_was_signed_is_of_no_use() -> None:
-    from quorbit.consensus.messages import Certificate
-
     with pytest.raises(TypeError, match="does not say what its signers signed"):
         Certificate(View(1), (), ()).evidence()
     assert certificate("vote", 3, BLOCK).block == BLOCK.id

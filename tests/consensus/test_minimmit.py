@@ -3,8 +3,6 @@
 Three votes notarize or nullify, five decide.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import combinations
 from typing import Any

@@ -1,7 +1,5 @@
 """MonadBFT against its paper (arXiv 2502.20692) and its authors' node. What is shared is in `test_hotstuff`."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -3,8 +3,6 @@
 The cases are those of the authors' committer (github.com/asonnino/mysticeti, `crates/consensus/tests`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 import msgspec

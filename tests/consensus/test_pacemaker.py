@@ -1,7 +1,5 @@
 """When to give up a view, and when to propose."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit import simulate

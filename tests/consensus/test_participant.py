@@ -1,7 +1,5 @@
 """The rules of a host with epochs, tested on one host whose protocol only records what it is given."""
 
-from __future__ import annotations
-
 from quorbit.consensus.effects import Committed, Reason, Rejected
 from quorbit.consensus.epochs.instance import stamped
 from quorbit.consensus.epochs.messages import Attestation, FinalBlocks, FinalityProof, extend_digest, wrapper_type

@@ -1,7 +1,5 @@
 """PBFT against its paper: Castro and Liskov, OSDI 1999. One sentence a test."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """OrbitBFT: what a decision costs, how soon it is there, and which faulty replicas it bears."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The menu of protocols: what a name leads to, and one sentence for what is no protocol."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """Raft, rule by rule, against the extended version of its paper."""
 
-from __future__ import annotations
-
 from collections import deque
 
 import msgspec

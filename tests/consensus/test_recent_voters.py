@@ -1,7 +1,5 @@
 """Leaders among recent voters (Carousel, arXiv 2110.00960): the rule, and what one replica makes of it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import groupby
 from typing import Any

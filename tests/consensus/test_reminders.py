@@ -1,7 +1,5 @@
 """No protocol repeats a large block that may still be in transit, and each recovers one that was lost."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit import Observer, simulate

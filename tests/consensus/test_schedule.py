@@ -1,7 +1,5 @@
 """Twins schedules in wrappers: which round what belongs to, whom it reaches, and that both copies follow it."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit.consensus.byzantine import Partition, Rounds, Schedule, wrap_in_partitions

@@ -1,7 +1,5 @@
 """Simplex, sentence by sentence: Chan and Pass, ePrint 2023/463, section 2."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Votes by stake: quorums, turns to lead and counts of votes where replicas have different numbers of votes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import chain, combinations
 

@@ -1,7 +1,5 @@
 """Streamlet, sentence by sentence: Chan and Shi, ePrint 2020/088, section 3."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Counting votes: one certificate per quorum, from distinct replicas, for one thing."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

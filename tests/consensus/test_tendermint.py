@@ -1,7 +1,5 @@
 """Tendermint against its paper: arXiv 1807.04938, algorithm 1. One rule a test, by its lines."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import ANY
 

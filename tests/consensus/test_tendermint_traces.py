@@ -8,8 +8,6 @@ with all outputs up to the validator's next input. `OURS` lists every answer in 
 Three short runs are in `tendermint_traces/`. The others are reference data, and skip where it is absent.
 """
 
-from __future__ import annotations
-
 import json
 from itertools import groupby
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Which folders emulations take, find and leave alone, and what they keep of a program's words."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What programs tell in their logs: which lines are events, when they were, and how long after the first one."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

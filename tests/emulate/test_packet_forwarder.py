@@ -1,7 +1,5 @@
 """Packets without devices: how many a large one stands for, who overtakes whom, and what is counted as late."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from math import inf

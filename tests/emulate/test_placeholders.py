@@ -1,7 +1,5 @@
 """What programs are told: numbers, addresses, places and folders, of one member or of several, and the start."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

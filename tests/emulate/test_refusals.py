@@ -1,7 +1,5 @@
 """Where programs cannot run, and what scenarios cannot ask of them, is said in one sentence with its remedy."""
 
-from __future__ import annotations
-
 import errno
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Protocols with one rule broken each, for the fuzzer to find. Scenario files name them, so they are importable."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import replace

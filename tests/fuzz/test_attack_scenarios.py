@@ -1,7 +1,5 @@
 """The scenarios with two attackers, large blocks and slow uplinks are within the fault bound, and take effect."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

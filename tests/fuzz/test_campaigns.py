@@ -1,7 +1,5 @@
 """Campaigns: ours find nothing, mutants are found, and what is found is small and repeats with one command."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

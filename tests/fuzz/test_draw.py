@@ -1,7 +1,5 @@
 """What is drawn: scenarios that exist, that a protocol must bear, and that are never the same twice."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import combinations, pairwise
 from typing import Any

@@ -1,7 +1,5 @@
 """The engine against itself: what is combined is whole and varied, and a broken engine does not pass."""
 
-from __future__ import annotations
-
 import json
 import tomllib
 from collections import Counter

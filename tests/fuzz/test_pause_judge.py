@@ -1,7 +1,5 @@
 """Attacks with well-formed messages: each finds the fault for which it was written, and spares the mended protocol."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The search for habits that stop a protocol, and what becomes of the ones that it finds."""
 
-from __future__ import annotations
-
 import json
 import tomllib
 from pathlib import Path

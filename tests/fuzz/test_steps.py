@@ -1,7 +1,5 @@
 """Step schedules: correct protocols pass, broken ones fail, and a failure becomes a short script."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """Twins schedules: all of them, played at speed as they are in runs; ours bear them, mutants do not."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib
@@ -404,7 +402,7 @@ def test_what_a_run_does_not_repeat_is_said_so(
             return Campaign(protocol, 1, twins=played)
         return Campaign(protocol, 1, failures={0: Trial(("agreement",), (sentence,))})
 
-    monkeypatch.setattr("quorbit.fuzz.campaign.run_campaign", fails)
+    monkeypatch.setattr("quorbit.commands.fuzz.run_campaign", fails)
     assert main(["fuzz", "jolteon", "--out", str(tmp_path)]) == 1
     err = capsys.readouterr().err.splitlines()
     assert err[-2:] == [

@@ -1,7 +1,5 @@
 """Runs the code of node processes in this process, on a virtual clock and over a broker without any latency."""
 
-from __future__ import annotations
-
 from functools import partial
 from heapq import heappop, heappush
 from itertools import count

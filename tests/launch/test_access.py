@@ -1,7 +1,5 @@
 """Access to the broker: which one is used, who may do what on it, and no secret where others can read it."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The embedded brokers, each as a process: accounts, topics, queues without limits, and no secret in the open."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """The cleanup process keeps a command running while its launcher lives, and leaves nothing behind after that."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

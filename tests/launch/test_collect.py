@@ -1,7 +1,5 @@
 """What nodes hand in, put together: pieces in any order, deaths where they belong, one trace as it happened."""
 
-from __future__ import annotations
-
 import random
 import zlib
 from itertools import pairwise

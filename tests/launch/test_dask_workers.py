@@ -13,6 +13,7 @@ from quorbit.install_advice import install_command
 from quorbit.launch.clock_offset import ClockOffset, Probe, estimate_offset
 from quorbit.launch.worker_report import WorkerReport, worker_warnings
 from quorbit.node.process.sqlite_store import SqliteStore, read_trace
+lazy from tests.dask_clusters import local_cluster
 
 
 def probes(offset_ns, *delays_ns):
@@ -89,8 +90,6 @@ def version_on_worker(name):
 
 @pytest.mark.validate
 def test_a_cluster_that_cannot_run_nodes_is_refused(capsys, monkeypatch):
-    from tests.dask_clusters import local_cluster
-
     monkeypatch.setattr("quorbit.launch.dask_client.CONNECT_TIMEOUT_S", 0.2)
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

@@ -1,7 +1,5 @@
 """The assignment of replicas to node processes, and the choice of the time scale."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from functools import cache

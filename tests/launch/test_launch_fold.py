@@ -1,7 +1,5 @@
 """From what nodes handed in to a result: the same numbers as the run in virtual time whose traces they are."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from itertools import pairwise
@@ -22,6 +20,7 @@ from quorbit.launch.grouping import group_replicas
 from quorbit.launch.nodes_result import Gathered, fold_nodes, merge_intervals, too_late
 from quorbit.launch.worker_report import WorkerReport
 from quorbit.node.cpu import Work
+from quorbit.node.keys import Ed25519
 from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, encode_counters
 from quorbit.node.process.shared_parts import domain
@@ -174,8 +173,6 @@ def test_real_signatures_are_verified_with_the_keys_of_the_run() -> None:
     class TheseKeys:
         @staticmethod
         def derived(n: int, seed: bytes) -> Any:
-            from quorbit.node.keys import Ed25519
-
             return Ed25519(dict(enumerate(keys)), [key.public for key in keys])
 
     with pytest.MonkeyPatch.context() as patch:

@@ -1,7 +1,5 @@
 """Replicas that share node processes give the results of virtual time, with clients, gossip and simulated crashes."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Supervising a node: its exit code decides which error is raised, and with which sentence."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

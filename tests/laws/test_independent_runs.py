@@ -160,7 +160,7 @@ def test_a_worker_that_starts_after_an_edit_runs_the_code_that_the_command_loade
             (folder / f"{name}.py").write_text("half edited")
         return on_all_cores(*arguments, **options)
 
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", start_late)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", start_late)
     runs = sweep(CASES["together"], "--workers=1", "--metric=law_memory:marks")
     assert all(run["law_memory:marks"] > 0 for run in runs)
     assert_each_as_alone(folder, CASES["together"], runs)

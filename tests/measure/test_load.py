@@ -1,7 +1,5 @@
 """The load of links and members, on accounts written down by hand."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Metrics of blocks, on block logs told by hand: every expected number can be checked with a pencil."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Pauses between new commits, and runs that end in one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The recorder: which messages are kept of a run, and that they are told as they were sent."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

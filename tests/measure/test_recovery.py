@@ -1,7 +1,5 @@
 """Progress during and after a fault, on a block log told by hand and in a run with constant delays."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """How deep blocks were that did not stay, and who earned what, on chains written down by hand."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from quorbit.measure.reversals import MAX_UNREACHED_DEPTH, miner_revenues, reversal_rates

@@ -1,7 +1,5 @@
 """Who made the final chain, on chains written down by hand."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Runs in their folders: what is written can be read again, and an old run has all that it needs."""
 
-from __future__ import annotations
-
 import errno
 import json
 import shutil

@@ -1,7 +1,5 @@
 """What becomes of transactions, on block logs told by hand; and whether a backlog that is given grows."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -4,8 +4,6 @@ Each mutant is applied to a copy of the checkout, where its tests run, and with 
 default budget. Exit code 1 if one survives its tests, or if a test that noticed one also fails without it.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """The catalogue of mutants: rules that can be broken by changing a line."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """The catalogue of mutants fits the code: `make mutants` runs it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.mutants.catalogue import SAMPLE, catalogue

@@ -1,7 +1,5 @@
 """Files of element sets, made of orbits that a test chooses."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Iterable

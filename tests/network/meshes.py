@@ -1,7 +1,5 @@
 """Hand-made meshes, a fabric over each, and packets followed one by one: what tests of the fabric share."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from copy import copy

@@ -1,7 +1,5 @@
 """Broadcasts among members over the simplest of channels, for tests of how they spread: no scenario, no protocol."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Where a broker is: each mistake in its URL is one sentence, and a password is in nothing that is printed."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The bus: who gets a copy, when, in which order."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

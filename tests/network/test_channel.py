@@ -1,7 +1,5 @@
 """Channels: each of the parts of one-way delay alone, and stacked; drops keep their reasons."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The virtual clock: a total order, one heap entry per broadcast."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

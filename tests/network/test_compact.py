@@ -1,7 +1,5 @@
 """Compact messages: the header at once, what is missing on request, to the byte."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Any

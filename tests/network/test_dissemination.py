@@ -1,7 +1,5 @@
 """Multicast and floods: how many copies, over which links, and when they arrive."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import networkx as nx

@@ -1,8 +1,6 @@
 """Duplicates: messages that arrive twice, in every model, with every copy in the books and the same blocks at the
 end."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -4,8 +4,6 @@ Where a limit for large n is off at the n that is simulated, the expected value 
 run at that n, which lies within 5 % of the limit given beside it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from functools import cache

@@ -1,7 +1,5 @@
 """The fabric against closed forms, and against packets followed one by one."""
 
-from __future__ import annotations
-
 import random
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Links that vanish and come back, and the account of all copies through every kind of misfortune."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import Any

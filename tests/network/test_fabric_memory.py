@@ -1,7 +1,5 @@
 """What the fabric keeps: what is under way, and nothing of what has been."""
 
-from __future__ import annotations
-
 import gc
 import tracemalloc
 

@@ -1,7 +1,5 @@
 """Links whose delays fall in steps: what was sent later comes later all the same."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

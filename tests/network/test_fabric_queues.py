@@ -1,7 +1,5 @@
 """Queues on links: against Lindley's recursion to the nanosecond, and against queueing theory."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given

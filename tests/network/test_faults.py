@@ -1,7 +1,5 @@
 """Faults: each alone and together, inside its window only; each counts what it did."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Transports: few copies are carried as many are, and what the channel loses never arrives."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import inf
 from typing import Any

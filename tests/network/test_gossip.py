@@ -1,7 +1,5 @@
 """Gossip, rule by rule: who is told when, who asks whom, and what members that are down do."""
 
-from __future__ import annotations
-
 import networkx as nx
 import numpy as np
 import pytest

@@ -1,7 +1,5 @@
 """Which satellites a station links to: by range, height or time left, and no more than there are terminals."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from math import acos, cos, degrees, radians
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Handover: who is chosen and when it changes, when a laser carries, and that answers hang on the time alone."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from itertools import pairwise
 from random import Random

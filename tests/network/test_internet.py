@@ -1,7 +1,5 @@
 """The Internet of regions: latencies with the right mean, one uplink for each member, and who waits for it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

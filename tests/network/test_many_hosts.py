@@ -5,6 +5,7 @@ from unittest import mock
 
 import numpy as np
 import pytest
+from scipy.sparse import csgraph
 
 from quorbit import ScenarioError, simulate
 from quorbit.network.arrays import UNREACHABLE
@@ -103,8 +104,6 @@ def test_traffic_is_counted_on_the_link_of_each_pair(hosts):
 
 
 def test_components_and_paths_are_those_that_scipy_finds():
-    from scipy.sparse import csgraph
-
     one_way = np.random.default_rng(1).random((40, 40)) < 0.02
     linked = one_way | one_way.T
     assert components(linked).tolist() == csgraph.connected_components(linked, connection="strong")[1].tolist()

@@ -1,7 +1,5 @@
 """The mesh: the same links, delays and routes as the plan's, for those who go link by link."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import numpy as np

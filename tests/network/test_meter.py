@@ -1,7 +1,5 @@
 """What each member sends in its busiest second, against lists of what is sent."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

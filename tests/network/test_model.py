@@ -1,7 +1,5 @@
 """The network model: each scenario gets its own, and no other code tests for the kind of network."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A connection to a broker: in order, back after the broker was killed, and one sentence when it is no use."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Passes over ground stations: their numbers against Skyfield's own rise and set times, and against plain looking."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import numpy as np

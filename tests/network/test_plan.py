@@ -16,6 +16,7 @@ from quorbit.network.routes.routing_nodes import Fibre
 from quorbit.network.space.constants import propagation_ns
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
+from quorbit.network.space.gsl import GslPolicy
 from quorbit.network.space.isl import IslPolicy
 from quorbit.network.space.links import LinkRates, LinkRules, Topology
 from quorbit.network.space.terrestrial import fibre_delays_ns
@@ -276,8 +277,6 @@ def test_outage_of_a_member(topology):
 
 
 def test_best_satellite_is_chosen_among_those_that_work(topology):
-    from quorbit.network.space.gsl import GslPolicy
-
     best = Topology(topology.constellation, STATIONS, LinkRules({"s1": IslPolicy()}, gsl=GslPolicy("best", 1)))
     first = routes_of(OrbitDelays(MEMBERS, best).at(0)).path(0, 2)[1]
     plan = OrbitDelays(MEMBERS, best, outages=[Outage(0, None, endpoints=frozenset({first}))])

@@ -1,7 +1,5 @@
 """Planes recognised in element sets, and the lasers that follow them."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
 from typing import NamedTuple

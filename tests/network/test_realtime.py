@@ -1,7 +1,5 @@
 """Real time: alarms in order and never early, each at its own instant, and an end after which nothing happens."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """Shreds: any `data` of them give a message back, each goes to everybody once, and small messages go whole."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The channel stack: a description does what the same channels do when they are put together by hand, and travels."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from hashlib import blake2b
 

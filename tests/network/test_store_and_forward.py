@@ -1,7 +1,5 @@
 """Store and forward: messages wait for contacts, and what befalls them does so where they are then."""
 
-from __future__ import annotations
-
 import random
 from functools import partial
 from itertools import combinations

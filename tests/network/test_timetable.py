@@ -1,7 +1,5 @@
 """Timetables: at every nanosecond the row of the plan that they were written from, and nothing in between missed."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from itertools import pairwise
 from typing import Any

@@ -1,7 +1,5 @@
 """Traffic: what each link carried, over the routes that stood when a message left, and what never arrived."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE

@@ -1,7 +1,5 @@
 """Transports: all at once as a channel says, or hop by hop; without load and limits they are the same."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from functools import cache
 from typing import Any

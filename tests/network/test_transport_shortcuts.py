@@ -1,7 +1,5 @@
 """The shortcuts for undisturbed connections give the arrival times and statistics of the full model."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """What a CPU charges: signatures alone, in batches and in aggregates, bytes, transactions; and its books."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Frames: what was signed is what is opened; whatever else arrives is refused for a reason, and nothing more."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The host: it carries out what a replica wants in order, charges the CPU, and keeps crashes honest."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

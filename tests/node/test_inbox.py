@@ -1,7 +1,5 @@
 """The inbox releases frames in the order in which they came, a little before their messages are due and not sooner."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Any

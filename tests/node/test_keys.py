@@ -1,7 +1,5 @@
 """Keys: real signatures, one verification per distinct signature, and nothing forged passes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Lanes: what replicas keep of what clients send, and which of it they put into blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The bus between nodes: due times as the channel gives them, and nothing leaves before what it depends on is kept."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

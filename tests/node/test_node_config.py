@@ -1,7 +1,5 @@
 """A node's configuration arrives as it was sent, and says when the node starts."""
 
-from __future__ import annotations
-
 import zlib
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Lateness is kept to three digits and read by nearest rank; counters of several nodes add up without a loss."""
 
-from __future__ import annotations
-
 import math
 from fractions import Fraction
 

@@ -1,7 +1,5 @@
 """`quorbit node`: each mistake in its arguments is one sentence and exit code 2, and nothing secret is printed."""
 
-from __future__ import annotations
-
 import base64
 import os
 import subprocess

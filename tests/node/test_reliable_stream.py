@@ -1,7 +1,5 @@
 """Reliable streams over a network that loses, repeats and restarts: each message is received once and in order."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter, deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Frames are accepted only from the member that they name, on its own topic, by the receiver they are addressed to."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

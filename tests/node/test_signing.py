@@ -1,7 +1,5 @@
 """Signatures are Ed25519 as RFC 8032 has it, whoever else makes or reads them."""
 
-from __future__ import annotations
-
 import pytest
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, rsa

@@ -1,7 +1,5 @@
 """A store on disk: committed data survives its process however that ends, and nothing else does."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

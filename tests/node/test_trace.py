@@ -1,7 +1,5 @@
 """The trace: each event to whoever observes it, in order, and to nobody else."""
 
-from __future__ import annotations
-
 import inspect
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Trace logs: a trace that was written down and read back shows an observer exactly what happened."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

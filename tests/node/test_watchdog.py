@@ -1,7 +1,5 @@
 """The watchdog of a node: what breaks in a protocol ends its run, and not only the event it was in."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The wire: every message of every protocol survives it, and weighs what it is."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Readings from a result's tables: what each replica saw of each block, as arrays."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

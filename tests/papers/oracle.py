@@ -8,8 +8,6 @@ notion of who is down), so that the two are not one mistake made twice.
 `Network` hands out the delays of the next round of messages, [source, target], in any unit: integers stay integers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any

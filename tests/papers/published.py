@@ -5,8 +5,6 @@ chained HotStuff at n = 32 and 128 are those of n-f votes (22 and 86, not 21 and
 n = 3f+1 the two are one number.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from tests.papers.measured import Estimate

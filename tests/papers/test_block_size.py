@@ -1,7 +1,5 @@
 """Block size against the rate of links, over 24 hops whose every relay has all of the block before it passes it on."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

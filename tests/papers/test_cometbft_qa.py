@@ -6,8 +6,6 @@ transactions a second not all are processed. The direction of each is asked for 
 rarer there is for the most part not modelled.
 """
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ Jolteon (arXiv 2106.10362), section 7; the figures are means over runs in github
 benchmark/data/2-chain: 512-byte transactions, a timeout of 5 s, up to three of ten replicas never started.
 """
 
-from __future__ import annotations
-
 from itertools import combinations, islice
 from pathlib import Path
 

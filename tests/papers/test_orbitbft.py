@@ -5,8 +5,6 @@ transmissions, and 216 ms as a mean over leaders. Plane by plane: 79,800 message
 357 ms. They were computed for 2f+1 votes, one fewer than ours at these n.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -133,7 +133,7 @@ def test_a_miss_stays_a_miss_and_fails_unless_it_is_recorded(papers: Path, capsy
 
 
 def test_a_note_does_not_explain_a_miss(papers, capsys, monkeypatch):
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", in_this_process)
     (papers / "known.toml").write_text(f'{STUDY}value = 200\nbecause = "Theirs has fewer phases."\nexplained = true')
     (papers / "noted.toml").write_text(f'{STUDY}value = 200\nbecause = "Nobody knows."')
     assert main(["reproduce"]) == 0
@@ -149,7 +149,7 @@ def test_a_note_does_not_explain_a_miss(papers, capsys, monkeypatch):
 
 @pytest.mark.parametrize("published", ["value = 290", 'value = 200\nbecause = "Theirs has fewer phases."'])
 def test_our_own_value_must_not_move_whatever_was_published(published, papers, capsys, monkeypatch):
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", in_this_process)
     (papers / "moved.toml").write_text(STUDY.replace("ours = 300", "ours = 295") + published)
     assert main(["reproduce"]) == 1
     assert "MOVED: our own value is pinned at 295 ms ± 1 %; against it: +1.7 %." in capsys.readouterr().out
@@ -280,7 +280,7 @@ def test_a_statistic_is_cached_by_its_window_and_a_dead_worker_is_a_warning(pape
         yield
 
     def reproduce(execute, end_s):
-        monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", execute)
+        monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", execute)
         study = STUDY.replace("repeat = 2", 'repeat = 1\nset = ["workload.transactions_per_s=100"]')
         (papers / "first.toml").write_text(f'{study}value = 300\nstatistic = "first_commit"\nwindow_s = [1, {end_s}]')
         return main(["reproduce"]), capsys.readouterr().err

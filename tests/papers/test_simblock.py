@@ -5,8 +5,6 @@ What runs here are short versions with gates to match. The whole experiments, wi
 code behaves; the numbers come from runs of that code.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from benchmarks.simblock import EXPERIMENTS, Measured, measure, rows_of, targets_of

@@ -1,7 +1,5 @@
 """Tests of real processes leave none behind, also when they fail."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A Dask scheduler and two workers for tests, each in a network namespace of its own, with wrong clocks."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

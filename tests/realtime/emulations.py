@@ -1,7 +1,5 @@
 """Emulations for tests: whether this machine can have any, and runs of real programs over Starlink's first shell."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ Everything comes from one seed, so a failure can be repeated. Members' keys are 
 the most dangerous, and some frames among the bad ones have to be good, to show that those are still taken.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple

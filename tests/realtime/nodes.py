@@ -1,7 +1,5 @@
 """Runs over real processes, for tests: scenarios on Starlink's first shell, and what is left of them afterwards."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

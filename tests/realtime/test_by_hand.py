@@ -1,7 +1,5 @@
 """Nodes that somebody starts by hand: in shells of their own, and on hosts of their own over TLS."""
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 import json

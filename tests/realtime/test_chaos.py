@@ -1,7 +1,5 @@
 """Chaos: nodes killed at random instants, and the broker once, and still one history that nobody contradicts."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -1,7 +1,5 @@
 """The client that docs/real-software.md gives people to begin with: it runs as it is shown."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Real databases in orbit: writes take what light allows, and none is lost when members crash or are cut off."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

@@ -1,7 +1,5 @@
 """An Ethereum client in orbit: the example that comes with Quorbit, in real and in virtual time."""
 
-from __future__ import annotations
-
 import shutil
 from collections import defaultdict
 from pathlib import Path

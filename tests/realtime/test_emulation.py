@@ -1,7 +1,5 @@
 """Real programs on the scenario's network: what they measure is what the plan says, and faults reach them."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

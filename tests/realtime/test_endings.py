@@ -1,7 +1,5 @@
 """However a run ends, nothing of it is left but what it has measured, and no secret is told on the way."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

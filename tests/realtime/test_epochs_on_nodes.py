@@ -1,7 +1,5 @@
 """Epochs and followers on real nodes, with a voter's process killed across a handover."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit import simulate

@@ -1,7 +1,5 @@
 """The scenario's faults on real nodes: crashes are kills, and what comes of all faults is what virtual time says."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -4,8 +4,6 @@ The test is everybody else: launcher, all other members, and an attacker who may
 anybody can on a broker without access rules. What the node makes of it all is read from its heartbeats.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

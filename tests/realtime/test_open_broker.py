@@ -1,7 +1,5 @@
 """Brokers that are open to everybody: others may replace what the launcher retains, and the run begins all the same."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Node processes with several replicas, over a real broker: automatic scale, clients, gossip, and SIGKILL."""
 
-from __future__ import annotations
-
 import os
 import signal
 

@@ -1,7 +1,5 @@
 """Parity: real processes over each broker tell the same story as virtual time, for each family of protocols."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Command lines of the documented interface that take real processes: see `tests/releases/`."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.realtime.emulations import need_isolation

@@ -1,7 +1,5 @@
 """Real nodes whose messages wait for contacts: hours pass in seconds, and blocks are as old as in virtual time."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

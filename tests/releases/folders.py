@@ -1,7 +1,5 @@
 """The folders of releases: their versions, their commits, and the archives of what they stored."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import stat

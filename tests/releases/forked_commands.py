@@ -4,8 +4,6 @@ Importing them takes two seconds, which is longer than most commands of the rele
 command and never imports a user's code, so no command can profit from what an earlier one has loaded.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

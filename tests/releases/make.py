@@ -1,7 +1,5 @@
 """Finish a release's folder, which has `scenarios/` and `study.toml`, and renew `interface/`: see `README.md`."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ Digests hold within one release. What nothing random enters is the same in every
 what is drawn keeps its distribution, and is stored as a list with a value for each seed.
 """
 
-from __future__ import annotations
-
 import json
 
 from quorbit import load_scenario, simulate

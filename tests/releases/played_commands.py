@@ -4,8 +4,6 @@ A file of them has parts, which `# …` begins, each played in a folder of its o
 words that it must print (`out`) or say beside that (`err`), and files that it must leave (`file`).
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

@@ -4,8 +4,6 @@
 is public. A line names one promise: something new is a new line and changes no other.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import inspect
@@ -13,6 +11,7 @@ import json
 import os
 import random
 import re
+from annotationlib import Format, get_annotations
 from collections import Counter
 from contextlib import redirect_stdout
 from importlib.metadata import distribution
@@ -257,7 +256,7 @@ def python(module_name, module, made_by_users):
 def signature(name, function, skip=0):
     """A line for each argument, and one for those that must be given."""
     try:
-        arguments = list(inspect.signature(function).parameters.values())[skip:]
+        arguments = list(inspect.signature(function, annotation_format=Format.STRING).parameters.values())[skip:]
     except TypeError, ValueError:  # such as a subclass of a built-in type
         return
     needed = []
@@ -294,7 +293,7 @@ def members(kind):
 def attributes(kind):
     """Public names that come from Quorbit, and not from a library that it builds on."""
     ours = [each for each in kind.__mro__ if each.__module__.startswith("quorbit")]
-    names = chain.from_iterable((*vars(each), *inspect.get_annotations(each)) for each in ours)
+    names = chain.from_iterable((*vars(each), *get_annotations(each, format=Format.STRING)) for each in ours)
     return {name for name in names if not name.startswith(("_", "model_"))}
 
 

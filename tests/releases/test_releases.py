@@ -1,7 +1,5 @@
 """The documented interface works, and so does all that releases stored. `README.md` says what the folders hold."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The answer of a run in a sentence, and the parts of its finality."""
 
-from __future__ import annotations
-
 import math
 import re
 from io import StringIO

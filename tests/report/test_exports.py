@@ -1,7 +1,5 @@
 """What other tools get to read: the same numbers as in the result, by the rules of each format."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from collections import defaultdict

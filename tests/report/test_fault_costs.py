@@ -1,7 +1,5 @@
 """What each fault has cost a run: the reruns that measure it, and the lines of the answer that rest on them."""
 
-from __future__ import annotations
-
 import json
 import re
 from functools import cache

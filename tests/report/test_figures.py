@@ -1,7 +1,5 @@
 """Figures: what they draw is what the result says, for every kind of run, and the same run gives the same bytes."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

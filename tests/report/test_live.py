@@ -1,7 +1,5 @@
 """The live view: only its owner can read it, it shows what the run has done, and the run does not notice."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Runs of days, whose messages take twenty minutes: everything that people read of them is told in fitting units."""
 
-from __future__ import annotations
-
 import io
 import re
 from pathlib import Path

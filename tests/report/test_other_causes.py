@@ -1,7 +1,5 @@
 """Causes other than faults that an answer names: timeouts, full blocks and the leader. Also the attackers' row."""
 
-from __future__ import annotations
-
 from io import StringIO
 
 import pytest

@@ -1,7 +1,5 @@
 """The report: the answer first, numbers that are the result's, and nothing from a scenario that could act."""
 
-from __future__ import annotations
-
 import re
 from html.parser import HTMLParser
 from pathlib import Path

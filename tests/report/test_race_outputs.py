@@ -1,7 +1,5 @@
 """A stale block is shown with its rivals in the trace, the diagram and the page, as the run's tables have them."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The scene of a run: its columns say what the result and the geometry say, in few bytes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

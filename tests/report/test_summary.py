@@ -1,7 +1,5 @@
 """The short terminal summary of a run, and the assumptions and terms on its page."""
 
-from __future__ import annotations
-
 import re
 from io import StringIO
 

@@ -1,7 +1,5 @@
 """Delays for other testbeds, read back: Shadow's graph by networkx, CometBFT's table as its script reads it."""
 
-from __future__ import annotations
-
 import csv
 import io
 

@@ -1,7 +1,5 @@
 """`quorbit trace`: a failure can be understood from it alone, and what it says is what happened."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@
 What each is told stands in `mistakes.txt`; `test_mistakes.py` compares both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`[compute]`: what a preset fills in, what overrides it, and what hosts make of it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

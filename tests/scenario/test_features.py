@@ -1,7 +1,5 @@
 """Every scenario key is classified, and an engine never ignores a feature that it does not list."""
 
-from __future__ import annotations
-
 import tomllib
 from collections import Counter
 

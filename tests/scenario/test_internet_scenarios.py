@@ -1,8 +1,6 @@
 # ruff: noqa: E501 - a sentence is easiest to judge as it will be read, on one line
 """Scenarios on the Internet of regions: they run, say what holds of them and what does not, and refuse nonsense."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -10,6 +10,7 @@ import pytest
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.world import resource_estimate
 from quorbit.world.build import build_world
+from tests.scenario.extreme_runs import STRIDE
 from tests.scenario.numeric_keys import REGIONS, numeric_keys
 
 HUGE = 10**12
@@ -81,8 +82,6 @@ def test_a_number_that_overflows_is_refused_unless_the_key_takes_inf_for_no_limi
 @pytest.mark.validate
 @pytest.mark.skipif(sys.platform != "linux", reason="needs fork and limits on address space")
 def test_each_key_at_extreme_values_is_refused_by_name_or_runs_briefly():
-    from tests.scenario.extreme_runs import STRIDE
-
     command = [sys.executable, "-m", "tests.scenario.extreme_runs"]
     done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False)
     assert done.stdout.splitlines() == [f"{len(numeric_keys()[::STRIDE])} keys tried"], done.stderr

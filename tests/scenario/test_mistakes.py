@@ -3,8 +3,6 @@
 `QUORBIT_REWRITE=1 pytest tests/scenario/test_mistakes.py` writes down in `mistakes.txt` what is said now.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Protocols from outside: beside their scenario, or installed under a name."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Runs with clients, and what tests ask of them: who sent what to whom, and what became final."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

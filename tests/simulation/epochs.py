@@ -4,8 +4,6 @@ A twin is a second machine with the same number and the same key, each correct b
 Within an epoch messages arrive at once, or never.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet

@@ -1,7 +1,5 @@
 """Replicas of Simplex and its kin whose messages lie about until a test releases them."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Collection, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """What tests ask of a result: which checks failed, and how far each replica came."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Whole runs between cities whose ground links take longer than light."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Whole runs with adversaries: f of them break nothing in any protocol, more do, and miners earn what theory says."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from typing import Any

@@ -4,8 +4,6 @@ All delays are below Δ and nothing is lost. Each attack stops its protocol for 
 missing; the catalogue of mutants takes these rules out.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

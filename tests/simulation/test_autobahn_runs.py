@@ -1,7 +1,5 @@
 """Whole runs of Autobahn."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Lasers that carry something else for a part of the time: how long messages wait there."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit.virtual.simulation import simulate

@@ -1,7 +1,5 @@
 """Censors: whose transactions they leave out, who waits for that, and what they leave as it is."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit.report.run_tables import cells, facts_table

@@ -1,7 +1,5 @@
 """Clients in runs: exact latencies, loads that are too much, forks that lose nothing, and what cheats would do."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

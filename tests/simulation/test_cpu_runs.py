@@ -1,7 +1,5 @@
 """CPU time in whole runs: finality against the time per vote, exactly; whom it keeps busy; what it leaves alone."""
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter
 from collections.abc import Iterator

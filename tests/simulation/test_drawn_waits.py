@@ -1,7 +1,5 @@
 """Drawn runs on few satellites, with all kinds of trouble: whatever waits where, no promise is broken."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

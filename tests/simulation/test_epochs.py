@@ -1,7 +1,5 @@
 """Epochs and followers in virtual time: one chain across committees, the handover, and what cannot be combined."""
 
-from __future__ import annotations
-
 import json
 from functools import cache
 

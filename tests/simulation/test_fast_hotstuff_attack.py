@@ -6,8 +6,6 @@ block 6 is, and both are children of block 3. The replicas are driven message by
 move them from view to view. What they commit goes to the checks that ride along on every run.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Each fault of a scenario does in a run what its name says, and the result shows it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 Also the forms of a file of committees.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit import ScenarioError, simulate

@@ -3,8 +3,6 @@
 The cases were found by `quorbit fuzz pbft`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Whole runs over links that carry load: what they must share with the latency model, and what becomes of copies."""
 
-from __future__ import annotations
-
 import gc
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Minimmit in runs: what a dead leader and a two-faced one cost, what a partition does, and what can never be."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """Every check has a mutant that trips it, in a scenario able to show it; the honest protocol passes the same one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

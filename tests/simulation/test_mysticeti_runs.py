@@ -1,7 +1,5 @@
 """Whole runs of Mysticeti."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 import numpy as np

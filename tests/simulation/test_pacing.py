@@ -1,7 +1,5 @@
 """A protocol keeps its minimum time between blocks, even if a block arrives after the votes for it, or is fetched."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """What is known to be wrong in published Raft, and that `prevote` mends it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

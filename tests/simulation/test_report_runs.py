@@ -1,7 +1,5 @@
 """What whole runs say of planes, places, peaks and copies, in the result and in the table."""
 
-from __future__ import annotations
-
 from io import StringIO
 from typing import Any
 

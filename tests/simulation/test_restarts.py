@@ -1,7 +1,5 @@
 """A replica that restarts from its store never contradicts what it said before, and catches up."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Shipped scenarios over links, shortened: what they say of themselves shows within a second or a few blocks."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit import load_scenario, simulate

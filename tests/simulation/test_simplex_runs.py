@@ -1,7 +1,5 @@
 """Simplex in runs: what a dead leader costs, and that nobody ever finalizes and nullifies one view."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any, ClassVar
 

@@ -4,8 +4,6 @@ The member proposes different blocks to different replicas, on any certificate i
 old locks; votes twice, and late, for whoever it chooses, so that certificates are known to some and not to others.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

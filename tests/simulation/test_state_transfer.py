@@ -1,7 +1,5 @@
 """A new voter's application gets its state from the snapshot that an old voter sends."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 import msgspec

@@ -4,8 +4,6 @@ The schedules were found by drawing and then made as small as they would go; `Sc
 Votes are all that is not a proposal.
 """
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -4,8 +4,6 @@ Four replicas, driven message by message; 1, 2, 3 and 0 lead the rounds of heigh
 script. What the rest commit goes to the checks that ride along on every run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Jolteon and HotStuff-2 in whole runs: what a dead leader costs, and what each rule is for."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

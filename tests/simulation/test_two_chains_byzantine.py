@@ -4,8 +4,6 @@ The member proposes different things to different replicas, on any certificate i
 comes; keeps its own certificates to itself; gives up views early and reports old certificates to some.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Any

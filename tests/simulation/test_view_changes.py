@@ -1,7 +1,5 @@
 """Dead leaders, partitions that heal, loss: progress resumes, and nobody contradicts anybody."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs in which messages wait for contacts: what a chain on few satellites does, and what its scenario leaves open."""
 
-from __future__ import annotations
-
 import tracemalloc
 from pathlib import Path
 from typing import Any

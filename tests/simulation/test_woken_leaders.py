@@ -1,7 +1,5 @@
 """With `propose_empty = false`, a transaction wakes the leader. Latency does not depend on Δ, and other waits hold."""
 
-from __future__ import annotations
-
 import dataclasses
 from itertools import pairwise
 

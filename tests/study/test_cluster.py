@@ -1,7 +1,5 @@
 """Studies on a real Dask scheduler with real workers, one of which dies."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -55,7 +55,7 @@ def test_a_run_whose_handler_was_too_slow_on_a_node_is_repeated(monkeypatch):
         raise ProtocolError("replica 0, on_start: has not returned")
 
     monkeypatch.setattr(node_runs, "simulate_stepped", fail)
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", in_this_process)
     for _ in range(2):
         run_study("lab.toml", set={"consensus.protocol": "reporting:AtStart"}, repeat=1, bus="mqtt")
     assert attempts == ["reporting:AtStart"] * 2

@@ -225,7 +225,7 @@ def test_a_study_that_misses_its_precision_says_so(tmp_path, monkeypatch, capsys
         yield from in_this_process(groups, file)
 
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", twice)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", twice)
     assert main(["sweep", "smoke", "--set", "duration_s=0.5", "--repeat", "2", "--until", "0.01%"]) == 130
     *_, stopped, short = capsys.readouterr().err.splitlines()
     assert stopped == "warning: stopped by Ctrl-C after 2 repetitions; the same command resumes"

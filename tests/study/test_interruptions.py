@@ -138,12 +138,12 @@ def stop(*arguments, **options):
 
 
 def test_before_the_run_there_is_no_result(monkeypatch):
-    monkeypatch.setattr("quorbit.world.build.build_world", stop)
+    monkeypatch.setattr("quorbit.virtual.simulation.build_world", stop)
     assert interrupted_run(LAB) is None
 
 
 def test_during_the_cross_check_the_run_is_whole(monkeypatch):
-    monkeypatch.setattr("quorbit.virtual.reruns.cross_check.with_cross_check", stop)
+    monkeypatch.setattr("quorbit.virtual.simulation.with_cross_check", stop)
     assert not interrupted_run(LAB, cross_check=True).partial
 
 

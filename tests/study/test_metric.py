@@ -1,7 +1,5 @@
 """What a study knows of the number by which it compares, and what it says beside the verdict."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorbit.scenario.labels import Label

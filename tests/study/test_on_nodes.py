@@ -58,7 +58,7 @@ class RealTime:
 @pytest.fixture
 def real_time(monkeypatch):
     monkeypatch.setattr(node_runs, "simulate_on_nodes", found := RealTime())
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", in_this_process)
     return found
 
 
@@ -197,7 +197,7 @@ def test_only_runs_in_real_time_are_made_one_at_a_time(real_time, monkeypatch, c
         given.append(sum(map(len, groups)))
         return in_this_process(groups, file)
 
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", execute)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", execute)
     monkeypatch.setattr(node_runs, "simulate_stepped", lambda world, *_, **__: simulate(world.scenario))
     assert main([*SWEEP, "--repeat=2", f"--set=mqtt.clock={clock}", "--workers=2"]) == 0
     assert given == sizes

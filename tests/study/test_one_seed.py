@@ -83,7 +83,7 @@ workload = { transactions_per_s = 0 }
 
 @pytest.mark.validate
 def test_until_stops_with_advice_that_works(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", in_this_process)
     monkeypatch.setattr("quorbit.commands.study_runner.MOST_REPETITIONS", 30)
     (file := tmp_path / "miners.toml").write_text(MINERS, encoding="utf-8")
 

@@ -119,7 +119,7 @@ def test_a_run_leads_with_the_latency_if_it_has_one():
 @pytest.mark.validate
 def test_commands_judge_the_latency(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", in_this_process)
 
     def printed(*words):
         assert main(list(words)) == 0

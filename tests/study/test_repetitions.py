@@ -1,7 +1,5 @@
 """Repetitions and variants: what is drawn, and that it is the same for everything that is compared."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from statistics import mean
 

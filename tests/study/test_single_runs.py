@@ -17,7 +17,6 @@ from quorbit.study.metrics.metric import Metric
 from quorbit.study.output.chart import chart
 from quorbit.study.output.notable_runs import choose_runs
 from quorbit.study.output.stored_study import read_rows, read_stored_study
-from quorbit.study.runs import workers
 from quorbit.study.runs.row import Row
 from quorbit.study.runs.run_draws import DRAWS_FILE, apply_change, find_changes
 from tests.study.in_process import in_this_process
@@ -45,7 +44,7 @@ ODD_NAMES = ["-x", "it's <b>$HOME</b>  `id`"]
 @pytest.fixture(autouse=True)
 def _in_own_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(workers, "on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", in_this_process)
 
 
 @pytest.fixture(scope="module")

@@ -25,7 +25,7 @@ program = [{ command = ["etcd"] }]
 @pytest.fixture(autouse=True)
 def files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", in_this_process)
     Path("study.toml").write_text(STUDY)
     for name in ("etcd.toml", "other.toml"):
         Path(name).write_text(WITH_PROGRAM)

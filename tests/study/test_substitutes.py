@@ -287,7 +287,7 @@ def test_a_wrong_estimate_is_contradicted(blocks, estimate, true_rate):
 @pytest.mark.validate
 def test_commands_lead_with_the_estimate_unless_asked_and_until_follows_it(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.commands.study_runner.on_all_cores", in_this_process)
 
     def printed(*words):
         assert main(list(words)) == 0

@@ -1,7 +1,5 @@
 """Sweeps: rows that are never made twice, runs that fail, and what the commands print."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Variants that a time cannot rank, because it counts only what got through before they stopped."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from itertools import product
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Verdicts on drawn numbers, without any simulation: how often they are wrong, and what they see."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

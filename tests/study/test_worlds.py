@@ -1,7 +1,5 @@
 """Three worlds: the same cities over fibre, relayed, and on the satellites above them."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Votes that are counted and votes that are brought one by one make the same run."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Where clients are: in the plan after the replicas, and struck by what strikes their places."""
 
-from __future__ import annotations
-
 import tracemalloc
 from typing import Any
 

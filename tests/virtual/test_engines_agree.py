@@ -4,8 +4,6 @@ The keys come from the schema, so a new key is tried without a change here. If a
 in the fast engine, or make it a feature in `quorbit/scenario/features.py`.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from pathlib import Path
@@ -15,7 +13,7 @@ import pytest
 from quorbit.fuzz.combine import _draw_value, _resolve_reference, _schema
 from quorbit.scenario import ScenarioError
 from quorbit.scenario.unused.missing_load import refuse_missing_load
-from quorbit.virtual import assemble
+from quorbit.virtual import assemble, simulation
 from quorbit.virtual.batched_mining import engine as mining
 from quorbit.virtual.batched_mining import fixed_point
 from quorbit.virtual.simulation import simulate
@@ -115,7 +113,7 @@ def compare_with_events(world, changes):
     name = fast.pop("engine")["name"]
     if name != "events":
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(mining, "why_mining_needs_events", lambda setup: "the test asks for events")
+            patch.setattr(simulation, "why_mining_needs_events", lambda setup: "the test asks for events")
             patch.setattr(assemble, "BATCH_VOTES_FROM", 10_000)
             events = simulate(world.scenario, sky=world).to_dict()
         assert events.pop("engine")["name"] == "events"

@@ -1,7 +1,5 @@
 """Committees of one replica, whose blocks nobody else delays."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

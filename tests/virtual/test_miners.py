@@ -1,7 +1,5 @@
 """Miners with and without an event for each arrival make the same run."""
 
-from __future__ import annotations
-
 import random
 import signal
 from itertools import pairwise
@@ -14,6 +12,7 @@ from quorbit.consensus import rival_branches
 from quorbit.node.trace_observers import Observer
 from quorbit.result.model import Result
 from quorbit.scenario import Scenario
+from quorbit.virtual import simulation
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.batched_mining import engine as mining
 from quorbit.virtual.batched_mining import fixed_point
@@ -41,7 +40,7 @@ class Runs:
             mine(*details)
             self.ended += 1
 
-        monkeypatch.setattr(mining, "mine", counted)
+        monkeypatch.setattr(simulation, "mine", counted)
         # Small runs and dense ones are faster with events.
         monkeypatch.setattr(mining, "MIN_ARRIVALS", 0)
         monkeypatch.setattr(fixed_point, "ROUND_COST", 0)
@@ -51,7 +50,7 @@ class Runs:
         world = build_world(scenario)
         lazy = simulate(scenario, sky=world)
         with self._monkeypatch.context() as patch:
-            patch.setattr(mining, "why_mining_needs_events", lambda setup: "they are asked for")
+            patch.setattr(simulation, "why_mining_needs_events", lambda setup: "they are asked for")
             return lazy, simulate(scenario, sky=world)
 
 
@@ -481,7 +480,7 @@ def test_a_run_that_is_stopped_before_it_turns_out_to_need_events_does_not_begin
         machine.clock.stop()
         raise NeedsEventsError("a miner requests a missing block")
 
-    monkeypatch.setattr(mining, "mine", mine)
+    monkeypatch.setattr(simulation, "mine", mine)
     stopped = simulate(scenario_of(FIXED))
     assert stopped.partial
     assert len(stopped.blocks) == 0

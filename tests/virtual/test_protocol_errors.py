@@ -1,7 +1,5 @@
 """A protocol that raises, returns nonsense, loops or speaks to nobody: one sentence that names it, and no hang."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import subprocess
@@ -19,6 +17,7 @@ from quorbit import ProtocolError, simulate
 from quorbit.cli import main
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.node.contract import TRACEBACK
+from quorbit.node.store import NoStore
 from quorbit.node.watchdog import TIMEOUT_VARIABLE
 from quorbit.protocol import (
     GENESIS,
@@ -185,8 +184,6 @@ def test_every_handler_is_named() -> None:
 
 
 def test_our_own_bugs_stay_what_they_are(monkeypatch: pytest.MonkeyPatch) -> None:
-    from quorbit.node.store import NoStore
-
     def put(self: Any, key: Any, value: Any) -> None:
         raise ZeroDivisionError("ours")
 

@@ -1,7 +1,5 @@
 """The run as a user meets it: progress, Ctrl-C, artefacts, the table."""
 
-from __future__ import annotations
-
 import gc
 import json
 import math
@@ -20,6 +18,7 @@ import pyarrow.parquet as pq
 import pytest
 from rich.console import Console
 
+from quorbit.bounds.prediction import scenario_bound
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.protocol import Seat
@@ -284,8 +283,6 @@ def test_programs_that_do_not_run_are_warned_of() -> None:
 
 
 def bound_text(tables: dict[str, Any]) -> str:
-    from quorbit.bounds.prediction import scenario_bound
-
     return text_of(bound_table(scenario_bound(make_scenario(tables))))
 
 

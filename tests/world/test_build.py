@@ -13,6 +13,7 @@ import pytest
 from quorbit.analysis.handover_counts import turns_until
 from quorbit.analysis.link_graph import link_graph
 from quorbit.analysis.network_statistics import survey
+from quorbit.commands.sky_exports import delay_rows, write_delays
 from quorbit.network.arrays import NO_PLANE, SECOND_NS, UNREACHABLE
 from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.routes.handover import Handover
@@ -167,8 +168,6 @@ def test_infinite_intervals_freeze_the_plan():
 
 def frozen_table(world, at_s, folder):
     """The delays of a plan as `quorbit sky --delays` writes them."""
-    from quorbit.commands.sky_exports import delay_rows, write_delays
-
     write_delays(folder / "delays.csv", delay_rows(world.delays, [at_s]))
     return folder / "delays.csv"
 

@@ -1,8 +1,6 @@
 """Faults that recur: each satellite is struck while it is in the shadow or in the belt, and nobody else; crashes are
 drawn anywhere."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Routes that are computed only for the miners that find a block equal those that are computed all at once."""
 
-from __future__ import annotations
-
 import weakref
 from itertools import product
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Files that a scenario names are read once for a run, however many ask for them, and again once they have changed."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from pathlib import Path

@@ -1,8 +1,6 @@
 # ruff: noqa: E501 - a sentence is easiest to judge as it will be read, on one line
 """No scenario takes the machine down: each that is broken or too large is one sentence and exit code 2."""
 
-from __future__ import annotations
-
 import resource
 import tomllib
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """When nodes are down: the scenario's crashes as windows."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

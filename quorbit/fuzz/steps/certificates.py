@@ -4,8 +4,6 @@ The Byzantine replica of a step schedule sees every vote that is sent. It can pu
 holds a certificate, and so tests whether receivers check what that field requires.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cache

@@ -3,8 +3,6 @@
 The replicas run in the normal hosts, under the normal safety checks.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence

@@ -9,8 +9,6 @@ A field is named by its path, such as `block.height` or `cut.tips.2.block`. The 
 - `repeated`: a list or a certificate with its first item in place of its last.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from functools import lru_cache

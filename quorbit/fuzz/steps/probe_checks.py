@@ -1,7 +1,5 @@
 """The checks that step scripts have in addition to those of every run."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

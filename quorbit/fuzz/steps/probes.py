@@ -13,8 +13,6 @@ Random schedules seldom reach these situations, so a campaign plays the probes f
   turn. No honest replica may pass it on.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from functools import partial

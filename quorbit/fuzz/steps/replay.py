@@ -1,7 +1,5 @@
 """Replays a fuzzer script, a recorded list of deliveries, timers and restarts, to shrink it or describe its events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -3,8 +3,6 @@
 A fair phase follows the steps. In it all messages arrive on time, and the honest replicas must commit again.
 """
 
-from __future__ import annotations
-
 import os
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence

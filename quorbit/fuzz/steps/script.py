@@ -1,7 +1,5 @@
 """Fuzzer scripts and their TOML format. A script records a run's deliveries, timers and restarts for replay."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, NamedTuple

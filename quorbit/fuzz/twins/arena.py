@@ -4,8 +4,6 @@ An `Arena` holds no state of a single simulation (a `Play`). It forwards the rep
 that is running.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Only honest replicas are checked. The checks are a subset of `checks.invariants`
 vote, and no undersized or conflicting certificates. The other invariants need the full simulator.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from quorbit.consensus.effects import Entered

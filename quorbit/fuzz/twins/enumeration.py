@@ -3,8 +3,6 @@
 The schedules are either enumerated systematically, or drawn at random to attack safety rules ("aimed").
 """
 
-from __future__ import annotations
-
 import math
 import os
 import threading

@@ -14,8 +14,6 @@ Nodes 0 to n-1 are the replicas, and node n is the second copy of the twin. Roun
 messages that belong to no round, and has no partition.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import heappop, heappush

@@ -4,8 +4,6 @@ In a Twins test one replica, the twin, runs as two copies. Nodes 0 to n-1 are th
 second copy. Both copies run on one machine, so a message that reaches both is a single event.
 """
 
-from __future__ import annotations
-
 from quorbit.consensus.byzantine import Partition
 
 Machines = tuple[tuple[int, ...], ...]

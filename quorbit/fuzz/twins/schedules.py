@@ -4,8 +4,6 @@ A schedule is a tuple of rounds. The digits of its index are the rounds' positio
 is the most significant digit, so neighbouring schedules share a prefix.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass

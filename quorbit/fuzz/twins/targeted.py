@@ -5,8 +5,6 @@ replica. So most rounds here deliver all votes to one replica only, or cut off t
 follow the template of a complete attack. When an honest replica has committed alone, several continuations are tried.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from itertools import count

@@ -1,7 +1,5 @@
 """Converts a played Twins schedule to a scenario, so that `quorbit run` can reproduce its failure."""
 
-from __future__ import annotations
-
 from quorbit.fuzz.draw import Tables
 from quorbit.fuzz.twins.arena import DELAY_NS, DELTA_NS, Arena
 from quorbit.fuzz.twins.checks import Outcome

@@ -1,7 +1,5 @@
 """The check that the replicas did the same on nodes as they do in virtual time."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Sends predicted orders to the nodes in batches, and hands out a reply once the engine gives the very same order."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The run in virtual time, which stays ahead of the nodes and predicts the orders that the engine will give them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple

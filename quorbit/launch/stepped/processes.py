@@ -1,7 +1,5 @@
 """The broker and the node processes of a stepped run: starting them, killing them, and waiting for their messages."""
 
-from __future__ import annotations
-
 import subprocess
 from collections import Counter
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Stand-ins for the replicas and stores of the engine's hosts, which pass each call to a node."""
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable, Sequence
 from functools import lru_cache, partial, reduce

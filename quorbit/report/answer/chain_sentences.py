@@ -1,13 +1,12 @@
 """The lines of an answer on stale rates, and on the real chain that a scenario stands for."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from quorbit.measure.stale_shares import ENOUGH_STALE, contradicts_estimate
+from quorbit.measure.stale_shares import ENOUGH_STALE, CommitteeShare, contradicts_estimate
+from quorbit.measure.statistics import Rate
 from quorbit.report.answer.line import Line
 from quorbit.report.answer.unpublished_lead import describe_unpublished_lead
 from quorbit.report.number_format import (
@@ -18,12 +17,8 @@ from quorbit.report.number_format import (
     format_percent,
     rate_parts,
 )
-
-if TYPE_CHECKING:
-    from quorbit.measure.metrics import ConsensusMetrics
-    from quorbit.measure.stale_shares import CommitteeShare
-    from quorbit.measure.statistics import Rate
-    from quorbit.result.model import Result
+lazy from quorbit.measure.metrics import ConsensusMetrics
+lazy from quorbit.result.model import Result
 
 MOST_TABLES: Final = 3
 """Number of host groups whose losses are put beside those of the others."""

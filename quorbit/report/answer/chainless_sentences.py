@@ -1,23 +1,21 @@
 """The answer of an algorithm without a chain: when its replicas finished, and the values that they reported."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
+lazy import pyarrow as pa
+lazy import pyarrow.compute as pc
 
 from quorbit.checks.finishing import PROGRESS
+from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.report.answer.line import Line
 from quorbit.report.number_format import counted, named_replicas, time_text
 from quorbit.report.value_rows import family_of
 from quorbit.result.outcome import FINISHED, PARTLY_FINISHED, UNSAFE
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import format_duration
-
-if TYPE_CHECKING:
-    from quorbit.network.arrays import FloatArray, IntArray
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 MOST_VALUES: Final = 6
 """Number of names, or families of names, that get a line."""
@@ -79,9 +77,6 @@ def describe_last_values(result: Result) -> Iterator[Line]:
 
 def _last_values(result: Result, names: Sequence[str]) -> tuple[IntArray, FloatArray]:
     """Return the replicas and the values of the reports that `measured.NAME.last` averages."""
-    import pyarrow as pa
-    import pyarrow.compute as pc
-
     table = result.values.filter(pc.field("until_ns") == seconds(result.engine.virtual_s))
     table = table.filter(pc.is_in(table["name"].cast(pa.string()), pa.array(names)))
     rows = zip(*(table[column].to_pylist() for column in ("name", "replica", "value")), strict=True)

@@ -3,13 +3,12 @@
 Trouble comes first. What the summary's table says is not said again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import takewhile
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from quorbit.checks.finishing import PROGRESS
+from quorbit.checks.invariants import Violation
 from quorbit.diagnosis.caveats import DIFFERS_FROM_SIMULATION, as_notes
 from quorbit.diagnosis.forked_groups import FORKED_GROUP
 from quorbit.diagnosis.setup_warnings import PROGRAMS_DID_NOT_RUN
@@ -57,10 +56,7 @@ from quorbit.scenario.merge.default_length import has_default_length
 from quorbit.scenario.merge.derived_delta import describe_longer_delta, lengthened_delta_ms
 from quorbit.scenario.unused.missing_load import BLOCKS_WERE_EMPTY, gives_no_load
 from quorbit.time_units import format_duration, format_timestamps
-
-if TYPE_CHECKING:
-    from quorbit.checks.invariants import Violation
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 UNNAMED_CHECKS: Final = frozenset({"something happened", "no double vote", "zero-load bound"})
 """Checks whose names would read as the opposite of a violation, so their violations are printed without the name."""

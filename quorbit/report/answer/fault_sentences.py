@@ -1,9 +1,7 @@
 """The lines of an answer on what each fault has cost."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.report.answer.line import Claim, Line, Subject
 from quorbit.report.number_format import counted, format_percent, format_rate, name_targets, time_text
@@ -11,9 +9,7 @@ from quorbit.result.compared_figures import GOES_ON, PASSES_CHECKS, SAFE, STARTE
 from quorbit.result.fault_findings import Change, Cost, FaultFindings, can_rerun_faults, findings_of
 from quorbit.result.outcome import UNSAFE
 from quorbit.scenario.fault_kinds import FAULTS
-
-if TYPE_CHECKING:
-    from quorbit.result.model import FaultReport, Result
+lazy from quorbit.result.model import FaultReport, Result
 
 MOST_COSTS: Final = 5
 """Number of costs that get a line of their own."""

@@ -1,17 +1,13 @@
 """The sentences and table rows on a chain whose head may change while its commits last."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from quorbit.measure.head_results import HeadMetrics
+from quorbit.measure.statistics import Rate
 from quorbit.report.answer.chain_sentences import MOST_TABLES
 from quorbit.report.number_format import counted, format_percent, time_text
-
-if TYPE_CHECKING:
-    from quorbit.measure.head_results import HeadMetrics
-    from quorbit.measure.statistics import Rate
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 SPLIT_DEPTH: Final = 3
 """A rival branch of this many blocks at the end of a run is a split. Shorter ones come from a late block."""

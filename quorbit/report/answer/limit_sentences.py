@@ -1,9 +1,6 @@
 """The lines of an answer on what limits a run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from quorbit.diagnosis.compared_times import describe_prospect
 from quorbit.diagnosis.stop_causes import SATURATED
@@ -14,9 +11,7 @@ from quorbit.report.answer.line import Claim, Line
 from quorbit.report.number_format import describe_pace, format_percent, time_text
 from quorbit.result.fault_findings import findings_of
 from quorbit.scenario.assumptions.limits import FAULTS, LIMITS, Limit
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 
 def named_limits(result: Result) -> list[Limit]:

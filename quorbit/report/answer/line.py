@@ -1,7 +1,5 @@
 """One line of a run's answer."""
 
-from __future__ import annotations
-
 from typing import Final, Literal, NamedTuple
 
 OPTION_LABEL: Final = "To run that"

@@ -1,13 +1,11 @@
 """Puts into words what may have held a chain up: a lost quorum, missing routes, faults, lost messages and timeouts."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from itertools import accumulate, chain
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -35,9 +33,7 @@ from quorbit.result.run_stalls import (
 )
 from quorbit.result.stable_leader import sole_leader
 from quorbit.scenario.fault_kinds import FAULTS, harm_of
-
-if TYPE_CHECKING:
-    from quorbit.result.model import FaultReport, Result
+lazy from quorbit.result.model import FaultReport, Result
 
 MOST_FAULTS: Final = 2
 """Number of faults, other than crashes, that are named."""

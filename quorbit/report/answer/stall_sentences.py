@@ -1,10 +1,8 @@
 """The lines of an answer on pauses between commits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from statistics import median
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.diagnosis.stop_causes import SATURATED, blame_processors
 from quorbit.diagnosis.timeout_advice import FEW_PER_BLOCK, FEW_VIEW_CHANGES
@@ -29,9 +27,7 @@ from quorbit.result.outcome import SPLIT
 from quorbit.result.run_stalls import has_stall_in_lead_in
 from quorbit.result.stable_leader import replicas_with
 from quorbit.time_units import format_duration
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 FEWEST_FOR_PACE: Final = 5
 

@@ -1,12 +1,11 @@
 """The lines of an answer on how long blocks and transactions take."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.consensus.pace import USUAL_NAMES
+from quorbit.measure.statistics import Summary
 from quorbit.report.answer.limit_sentences import named_limits
 from quorbit.report.answer.line import Line
 from quorbit.report.number_format import counted, describe_pace, format_percent, time_text
@@ -18,10 +17,7 @@ from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.scenario.quantities import in_short
 from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.time_units import format_duration, three_digits
-
-if TYPE_CHECKING:
-    from quorbit.measure.statistics import Summary
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 NOTABLE_PENDING, NOTABLE_FAILED = 0.05, 0.01
 """Smallest fractions of transactions that the answer mentions: still in flight, and dropped or overdue."""

@@ -4,10 +4,6 @@ A run stores every wait without a quorum as a stall. But a council needs no quor
 forward replicas need not be up at the same time.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import numpy as np
 from msgspec.structs import replace
 
@@ -17,9 +13,7 @@ from quorbit.measure.stalls import LONG_STALL_MS, Period, Stalls, total_ns
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import NEVER_NS
 from quorbit.result.run_stalls import find_timeouts_ns, list_quorum_gaps, stalls_of
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 
 def list_blocking_gaps(result: Result) -> list[Period]:

@@ -3,19 +3,15 @@
 The revenue of an attacker that is up at the end includes that branch, whose blocks are not final in the run's tables.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
 from quorbit.consensus.byzantine import declaration_of
 from quorbit.report.answer.line import Line
 from quorbit.report.number_format import counted
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 NOTABLE_SHARE: Final = 0.02
 """A lead that the revenue lacks is mentioned if its branch would replace more than this share of the final blocks."""

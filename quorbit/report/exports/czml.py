@@ -3,12 +3,10 @@
 Keys and their meaning are in the CZML guide: https://github.com/AnalyticalGraphicsInc/czml-writer/wiki/CZML-Guide
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from datetime import datetime, timedelta
 from math import ceil, sqrt
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import numpy as np
 
@@ -17,11 +15,9 @@ from quorbit.network.arrays import SECOND_NS, FloatArray, IntArray
 from quorbit.network.space.constellation import Constellation
 from quorbit.report.globe.scene import load_window_ns
 from quorbit.report.number_format import megabytes
+from quorbit.result.model import Result
 from quorbit.world.build import World
 from quorbit.world.network_objects import stations_of
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
 
 DEGREE: Final = 5
 """Degree of the polynomials with which Cesium interpolates positions."""

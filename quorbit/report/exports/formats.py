@@ -1,23 +1,23 @@
 """The export formats of a run, chosen by file suffix. `docs/results.md` describes their contents."""
 
-from __future__ import annotations
-
 import gzip
 from collections.abc import Callable, Mapping
 from io import BytesIO
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
+lazy import networkx as nx
+lazy import pyarrow as pa
+lazy from pyarrow import csv
 
 from quorbit.atomic_files import write_atomically
 from quorbit.escaping import spreadsheet_cell
-from quorbit.result.model import TABLES
-
-if TYPE_CHECKING:
-    import networkx as nx
-
-    from quorbit.result.model import Result
+from quorbit.result.model import TABLES, Result
+lazy from quorbit.analysis.link_graph import link_graph, write_graph
+lazy from quorbit.report.exports.czml import czml_packets
+lazy from quorbit.report.exports.perfetto import trace_of
+lazy from quorbit.report.exports.workbook import workbook_of
 
 GZIPPED: Final = ".gz"
 """Suffix that requests compression. It follows the suffix of the format."""
@@ -54,10 +54,6 @@ def loaded_graph(result: Result) -> nx.Graph:
     """
     # Links that were set up later are added without a length or delay. Endpoints have no position if the network is
     # defined only by delays.
-    import networkx as nx
-
-    from quorbit.analysis.link_graph import link_graph
-
     topology = result.sky.topology
     graph = nx.Graph(at_s=0.0) if topology is None else link_graph(topology, 0.0)
     nx.set_edge_attributes(graph, 0, "messages")
@@ -72,9 +68,6 @@ def loaded_graph(result: Result) -> nx.Graph:
 
 
 def _table(result: Result, name: str) -> bytes:
-    import pyarrow as pa
-    from pyarrow import csv
-
     if name not in CSV_TABLES:
         raise ValueError(f"{name}.csv: no such table; there are {', '.join(f'{table}.csv' for table in CSV_TABLES)}")
     stream, table = BytesIO(), getattr(result, name)
@@ -87,28 +80,20 @@ def _table(result: Result, name: str) -> bytes:
 
 
 def _graph(result: Result, name: str) -> bytes:
-    from quorbit.analysis.link_graph import write_graph
-
     stream = BytesIO()
     write_graph(stream, loaded_graph(result))
     return stream.getvalue()
 
 
 def _globe(result: Result, name: str) -> bytes:
-    from quorbit.report.exports.czml import czml_packets
-
     return msgspec.json.encode(czml_packets(result))
 
 
 def _timeline(result: Result, name: str) -> bytes:
-    from quorbit.report.exports.perfetto import trace_of
-
     return msgspec.json.encode(trace_of(result))
 
 
 def _workbook(result: Result, name: str) -> bytes:
-    from quorbit.report.exports.workbook import workbook_of
-
     # A row for each transaction would make most of the workbook's time and size.
     return workbook_of(result, [name for name in CSV_TABLES if name != "transactions"])
 

@@ -1,7 +1,5 @@
 """Export of a contact plan as the `a contact` and `a range` commands of ION's ionrc(5)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from datetime import datetime

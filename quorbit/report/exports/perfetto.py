@@ -5,20 +5,16 @@ overlapping blocks are spread over several threads. Source: Trace Event Format,
 https://docs.google.com/document/d/1CvAClvFfyA5R-PhYUmn5OOQtYMH4h6I0nSsKchNAySU
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import count, groupby
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
+
+lazy from pyarrow import Table
 
 from quorbit.network.arrays import SECOND_NS
 from quorbit.report.number_format import counted_in, format_targets
-
-if TYPE_CHECKING:
-    from pyarrow import Table
-
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 TraceEvent = dict[str, Any]
 

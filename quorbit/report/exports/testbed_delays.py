@@ -1,7 +1,5 @@
 """Exports the delays between endpoints for other testbeds: netem, Shadow and CometBFT's latency emulation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from io import StringIO
 from typing import Final

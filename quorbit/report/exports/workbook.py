@@ -3,25 +3,21 @@
 Unlike in CSV, numbers are read correctly whichever decimal mark the spreadsheet uses.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from io import BytesIO
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from xlsxwriter import Workbook
+lazy import pyarrow
+lazy from xlsxwriter.worksheet import Worksheet
 
 from quorbit.measure.result_structs import ReportPart
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.report.answer.compose import answer
 from quorbit.result.model import TABLES, Result
 from quorbit.result.schema import definitions
-
-if TYPE_CHECKING:
-    import pyarrow
-    from xlsxwriter.worksheet import Worksheet
 
 MOST_ROWS: Final = 1_048_576
 """Number of rows that a sheet can have."""

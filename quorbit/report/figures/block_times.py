@@ -1,17 +1,12 @@
 """Arrays of the times at which replicas received and committed each block, measured from its proposal."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 import numpy as np
 
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 
 @dataclass(frozen=True, eq=False)

@@ -1,7 +1,5 @@
 """Shared drawing helpers for figures: colours, sizes, style, legends and the placement of labels."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -9,27 +7,23 @@ from functools import partial, wraps
 from io import BytesIO
 from itertools import pairwise, product
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from warnings import catch_warnings, filterwarnings
 
 import numpy as np
 from matplotlib import rc_context, style
 from matplotlib.figure import Figure
 from matplotlib.transforms import Bbox
+lazy from matplotlib.artist import Artist
+lazy from matplotlib.axes import Axes
+lazy from matplotlib.legend import Legend
+lazy from matplotlib.lines import Line2D
+lazy from matplotlib.text import Text
 
 from quorbit.atomic_files import write_atomically
 from quorbit.network.arrays import FloatArray
 from quorbit.time_units import format_duration
-
-if TYPE_CHECKING:
-    from matplotlib.artist import Artist
-    from matplotlib.axes import Axes
-    from matplotlib.legend import Legend
-    from matplotlib.lines import Line2D
-    from matplotlib.text import Text
-
-    from quorbit.result.model import FaultReport
-
+lazy from quorbit.result.model import FaultReport
 
 MOST_FAULT_SPANS: Final = 100
 """More shaded spans than this would hide a plot's data, and thousands take minutes to draw."""

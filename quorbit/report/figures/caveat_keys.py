@@ -1,7 +1,5 @@
 """A few words for each caveat. Figures go into papers, so details and advice stay on the page and in the terminal."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _SHORTER: Final = {

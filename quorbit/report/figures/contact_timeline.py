@@ -3,13 +3,14 @@
 A run does not store its contacts (the periods in which each link is up), so they are rebuilt from the scenario.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
+from matplotlib.figure import Figure
 from matplotlib.patches import Patch
+lazy from matplotlib.artist import Artist
+lazy from matplotlib.axes import Axes
 
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.delay_map import Outage
@@ -39,13 +40,7 @@ from quorbit.report.figures.scales import format_axis_ticks
 from quorbit.report.number_format import counted, time_text
 from quorbit.time_units import clock_unit, format_duration
 from quorbit.world.fault_windows import outages_of
-
-if TYPE_CHECKING:
-    from matplotlib.artist import Artist
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 MOST_ROWS: Final = 48
 """Maximum number of satellites and stations that get a row."""

@@ -1,11 +1,11 @@
 """Figure of an emulation: the latency of events in the programs' logs, over the time of the run."""
 
-from __future__ import annotations
-
 from itertools import groupby
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
+from matplotlib.figure import Figure
+lazy from matplotlib.axes import Axes
 
 from quorbit.emulate.event_times import later_rows, rows_in
 from quorbit.measure.statistics import MS
@@ -25,12 +25,7 @@ from quorbit.report.figures.canvas import (
 from quorbit.report.figures.scales import LOG_SCALE_RATIO, format_axis_ticks, limits_for_equal_values, with_unit
 from quorbit.report.number_format import time_text
 from quorbit.time_units import clock_unit, unit_of
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from quorbit.emulate.emulation_result import EmulationResult
+lazy from quorbit.emulate.emulation_result import EmulationResult
 
 CAPTION: Final = (
     "The latency of an event, measured from the first log event with the same key, such as a block. The dot is the "

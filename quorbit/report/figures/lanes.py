@@ -1,17 +1,14 @@
 """The frame of a space-time diagram: a horizontal lane per replica, their names, and the time axis."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+from matplotlib.figure import Figure
+lazy from matplotlib.axes import Axes
 
 from quorbit.report.figures.canvas import DIM, RULE, new_figure, shorten_labels
 from quorbit.report.figures.scales import format_axis_ticks
 from quorbit.time_units import unit_of
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
 
 MOST_NAMED: Final = 16
 """The largest number of lanes that leaves room for a name on each."""

@@ -1,12 +1,11 @@
 """A flat map of the load on one shell's inter-satellite links."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import chain
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
+from matplotlib.figure import Figure
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.report.figures.canvas import (
@@ -25,11 +24,7 @@ from quorbit.report.figures.scales import format_axis_ticks
 from quorbit.report.number_format import format_percent, number
 from quorbit.scenario import WalkerDelta, WalkerStar
 from quorbit.scenario.name_lookup import ORBIT, place_of
-
-if TYPE_CHECKING:
-    from matplotlib.figure import Figure
-
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 WIDTHS: Final = (0.5, 1.0, 1.6, 2.3)
 """Line widths of the links that are not highlighted, one per quarter of the smallest highlighted load."""

@@ -1,12 +1,13 @@
 """Cumulative curves of finality and block propagation: of one run with its lower bounds, or of several runs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
+from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter
+lazy from matplotlib.axes import Axes
+lazy from matplotlib.lines import Line2D
 
 from quorbit.measure.running_chain import final_after
 from quorbit.measure.statistics import MS
@@ -31,16 +32,10 @@ from quorbit.report.figures.scales import format_axis_ticks, set_time_range, thi
 from quorbit.report.number_format import time_text
 from quorbit.report.replay import can_recompute_routes
 from quorbit.report.run_tables import IN_FLIGHT, MOST
+from quorbit.result.model import Result
 from quorbit.scenario.name_lookup import place_of
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import TimeUnit, unit_of
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-    from matplotlib.lines import Line2D
-
-    from quorbit.result.model import Result
 
 MOST_STEPS: Final = 120
 """Maximum number of steps in a curve; more would not be visible."""

@@ -1,21 +1,16 @@
 """A bar chart of the busiest links, and of a host's uplink where that is busier."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
+from matplotlib.figure import Figure
 
 from quorbit.measure.network_load import uplink_if_busiest
 from quorbit.report.figures.canvas import FULL_IN, HELD, VOTE, new_figure, set_axes_title, shorten_labels, styled
 from quorbit.report.figures.laser_map import has_busy_lasers
 from quorbit.report.figures.scales import format_axis_ticks
 from quorbit.report.number_format import format_percent, number
-
-if TYPE_CHECKING:
-    from matplotlib.figure import Figure
-
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 MOST_BARS: Final = 12
 LABEL_IN: Final = 1.0

@@ -1,10 +1,10 @@
 """Space-time diagram of one block's messages: a lane per replica, and a line from each send to its arrival."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
+from matplotlib.figure import Figure
+lazy from matplotlib.axes import Axes
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.report.figures.canvas import (
@@ -26,12 +26,7 @@ from quorbit.report.figures.race_diagram import race, race_summary
 from quorbit.report.number_format import time_text
 from quorbit.report.races import Races
 from quorbit.time_units import TimeUnit, clock_unit, unit_of
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 KIND_COLOURS: Final = (HELD, VOTE, OTHER, INK)
 """Colours of the message kinds, in order of first appearance. All further kinds share the last colour."""

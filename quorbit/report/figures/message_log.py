@@ -1,12 +1,11 @@
 """The messages of a run's recorded blocks as arrays, for the message diagram and the report's block picker."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 import pyarrow.compute as pc
+from pyarrow import Table
 
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
@@ -14,11 +13,7 @@ from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.report.figures.block_times import block_times, is_mined
 from quorbit.report.figures.canvas import evenly_spaced_indices
 from quorbit.report.races import Races
-
-if TYPE_CHECKING:
-    from pyarrow import Table
-
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 MOST_LINES: Final = 300
 """Maximum number of messages of one kind per block. Above it, only a sample of the senders is drawn."""

@@ -1,11 +1,9 @@
 """The slider below the report's message diagram, which selects the block to show."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import numpy as np
 
@@ -14,9 +12,7 @@ from quorbit.report.figures.message_diagram import STUB, default_block
 from quorbit.report.figures.message_log import MessageLog, message_log
 from quorbit.report.globe.packed_columns import LARGEST_CODE, NO_VALUE, PackedColumns
 from quorbit.time_units import clock_unit, unit_of
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 STEPS: Final = 2_000
 """Resolution of the stored times, in steps per typical block duration. Finer steps would only enlarge the page."""

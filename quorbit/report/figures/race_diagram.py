@@ -1,12 +1,12 @@
 """Space-time diagram of all mined blocks of one height: a lane per replica, and a colour per block."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
+from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
+lazy from matplotlib.axes import Axes
 
 from quorbit.network.arrays import IntArray
 from quorbit.report.figures.block_times import block_times
@@ -30,12 +30,7 @@ from quorbit.report.number_format import counted
 from quorbit.report.race_tables import describe_race, list_heights
 from quorbit.report.races import Race, Races
 from quorbit.time_units import clock_unit, unit_of
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 MOST_LANES: Final = 40
 """Size of the sample of a larger committee. The proposers are added to it."""

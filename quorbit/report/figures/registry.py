@@ -1,11 +1,10 @@
 """The registry of a run's figures: title, caption, drawing function and the runs to which each applies."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
+from matplotlib.figure import Figure
 
 from quorbit.bounds.run_setup import SHORT_RUN_NS
 from quorbit.report.answer.chainless_sentences import has_no_chain
@@ -22,11 +21,7 @@ from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.report.figures.timeline import block_durations, blocks, blocks_summary, forks, forks_summary
 from quorbit.report.figures.value_curves import values, values_summary
 from quorbit.report.races import Races
-
-if TYPE_CHECKING:
-    from matplotlib.figure import Figure
-
-    from quorbit.result.model import Result
+from quorbit.result.model import Result
 
 
 class FigureEntry(NamedTuple):

@@ -1,20 +1,16 @@
 """Limits, ticks and units of the axes of figures."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from itertools import count, pairwise
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 from matplotlib.ticker import FixedLocator, FuncFormatter, LogLocator, MaxNLocator, NullLocator
+lazy from matplotlib.axes import Axes
+lazy from matplotlib.axis import Axis
 
 from quorbit.time_units import TimeUnit
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.axis import Axis
 
 LOG_SCALE_RATIO: Final = 5
 """An axis becomes logarithmic if the longest time exceeds the typical time by this factor."""

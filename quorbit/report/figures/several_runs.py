@@ -1,11 +1,11 @@
 """The figure in which several runs have one curve each, with its legend and the footnotes of each run."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
+
+from matplotlib.figure import Figure
 
 from quorbit.network.tables.text_files import without_controls
 from quorbit.report.figures.canvas import LETTER_IN, add_footnotes, add_legend, new_figure, styled
@@ -13,12 +13,8 @@ from quorbit.report.figures.caveat_keys import describe_briefly
 from quorbit.report.figures.latency_curves import RunCurve, draw_run_curves, finality_of_run, propagation_of_run
 from quorbit.report.number_format import mark_footnotes
 from quorbit.report.run_tables import is_overloaded
+from quorbit.result.model import Result
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
-
-if TYPE_CHECKING:
-    from matplotlib.figure import Figure
-
-    from quorbit.result.model import Result
 
 MOST_CURVES: Final = 16
 """More curves than this cannot be told apart, and their legend would be larger than the plot."""

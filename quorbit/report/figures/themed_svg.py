@@ -1,19 +1,15 @@
 """Post-process matplotlib's SVG for embedding in a page: theme colours, real text, unique ids, a third of the size."""
 
-from __future__ import annotations
-
 import re
 from io import BytesIO
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from xml.etree import ElementTree
+lazy from xml.etree.ElementTree import Element
+
+from matplotlib.figure import Figure
 
 from quorbit.network.tables.text_files import without_controls
 from quorbit.report.figures.canvas import COLOURS, FULL_IN, styled
-
-if TYPE_CHECKING:
-    from xml.etree.ElementTree import Element
-
-    from matplotlib.figure import Figure
 
 _SVG: Final = "{http://www.w3.org/2000/svg}"
 _LINK: Final = "{http://www.w3.org/1999/xlink}href"

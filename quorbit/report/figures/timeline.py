@@ -1,14 +1,15 @@
 """Figures of a run over time: the latency of each block with faults and view changes, and the tree of forks."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 import pyarrow.compute as pc
+from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
+lazy from matplotlib.artist import Artist
+lazy from matplotlib.axes import Axes
 
 from quorbit.measure.stalls import Stalls
 from quorbit.measure.statistics import MS
@@ -41,13 +42,7 @@ from quorbit.report.number_format import counted, format_seconds, format_time_ra
 from quorbit.result.outcome import on_main_chain, unsent_blocks
 from quorbit.result.run_stalls import stalls_of
 from quorbit.time_units import clock_unit, format_duration, unit_of
-
-if TYPE_CHECKING:
-    from matplotlib.artist import Artist
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 UNDECIDED: Final = "not final by the end"
 MOST_CHANGES: Final = 40

@@ -1,10 +1,10 @@
 """The lower panel of the figure `blocks`: the latency of transactions, against the time of their submission."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import numpy as np
+lazy from matplotlib.axes import Axes
+lazy from pyarrow import Table
 
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, FloatArray
@@ -12,12 +12,7 @@ from quorbit.report.figures.canvas import DIM, LOST, VOTE, segments, set_axes_ti
 from quorbit.report.figures.scales import format_axis_ticks, with_unit
 from quorbit.report.number_format import counted, format_time_range
 from quorbit.time_units import TimeUnit, unit_of
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from pyarrow import Table
-
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 LATENCY_PANEL_IN: Final = 1.7
 """Height of the panel in inches, with its title."""

@@ -1,13 +1,13 @@
 """Figure of the values that a protocol has reported, over the time of the run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
+from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 from matplotlib.ticker import FuncFormatter, MaxNLocator
+lazy from matplotlib.axes import Axes
 
 from quorbit.network.arrays import SECOND_NS, FloatArray, IntArray
 from quorbit.report.figures.canvas import (
@@ -30,12 +30,7 @@ from quorbit.report.number_format import counted
 from quorbit.report.value_rows import describe_values, family_of
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import clock_unit
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 MOST_PANELS: Final = 6
 MOST_POINTS: Final = 60_000

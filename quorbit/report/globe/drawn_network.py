@@ -3,8 +3,6 @@
 A run stores neither, so both are rebuilt from the scenario.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

@@ -3,8 +3,6 @@
 A run may contain unpublished data, so the URL includes a random token and other sites cannot read the page.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import sys
@@ -17,26 +15,23 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from math import inf
 from threading import Condition, Thread
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import Any, Final, Self
 
 import numpy as np
 import pyarrow as pa
 
 from quorbit.consensus.membership import epoch_of
 from quorbit.measure.block_log import NOT_YET, BlockLog
+from quorbit.measure.message_recorder import Disturbance
 from quorbit.measure.metrics import is_stale
-from quorbit.network.arrays import SECOND_NS
+from quorbit.network.arrays import SECOND_NS, BoolArray
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.report.globe.page import render_scene_page
 from quorbit.report.globe.scene import MOST_ARRIVALS, Scene, SceneBuilder, SceneRun, scene_of, shown_s, why_no_globe
 from quorbit.result.columns import events_table
+from quorbit.result.model import Result
+from quorbit.world.build import World
 from quorbit.world.run_settings import Setup
-
-if TYPE_CHECKING:
-    from quorbit.measure.message_recorder import Disturbance
-    from quorbit.network.arrays import BoolArray
-    from quorbit.result.model import Result
-    from quorbit.world.build import World
 
 LOOPBACK: Final = "127.0.0.1"
 LEAST_PAUSE_S: Final = 1.0

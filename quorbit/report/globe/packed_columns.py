@@ -3,8 +3,6 @@
 `quorbit/report/globe/columns.js` unpacks them in the browser, without any library.
 """
 
-from __future__ import annotations
-
 import zlib
 from typing import Any, Final
 

@@ -3,13 +3,11 @@
 The scripts and shaders are plain files in `quorbit/report/globe` that are concatenated here, with no build step.
 """
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
@@ -17,10 +15,8 @@ from markupsafe import Markup
 from quorbit.report.answer.compose import violation_text
 from quorbit.report.globe.scene import Scene, scene_of
 from quorbit.report.number_format import counted
+from quorbit.result.model import Result
 from quorbit.time_units import UNITS, format_duration
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
 
 SHADERS: Final = ("common.glsl", "earth.vert", "earth.frag", "link.vert", "link.frag", "place.vert", "place.frag")
 SCRIPTS: Final = (

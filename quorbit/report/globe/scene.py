@@ -3,8 +3,6 @@
 A run does not store positions and links, so they are rebuilt from its scenario.
 """
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
@@ -15,8 +13,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
+lazy import pyarrow as pa
 
 from quorbit.consensus.replica import NUMBERED, ViewNames
+from quorbit.measure.head_results import MainChain
 from quorbit.network.arrays import NO_PLANE, SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.network.model import NetworkModel
 from quorbit.network.space.frames import Epoch
@@ -29,17 +29,15 @@ from quorbit.report.number_format import format_targets
 from quorbit.report.stored_report_parts import ProtocolNotes, stored_notes, voting_of
 from quorbit.report.summary import run_name
 from quorbit.result.columns import COLUMNS
+from quorbit.result.model import Result
 from quorbit.result.outcome import unsent_blocks
+from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.quantities import seconds
 from quorbit.world.build import World
 from quorbit.world.fault_windows import Episodes, active_intervals, outages_of
 
 if TYPE_CHECKING:
     from pyarrow import ChunkedArray, Table
-
-    from quorbit.measure.head_results import MainChain
-    from quorbit.result.model import Result
-    from quorbit.scenario import Fault, Scenario
 
 SCENE_SCHEMA: Final = "quorbit/scene/1"
 KEYFRAME_S: Final = 300.0
@@ -136,8 +134,6 @@ class SceneRun(NamedTuple):
 
 def empty_table(name: str) -> Table:
     """Return the result table `name` with no rows, for scenes without blocks."""
-    import pyarrow as pa
-
     return pa.table({column: pa.array([], pa.string() if column in _TEXTS else pa.int64()) for column in COLUMNS[name]})
 
 

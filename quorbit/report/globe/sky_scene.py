@@ -1,7 +1,5 @@
 """The globe scene of a network without a run: satellites, ground stations and links, but no replicas."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from quorbit.report.globe.scene import Scene, SceneBuilder, SceneRun, empty_table, shown_s

@@ -1,13 +1,11 @@
 """The outputs of an emulation: its terminal summary, and its HTML report with the globe."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import chain, zip_longest
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 from markupsafe import Markup
@@ -36,9 +34,7 @@ from quorbit.report.run_tables import BAD
 from quorbit.report.summary import status_marks
 from quorbit.time_units import TimeUnit, column_unit, format_duration
 from quorbit.world.build import build_world
-
-if TYPE_CHECKING:
-    from quorbit.emulate.emulation_result import EmulationResult
+lazy from quorbit.emulate.emulation_result import EmulationResult
 
 MOST_PAIRS: Final = 30
 """Maximum number of endpoint pairs in a table."""

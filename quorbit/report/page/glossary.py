@@ -1,7 +1,5 @@
 """The terms that report pages explain. Each use links to its definition and shows it as a tooltip."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -1,12 +1,10 @@
 """Builds the report of a run as one self-contained HTML file that makes no network requests."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, Template
 from markupsafe import Markup, escape
@@ -40,14 +38,12 @@ from quorbit.report.summary import (
     shown_propagation,
     untold_invalidity,
 )
+from quorbit.result.model import Result
 from quorbit.result.outcome import FINISHED, SPLIT, UNEVEN
 from quorbit.scenario import ScenarioError
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.assumptions.alternatives import Assumption
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
-    from quorbit.virtual.event_loop import Progress
+from quorbit.virtual.event_loop import Progress
 
 _HERE: Final = Path(__file__).parent
 _STYLES: Final = ("../figures/figures.css", "report.css")

@@ -1,17 +1,13 @@
 """The bars of a run's page that split a time into its causes. A bar needs two parts to show anything."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from quorbit.report.answer.limit_sentences import named_limits
 from quorbit.report.answer.time_sentences import client_wait_parts
 from quorbit.report.page.time_parts import is_always_under_faults, split_finality, split_propagation
 from quorbit.scenario.assumptions.limits import FAULTS
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 _PARTS: Final = {
     "light": ("route delays", "The lower bound, from all the messages that a block needs in turn."),

@@ -3,10 +3,6 @@
 Nothing is rerun here. The only limit that gets a part is the one that the answer names, so the two cannot disagree.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -17,9 +13,7 @@ from quorbit.measure.result_structs import flat_numbers
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.result.median_bound import median_bound_ms
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 
 def split_finality(result: Result) -> dict[str, float]:

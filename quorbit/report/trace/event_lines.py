@@ -1,10 +1,8 @@
 """Formats events as lines of text. Equal events of several replicas at about the same time share a line."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from quorbit.consensus.messages import Message, Vote
 from quorbit.consensus.types import ReplicaId
@@ -13,9 +11,7 @@ from quorbit.report.trace.event_words import Phrase, phrase
 from quorbit.report.trace.transcript import CRASHED, RESTARTED, ReplicaEvent
 from quorbit.time_units import format_timestamps
 from quorbit.world.stakes import format_stake
-
-if TYPE_CHECKING:
-    from quorbit.world.run_settings import Setup
+lazy from quorbit.world.run_settings import Setup
 
 _SIMULTANEOUS_NS: Final = 1_000_000
 """Events that are closer together than this count as simultaneous."""

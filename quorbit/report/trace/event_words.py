@@ -1,7 +1,5 @@
 """Describes a single event in words. Messages of any protocol are described from their fields."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple

@@ -1,10 +1,8 @@
 """Excerpts of a run's event log: the events before its first violation, those of a block, or a user's selection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from quorbit.consensus.effects import Adopted, Held
 from quorbit.consensus.messages import Message
@@ -15,12 +13,10 @@ from quorbit.report.replay import RunReplayer
 from quorbit.report.trace.event_lines import Line, format_events
 from quorbit.report.trace.transcript import ReplicaEvent
 from quorbit.report.trace.violation_causes import explain_violation
+from quorbit.result.model import Result
 from quorbit.scenario.quantities import MAX_TIME_S, seconds
 from quorbit.time_units import format_timestamps
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
-    from quorbit.virtual.event_loop import Progress
+from quorbit.virtual.event_loop import Progress
 
 
 @dataclass(frozen=True)

@@ -1,11 +1,9 @@
 """Records selected events of a run: each replica's actions and messages, and which replicas received each message."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.consensus.byzantine import Rounds
 from quorbit.consensus.byzantine.twins import Twins
@@ -18,9 +16,7 @@ from quorbit.network.bus import Directions
 from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
-
-if TYPE_CHECKING:
-    from quorbit.world.run_settings import Setup
+lazy from quorbit.world.run_settings import Setup
 
 _TURNS: Final = 4
 CRASHED: Final = "crashed"

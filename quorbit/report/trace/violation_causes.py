@@ -1,13 +1,12 @@
 """Finds the events that led to a violation, such as the proposals and votes for conflicting blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
+from quorbit.checks.invariants import Violation
 from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Reason, Rejected
 from quorbit.consensus.messages import Ancestors, Fetch, Message, Vote
 from quorbit.consensus.replica import Chained, Lockstep
@@ -16,13 +15,10 @@ from quorbit.report.number_format import format_targets
 from quorbit.report.replay import RunReplayer
 from quorbit.report.trace.event_lines import Line, format_events
 from quorbit.report.trace.transcript import CRASHED, RESTARTED, ReplicaEvent
+from quorbit.result.model import FaultReport
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.time_units import format_duration
-
-if TYPE_CHECKING:
-    from quorbit.checks.invariants import Violation
-    from quorbit.result.model import FaultReport
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup
 
 MOST_LINES: Final = 30
 """Maximum number of lines in the explanation of a violation."""

@@ -5,8 +5,6 @@ alternatives for `quorbit sweep --sensitivity`, or None if it does not apply to 
 its topic, or why it has none: see `quorbit.consensus.key_roles`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Assumptions about how blocks spread, and how long their receivers take to check them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorbit.network.spreading.gossip import GossipRules

@@ -3,8 +3,6 @@
 A limit finds its keys by their roles and units. So a new bit rate or CPU time needs no entry here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
 from math import inf

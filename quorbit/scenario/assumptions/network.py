@@ -1,7 +1,5 @@
 """Assumptions about the network: its links, their layout and the transport."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Assumptions about the protocol's timers: its pacing, and Δ with the timeouts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """What the scenario of a real chain assumes about its hosts: their number, stakes and cities, and their gateways."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from math import log

@@ -1,7 +1,5 @@
 """Assumptions about the replicas: their places, processors and load, and what Byzantine ones relay."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorbit.scenario.assumptions.alternatives import (

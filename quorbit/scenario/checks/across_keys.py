@@ -46,6 +46,7 @@ from quorbit.scenario.name_lookup import PLACES, Places
 from quorbit.scenario.network_keys import Elements, Shell, Walker
 from quorbit.scenario.place_names import place_key
 from quorbit.scenario.quantities import unknown_name_message
+lazy from quorbit.network.space.elements import read_elements
 
 
 def check_across_keys(draft: Scenario) -> Iterator[Mistake]:
@@ -221,8 +222,6 @@ def check_elements(_: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
         text = "is for Walker shells, not for element sets"
         yield Mistake((*path, "polar_cutoff_deg"), text, shell.polar_cutoff_deg)
     try:
-        from quorbit.network.space.elements import read_elements
-
         read_elements(shell.file)
     except (ValueError, OSError) as error:
         for line in str(error).splitlines():

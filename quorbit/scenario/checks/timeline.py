@@ -3,8 +3,6 @@
 `EXCLUSIONS` has the features of this kind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final

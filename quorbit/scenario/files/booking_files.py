@@ -1,7 +1,5 @@
 """Reader for `network.bookings`: a table of the passes that are booked at ground stations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import takewhile

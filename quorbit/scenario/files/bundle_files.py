@@ -1,7 +1,5 @@
 """Bundling of a scenario with the files that it refers to, for a run's folder or for another machine."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections import Counter

@@ -1,7 +1,5 @@
 """The files that a scenario's own code reads and writes: its protocol, its attacks and its application."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -1,7 +1,5 @@
 """Reader for the `network.file` of model = "contacts": a table, HDTN's JSON, or ION's commands."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

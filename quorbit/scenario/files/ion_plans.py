@@ -1,7 +1,5 @@
 """Parser for the contact plans of ION, NASA's implementation of delay-tolerant networking; see its manual ionrc(5)."""
 
-from __future__ import annotations
-
 import math
 import re
 from bisect import bisect_right

@@ -1,7 +1,5 @@
 """Parsing of times in data files, as seconds, Unix times or dates, and of windows with a start and an end."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Hashable, Iterable, Sequence

@@ -3,8 +3,6 @@
 A conflict within one layer is left for validation to report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, Final

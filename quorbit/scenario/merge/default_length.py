@@ -1,7 +1,5 @@
 """The length of a run whose scenario gives none: 20 blocks, or a minute if something depends on the time."""
 
-from __future__ import annotations
-
 from math import isfinite
 from typing import Final
 

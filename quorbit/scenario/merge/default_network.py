@@ -5,8 +5,6 @@ connections. Loading writes the choice into `[network]`, so all later code reads
 has every key, so its `[origin]` says which of them were chosen, and which were written.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from msgspec.structs import replace

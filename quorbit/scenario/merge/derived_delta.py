@@ -1,21 +1,17 @@
 """Gives a loaded scenario the Δ that its network needs, with the times that loading has computed from the usual one."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from quorbit.consensus.replica import Replica
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, load_scenario_protocol, try_read_pace
+from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.default_length import has_default_length, with_default_length
 from quorbit.scenario.merge.origin import DELTA, DURATION, TIMEOUT, Origin
 from quorbit.scenario.merge.paced_times import paced_timeout_ms
 from quorbit.scenario.merge.run_length import convert_duration
 from quorbit.scenario.mistakes import key_text
+from quorbit.scenario.models import Scenario
 from quorbit.scenario.shared_parameters import shared_parameters
-
-if TYPE_CHECKING:
-    from quorbit.scenario.key_path import KeyPath
-    from quorbit.scenario.models import Scenario
 
 
 def with_derived_delta(scenario: Scenario, protocol: type[Replica], delta_ms: float) -> Scenario:

@@ -1,7 +1,5 @@
 """Stacks a preset, a file and overrides into one set of tables, and remembers which layer wrote each key."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field

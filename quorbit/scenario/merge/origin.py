@@ -3,8 +3,6 @@
 It has only the keys whose values can follow other keys. A value that no longer matches was edited, and is the user's.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from hashlib import blake2b

@@ -1,7 +1,5 @@
 """Lets the times that a real chain has inherited follow its pace: waits, the timeout and the duration of the run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from math import ceil, inf
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The part of the merge that needs the protocol: what becomes of earlier layers' parameters, pace and load."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Final, NamedTuple

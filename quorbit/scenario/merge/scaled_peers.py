@@ -1,10 +1,8 @@
 """Gives a resized preset the gossip peers with which its hosts need as many hops as the real chain's many nodes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -13,10 +11,8 @@ from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.scenario.merge.layers import Layers, find_preset, tables_at, value_at
 from quorbit.scenario.merge.origin import PEERS, Origin
 from quorbit.scenario.mistakes import key_text
+from quorbit.scenario.models import Scenario
 from quorbit.scenario.name_lookup import Places
-
-if TYPE_CHECKING:
-    from quorbit.scenario.models import Scenario
 
 FEWEST_PEERS: Final = 3
 """With two peers each, hosts form separate rings."""

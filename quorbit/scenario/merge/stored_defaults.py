@@ -4,8 +4,6 @@ They do not count as the user's, and give way to an override that changes what t
 so that no default of today can take their place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from copy import deepcopy
 from functools import reduce

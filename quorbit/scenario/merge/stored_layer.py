@@ -1,7 +1,5 @@
 """Turns a stored `scenario.toml` back into a layer that can be changed like the original file."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from copy import deepcopy

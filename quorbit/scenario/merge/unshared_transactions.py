@@ -1,7 +1,5 @@
 """What the receivers of a compact block lack if no replica shares its clients' transactions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorbit.consensus.replica import Dag, ProtocolFacts

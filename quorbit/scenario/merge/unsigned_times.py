@@ -3,8 +3,6 @@
 The zeros are recorded in `[origin]`, so that a stored scenario does not hand them to another protocol.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorbit.consensus.replica import ProtocolFacts

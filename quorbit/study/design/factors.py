@@ -5,8 +5,6 @@ design is plain data and is stored with the study. Tables, figures and sentences
 design.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Literal

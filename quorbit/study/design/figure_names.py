@@ -1,7 +1,5 @@
 """What figures show in place of a scenario's own numbers: a client's place, and a host group's share of the weight."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping

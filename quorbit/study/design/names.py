@@ -1,7 +1,5 @@
 """Names a study's keys, their values and sets of variants inside a sentence."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from typing import Final

@@ -6,8 +6,6 @@ number and the input's name. All variants therefore get the same draws, which al
 first leader also depends on the committee, since each replica gets its turn.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime, timedelta
 from typing import Final

@@ -1,13 +1,11 @@
 """Names stored runs, or a study's variants, by what differs between them, in words with units."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from enum import IntEnum, auto
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from quorbit.report.number_format import counted
 from quorbit.scenario import Scenario
@@ -18,9 +16,7 @@ from quorbit.scenario.models import label_of
 from quorbit.study.design.factors import Design, capitalise, join_words
 from quorbit.study.design.scenario_diff import differing_values
 from quorbit.study.design.variants import Variant, design_of
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 MOST_KEYS: Final = 3
 """The largest number of settings that a label or a note names."""

@@ -1,7 +1,5 @@
 """Finds the settings in which compared scenarios differ."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path

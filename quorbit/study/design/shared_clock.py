@@ -1,7 +1,5 @@
 """Gives all variants of a study on node processes the same clock."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from quorbit.launch.clock_choice import with_chosen_clock

@@ -1,7 +1,5 @@
 """The definition of a study (question, scenario, varied keys), and reading it from the `[study]` table of a file."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Merges command-line options into a study file's settings, and finds the options that would have no effect."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

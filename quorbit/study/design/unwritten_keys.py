@@ -1,7 +1,5 @@
 """What a study does if its scenario gives no length or no load."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from quorbit.scenario import Scenario

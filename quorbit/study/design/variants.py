@@ -1,7 +1,5 @@
 """The variants of a study, from `--vary key=a,b,c`, keys that vary together, and named variants."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Chooses a study's metrics if the user names none."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import Enum, auto
 from typing import Final

@@ -1,7 +1,5 @@
 """Decides whether more or less of a user's metric is better: as the user states it, or as follows from a formula."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Mapping

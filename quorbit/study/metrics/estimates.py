@@ -1,7 +1,5 @@
 """A variant's estimate from its runs: which bound its metric gets, which values are exact, and where intervals end."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Finds like metrics: one quantity for different host groups, clients, places, or shares of the replicas."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

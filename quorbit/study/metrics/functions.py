@@ -1,7 +1,5 @@
 """A user's Python functions of a `Result` as metrics of a study. Only running a study loads them, never reading one."""
 
-from __future__ import annotations
-
 import math
 import secrets
 import sys

@@ -1,7 +1,5 @@
 """Display names and units of metrics: `consensus.finality_ms.p50` is "Median finality", in ms."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """The metrics by which a study can compare its variants, each with its unit, its limits and whether more is better."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator, Mapping

@@ -8,8 +8,6 @@ If all values are positive, as times are, their logarithms are compared. Variant
 repetition does not dominate, and means are geometric (Fleming & Wallace, CACM 1986).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -17,7 +15,7 @@ from itertools import combinations
 from typing import Final
 
 import numpy as np
-from scipy.special import bdtr, stdtr, stdtrit
+lazy from scipy.special import bdtr, stdtr, stdtrit
 
 from quorbit.measure.statistics import NORMAL_95, wilson
 from quorbit.network.arrays import FloatArray

@@ -4,8 +4,6 @@ A t interval has no width if all repetitions agree, and a paired one has none if
 With few events, either is often a coincidence. The intervals here follow from the number of events instead.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The success rate: which runs count as a success, and how shares of successful repetitions are compared."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

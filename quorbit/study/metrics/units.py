@@ -1,7 +1,5 @@
 """Chooses the display unit and the number of digits for a study's values."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace

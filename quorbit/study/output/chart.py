@@ -1,7 +1,5 @@
 """The figure of a study: a panel for each kind of metric, the legend above them, and what its symbols mean below."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Chooses each variant's typical and worst run, and gives the commands that repeat them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple

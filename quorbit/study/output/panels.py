@@ -1,7 +1,5 @@
 """One panel of a study's figure: curves or categories, with error bars, and hollow markers for values with caveats."""
 
-from __future__ import annotations
-
 import math
 import textwrap
 from collections.abc import Callable, Mapping, Sequence
@@ -15,6 +13,7 @@ from matplotlib.text import Annotation
 from matplotlib.ticker import FuncFormatter, LogLocator, MaxNLocator, NullLocator
 from matplotlib.transforms import ScaledTranslation
 from msgspec import UNSET
+lazy from matplotlib.axis import Axis
 
 from quorbit.report.figures.canvas import DIM, PAPER, RULE, SERIES, legend_labels, series_style, shorten_labels
 from quorbit.scenario.labels import PERCENT
@@ -29,7 +28,6 @@ from quorbit.study.output.run_dots import BESIDE_PT, draw_dots, pairs_of, values
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
-    from matplotlib.axis import Axis
 
 THEORY: Final[Mapping[str, Any]] = {"linestyle": (0, (1, 1.5)), "linewidth": 1.1}
 """Line style of a lower bound or a prediction."""

@@ -1,21 +1,16 @@
 """Draws each run of a study as a dot. Only the study's page has them; a figure for a paper shows the means."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from matplotlib.transforms import ScaledTranslation
+lazy from matplotlib.axes import Axes
 
 from quorbit.study.metrics.metric import Metric
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-
-    from quorbit.study.findings import Measure
-    from quorbit.study.metrics.units import DisplayUnit
-    from quorbit.study.output.notable_runs import RunsByVariant
+lazy from quorbit.study.findings import Measure
+lazy from quorbit.study.metrics.units import DisplayUnit
+lazy from quorbit.study.output.notable_runs import RunsByVariant
 
 NO_RUNS: Final[RunsByVariant] = MappingProxyType({})
 BESIDE_PT: Final = 4.5

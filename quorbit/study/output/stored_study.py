@@ -3,15 +3,14 @@
 The files are replaced together. The first two carry the same digest, which reveals a mix of two studies' files.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
+from pyarrow import ArrowException, Table
 
 from quorbit.migrations.run_tables import upgrade_runs
 from quorbit.migrations.studies import STUDY
@@ -20,14 +19,10 @@ from quorbit.result.parquet_files import read_parquet, read_parquet_metadata, wr
 from quorbit.stored_format import NewerFormatError, installed_version
 from quorbit.study.findings import Findings
 from quorbit.study.runs.first_runs import FIRST_RUNS, write_first_runs
+from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.run_draws import write_draws
 from quorbit.study.runs.run_key import digest_of
 from quorbit.study.runs.run_table import rows_in_table
-
-if TYPE_CHECKING:
-    from pyarrow import Table
-
-    from quorbit.study.runs.row import Job, Row
 
 STUDY_FILE: Final = "study.json"
 """Name of the file with a study's findings."""
@@ -71,8 +66,6 @@ def has_mismatched_runs(folder: Path, study: Findings) -> bool:
 
     A study without a digest to compare always gives False.
     """
-    from pyarrow import ArrowException
-
     if not study.runs or not (folder / TABLE_FILE).is_file():
         return False
     try:
@@ -89,8 +82,6 @@ def read_run_table(folder: Path) -> Table:
 
 def read_rows(folder: Path, study: Findings) -> list[Row]:
     """Return the runs of the `study` in `folder`, or none if their table is missing, damaged or another study's."""
-    from pyarrow import ArrowException
-
     if has_mismatched_runs(folder, study):
         return []
     try:

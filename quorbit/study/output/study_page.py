@@ -1,7 +1,5 @@
 """The page of a study: the question, the answer, the figure, the tables, the warnings and the scenario."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

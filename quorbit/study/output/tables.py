@@ -1,7 +1,5 @@
 """The tables of a study, and their formats: Markdown, LaTeX and CSV. Each cell has one number, with its interval."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace

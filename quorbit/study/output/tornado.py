@@ -1,15 +1,15 @@
 """The tornado chart of a sensitivity study: a bar for each change, from the value as written to the new value."""
 
-from __future__ import annotations
-
 import math
 import textwrap
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 from matplotlib.transforms import blended_transform_factory
+lazy from matplotlib.axes import Axes
 
 from quorbit.report.figures.canvas import (
     DASHES,
@@ -32,10 +32,6 @@ from quorbit.study.output.notable_runs import RunsByVariant
 from quorbit.study.output.panels import format_tick, set_axis_scale
 from quorbit.study.output.run_dots import BESIDE_PT, draw_dots, values_of
 from quorbit.time_units import three_digits
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
 
 NARROW_IN: Final = 6.0
 """In a narrower figure, the texts of a row are above its bars instead of beside them."""

@@ -1,7 +1,5 @@
 """Runs a study's jobs on the workers of a Dask cluster, which only need Quorbit installed."""
 
-from __future__ import annotations
-
 import math
 import time
 import warnings

@@ -1,7 +1,5 @@
 """Tells a run's own failure, which a study keeps, from one that resuming the study must repeat."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -3,31 +3,26 @@
 A scenario is stored as it ran, after the draw and with its files and code. So nothing has to be planned again.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Sequence
 from hashlib import blake2b
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
+lazy from pyarrow import Table
 
 from quorbit.node.handler_timeout import patience_s
 from quorbit.node.isolated_calls import call_isolated_if_possible
 from quorbit.report.replay import check_other_code_loaded, loaded_protocol
+from quorbit.result.model import Result
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.bundle_files import SCENARIO_FILE, Portable
+from quorbit.virtual.event_loop import Progress
 from quorbit.virtual.simulation import simulate
 from quorbit.world.resource_estimate import check_needs
-
-if TYPE_CHECKING:
-    from pyarrow import Table
-
-    from quorbit.result.model import Result
-    from quorbit.study.runs.row import Job, Row
-    from quorbit.virtual.event_loop import Progress
+lazy from quorbit.study.runs.row import Job, Row
 
 FIRST_RUNS: Final = "first-runs"
 """The folder of the scenarios. Those with the same data files and code share a subfolder."""

@@ -1,7 +1,5 @@
 """Lets several local workers take jobs from one group, so that none of them idles while a job waits."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import accumulate

@@ -1,7 +1,5 @@
 """Runs a study's jobs. Local and cluster workers both use this module."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from concurrent.futures.process import BrokenProcessPool
@@ -45,6 +43,7 @@ from quorbit.study.runs.used_files import FileWatch
 from quorbit.virtual.simulation import simulate
 from quorbit.virtual.unasked_runs import short_path
 from quorbit.world.build import World, build_world, world_for
+lazy from quorbit.study.runs.node_runs import run_on_nodes
 
 _IMPORTED_ONCE: Final[set[frozenset[str]]] = set()
 """The code of the jobs that need a new process. Another attempt here would only write a part of a run's logs."""
@@ -177,8 +176,6 @@ def _edited_module(job: Job) -> str | None:
 def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
     probed: dict[str, float] = {}
     if job.on_nodes:
-        from quorbit.study.runs.node_runs import run_on_nodes  # it loads the MQTT client
-
         result = run_on_nodes(world, progress)
     elif job.probe is None:
         result = simulate(job.scenario, sky=world, progress=progress, patience_s=patience_s(os.environ))

@@ -1,31 +1,27 @@
 """Makes one run of a study on node processes."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
 from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.launch import LaunchError
 from quorbit.launch.access import broker_named
+from quorbit.launch.brokers import Broker
 from quorbit.launch.launcher import Options, simulate_on_nodes
 from quorbit.launch.stepped.run import simulate_stepped
 from quorbit.launch.time_scale import scale_after_late_run, was_late
+from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.node.handler_timeout import patience_s
+from quorbit.result.model import Result
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.mistakes import Mistake
 from quorbit.study.runs.row import LATE, at_time_scale
-
-if TYPE_CHECKING:
-    from quorbit.launch.brokers import Broker
-    from quorbit.network.mqtt.broker_address import BrokerAddress
-    from quorbit.result.model import Result
-    from quorbit.virtual.event_loop import Progress
-    from quorbit.world.build import World
+from quorbit.virtual.event_loop import Progress
+from quorbit.world.build import World
 
 _MOST_REPEATS: Final = 2
 _LEAST_SLOWDOWN: Final = 2

@@ -4,23 +4,19 @@ A whole scenario for each run could take gigabytes. So a run keeps only the keys
 scenario in `first-runs/`, whatever has changed them: a draw, a move to orbit, or the search for a load.
 """
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import tomli_w
+lazy import pyarrow as pa
+lazy from pyarrow import ArrowException, Table
 
 from quorbit.network.tables.json_and_toml import parse_toml
 from quorbit.result.parquet_files import read_parquet, write_parquet
 from quorbit.study.runs.first_runs import FIRST_RUNS, find_first_run, kept_keys
-
-if TYPE_CHECKING:
-    from pyarrow import Table
-
-    from quorbit.study.runs.row import Job, Row
+lazy from quorbit.study.runs.row import Job, Row
 
 DRAWS_FILE: Final = Path(FIRST_RUNS, "draws.parquet")
 """It has a row for each run: its variant and key, the key of the variant's stored scenario, and the changes as TOML."""
@@ -37,8 +33,6 @@ class StoredTables(NamedTuple):
 
 def write_draws(folder: Path, runs: Table, jobs: Sequence[Job]) -> None:
     """Record the `runs` in a study's `folder`, after `write_first_runs`. `jobs` has their scenarios. Raises OSError."""
-    import pyarrow as pa
-
     if not jobs or not len(runs):
         return
     scenarios = {job.key: job.scenario for job in jobs}
@@ -60,8 +54,6 @@ def read_run_tables(folder: Path, row: Row) -> StoredTables | None:
 
     An older study may have only the first run of each variant. Raises ValueError if the record is damaged.
     """
-    from pyarrow import ArrowException
-
     try:
         first_key, changes = _read_draw(folder, row)
         file = find_first_run(folder, row.variant, first_key)

@@ -1,7 +1,5 @@
 """Cache keys of runs. A key hashes all inputs of a run, so that a study can reuse stored results."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import sys

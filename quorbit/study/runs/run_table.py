@@ -1,7 +1,5 @@
 """`runs.parquet`: a row for each run of a study, with a typed column for each varied key and for each metric."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ The variants of one repetition are a group, so that a worker can share a network
 cache key, so an interrupted study resumes where it stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

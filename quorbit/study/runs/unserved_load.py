@@ -4,16 +4,12 @@ An overloaded chain serves its transactions late, but in order. So a transaction
 more time than any final one took.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from quorbit.measure.latency_windows import LatencyWindow
 from quorbit.measure.throughput import FULL
 from quorbit.scenario.quantities import seconds
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
+lazy from quorbit.result.model import Result
 
 _OVERFLOWS: Final = frozenset({FULL, "buffer_full", "storage_full", "expired"})
 """The reasons for dropping a transaction that a lower load may remove."""

@@ -1,7 +1,5 @@
 """The files that the user's code has used in a study's run. A stored run is reused only while they are unchanged."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Plans a study of windows (`at_s`): whether it draws the first leader, how often it repeats, and if it is worth it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from statistics import mean, stdev

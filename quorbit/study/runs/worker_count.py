@@ -1,7 +1,5 @@
 """Decides how many of a study's runs this machine makes at once."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 A worker takes a whole group of jobs, which can then share a network. Once no group is left, it joins another worker's.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Generator, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Searches for the bottleneck: the resource whose doubling raises the knee most."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass

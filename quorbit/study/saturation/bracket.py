@@ -3,8 +3,6 @@
 A load is judged by the transactions that reach a replica which proposes them. The others would fail at any load.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ side of the knee. It lengthens its runs as they show the latency, repeats a doub
 discards the failures of runs that were too short.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Generator
 from dataclasses import dataclass, replace

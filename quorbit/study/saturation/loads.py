@@ -1,7 +1,5 @@
 """Makes copies of a scenario with another load, or with some of its keys scaled."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, Final
 

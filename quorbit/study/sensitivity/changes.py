@@ -3,8 +3,6 @@
 The alternatives become one more factor of an ordinary study. Trial runs then shorten the runs to their steady state.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The answer of a sensitivity study: the effect of each change, their order, and the sentences about them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What a study's variants assume, in sentences for its page."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Writes the verdict of a study, one line for each fact: the troubles, the findings, and what qualifies them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 

@@ -19,8 +19,6 @@ The table calls a variant "not ranked" if it stopped, kept its leader, or finish
 it is clearly behind all variants over which that favours it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple

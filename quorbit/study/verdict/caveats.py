@@ -4,8 +4,6 @@ For example, a latency counts only the blocks and transactions that became final
 most of its load can therefore appear to be the fastest.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The comparison of a study's variants by one metric: means, intervals, ranks and caveats."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

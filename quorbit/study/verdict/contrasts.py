@@ -1,7 +1,5 @@
 """Writes a line for each finding. Pairs with the same word share a line, whose range covers them all."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum, auto

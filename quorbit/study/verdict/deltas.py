@@ -1,7 +1,5 @@
 """Tells which runs of a study have derived a longer Δ from their routes or blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 

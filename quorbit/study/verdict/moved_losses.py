@@ -1,7 +1,5 @@
 """What the hosts that `--share` has moved lose, beside the others."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import fmean
 from typing import Final

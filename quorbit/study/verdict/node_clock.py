@@ -1,7 +1,5 @@
 """Says how the runs of a study on node processes were made."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

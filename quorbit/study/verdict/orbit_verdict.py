@@ -1,7 +1,5 @@
 """The verdict on each placement of `--worlds`: faster, slower or not known, and the paired differences behind that."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence

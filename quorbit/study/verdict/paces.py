@@ -1,7 +1,5 @@
 """Tells whether the protocols of a study have the same pace, limit and load, without which it is unfair."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from itertools import permutations
 from statistics import fmean

@@ -5,8 +5,6 @@ value, and where a noisy end would hide a clear difference. An overloaded or oth
 the nearest sound one.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ whose own finding is withheld. The table shows a metric that comes first, in pla
 the best. So does the figure, unless the user has named its metrics.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Sequence
 from functools import partial

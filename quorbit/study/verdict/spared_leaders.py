@@ -4,8 +4,6 @@ Losing a leader costs a timeout, and losing a follower almost nothing. Which of 
 and says nothing about the variants.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from statistics import mean
 from typing import Final

@@ -1,7 +1,5 @@
 """Decides where a study judges a substitute, because its default or named metric can mislead."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 

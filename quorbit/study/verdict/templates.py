@@ -1,7 +1,5 @@
 """The templates of a verdict's lines. A new fact gets a line of its own, and never a clause in another."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from quorbit.result.outcome import PARTLY_FINISHED, SPLIT, STOPPED, UNDECIDED, UNEVEN, UNFINISHED, UNSAFE

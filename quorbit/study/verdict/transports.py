@@ -1,7 +1,5 @@
 """Tells that the variants of a study have different transports by default, which may decide the comparison."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Writes a line for each kind of trouble in a study's runs, and for each cause of a stop or a split."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from itertools import permutations

@@ -1,7 +1,5 @@
 """Words a study's numbers: values and margins, and the comparisons that its repetitions leave open."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Combines each variant of a study with each world."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 

@@ -3,8 +3,6 @@
 The replicas are in cities connected by fibre, in cities connected through satellites, or on the satellites themselves.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from itertools import count

@@ -1,7 +1,5 @@
 """The notes of a comparison with `--worlds`: where the hosts are, and what that assumes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from math import inf
 from typing import Final

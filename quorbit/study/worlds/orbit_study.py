@@ -1,7 +1,5 @@
 """Plans `--worlds` for a chain without satellites: the ground against both models of Starlink."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from math import inf
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The networks that `--worlds` compares, and the placements of hosts that its verdict judges."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Tells whether hosts that leave the fibre in some variants also get a faster link, which makes a move unfair."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Stores when each block reaches each miner, and looks up which block a miner is extending at any time."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import Final
 

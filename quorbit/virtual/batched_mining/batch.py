@@ -3,8 +3,6 @@
 `gossip.py` and `flood.py` implement it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 

@@ -7,8 +7,6 @@ order, as in an event-by-event simulation. There are two shortcuts:
 - The safety checks see only enough replicas to cover every step from one chain head to the next.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 

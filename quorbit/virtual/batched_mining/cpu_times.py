@@ -3,8 +3,6 @@
 A busy CPU postpones the signing of a block, and a miner builds only on blocks that it has verified.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

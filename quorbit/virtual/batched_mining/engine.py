@@ -12,8 +12,6 @@ blocks (`arrival_table.py`).
 event-by-event simulation.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

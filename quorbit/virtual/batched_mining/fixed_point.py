@@ -9,8 +9,6 @@ compete with them for links. This repeats until nothing changes. Blocks before t
 recomputed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

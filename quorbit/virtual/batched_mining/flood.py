@@ -1,7 +1,5 @@
 """Batched flooding: spreads mined blocks over links, with each node forwarding the blocks that are new to it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

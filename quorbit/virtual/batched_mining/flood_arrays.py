@@ -10,8 +10,6 @@ order.
 Blocks that are in flight at overlapping times compete for links. They form a group, whose blocks share their rounds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

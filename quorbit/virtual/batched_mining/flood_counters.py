@@ -3,8 +3,6 @@
 The counters get exactly the values that an event-by-event simulation would give.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

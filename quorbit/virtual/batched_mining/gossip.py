@@ -1,7 +1,5 @@
 """Batched gossip: spreads mined blocks by announcing them to all peers, and counts the resulting traffic."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

@@ -11,8 +11,6 @@ Blocks that are in flight at overlapping times compete for uplinks and CPUs. The
 rounds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ This serves every network in which the blocks cannot be spread many at a time. N
 in the table of arrival times.
 """
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 

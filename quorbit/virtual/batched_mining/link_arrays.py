@@ -4,8 +4,6 @@ A link that disappears loses its queue, and starts empty if it returns. Each uni
 therefore has its own queue. The code calls such a period a lifetime, or `life`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

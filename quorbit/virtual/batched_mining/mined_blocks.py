@@ -1,7 +1,5 @@
 """Draws random mining times and builds signed blocks, with the same results as an event-by-event simulation."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass

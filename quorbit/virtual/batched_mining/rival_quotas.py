@@ -1,7 +1,5 @@
 """Checks that no miner would have dropped a rival branch that grew later (see `consensus/rival_branches.py`)."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from typing import Final

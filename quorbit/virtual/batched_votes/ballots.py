@@ -17,8 +17,6 @@ A vote is still delivered as an event if it is a repeat, if its sender is Byzant
 Byzantine. So is a copy that crosses the links of the `full` model one by one, since its arrival time is not known.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 Before each of a replica's events, its CPU is charged for the votes that have arrived since its previous event.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

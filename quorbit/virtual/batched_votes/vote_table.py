@@ -10,8 +10,6 @@ Invariants:
 - Once the table is closed (`Poll.end`), it remembers only whether each vote reached each receiver.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from typing import Final, cast
 

@@ -1,20 +1,14 @@
 """Makes the reruns that follow a single run, which users know as its cross-check."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from msgspec.structs import replace
 
 from quorbit.node.fresh_modules import SecondImportError
 from quorbit.node.user_files.file_use import RefusedWriteError
+from quorbit.result.model import Result
 from quorbit.virtual.reruns.fault_reruns import measure_fault_costs
 from quorbit.virtual.reruns.limit_search import search_limit
 from quorbit.virtual.reruns.real_time_comparison import with_simulated_time
 from quorbit.virtual.unasked_runs import NO_RERUNS, explain_skipped_reruns, reruns_asked
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
 
 
 def with_cross_check(result: Result, *, forced: bool) -> Result:

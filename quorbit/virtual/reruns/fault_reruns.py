@@ -3,13 +3,11 @@
 Costs are counted in events, so that the answer is the same on every machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import redirect_stdout
 from io import StringIO
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorbit.diagnosis.fault_cost import FaultCost
 from quorbit.network.arrays import SECOND_NS
@@ -27,14 +25,12 @@ from quorbit.result.fault_findings import (
     list_acting_faults,
     may_be_random,
 )
+from quorbit.result.model import Result
 from quorbit.scenario.assumptions.limits import with_changes, without_faults
 from quorbit.scenario.name_lookup import Places
+from quorbit.virtual.assemble import Machine
 from quorbit.virtual.reruns.first_blocks import rerun_until
 from quorbit.world.build import World, build_world
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
-    from quorbit.virtual.assemble import Machine
 
 BUDGET: Final = 400_000
 """The events that all reruns together may cost: about ten CPU seconds."""

@@ -1,31 +1,26 @@
 """Repeats the first blocks of a run with something changed, to measure what that change does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from math import ceil, inf
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from quorbit.diagnosis.compared_times import FINALITY, PROPAGATION_TO_50, PROPAGATION_TO_90
-from quorbit.measure.block_log import NOT_YET
+from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.network.arrays import FloatArray
 from quorbit.node.isolated_calls import isolated
 from quorbit.node.log_handlers import muting_handlers
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
+from quorbit.result.build_result import EngineReport
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.files.code_files import CodeFiles
+from quorbit.scenario.models import Fault, Scenario
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.event_loop import free_earlier_runs, run_events
 from quorbit.virtual.leader_search import find_leaders
 from quorbit.virtual.unasked_runs import only_reading
-
-if TYPE_CHECKING:
-    from quorbit.measure.block_log import BlockLog
-    from quorbit.result.build_result import EngineReport
-    from quorbit.scenario.models import Fault, Scenario
-    from quorbit.world.build import World
+from quorbit.world.build import World
 
 EVENTS_PER_CHECK: Final = 250
 """A rerun goes on for up to this many events after it has enough. The usual number would double a small one."""

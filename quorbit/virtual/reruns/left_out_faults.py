@@ -4,18 +4,12 @@ Such a fault is harmless if the chain breaks down just as badly without it. Othe
 slower than its reruns.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from quorbit.diagnosis.timeout_advice import DROPS_OF_FAULTS
 from quorbit.measure.stalls import Period
+from quorbit.result.model import Result
 from quorbit.result.run_stalls import find_harmful_faults, find_stalling_faults
 from quorbit.virtual.reruns.limit_suspects import find_lasting_faults
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
-    from quorbit.virtual.reruns.lifted_reruns import LiftedBlocks
+lazy from quorbit.virtual.reruns.lifted_reruns import LiftedBlocks
 
 
 def find_harmless_faults(result: Result, baseline: LiftedBlocks, wanted_blocks: int) -> list[int]:

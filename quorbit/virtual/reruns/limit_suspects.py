@@ -1,27 +1,23 @@
 """Ranks a run's limits by what it has recorded. The ranking only saves reruns, and never names a limit."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
+from quorbit.consensus.replica import Replica
 from quorbit.measure.lead_in import counted_s
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.transport.rules import TransportRules
+from quorbit.result.model import Result
+from quorbit.scenario import Scenario
 from quorbit.scenario.assumptions import limits
 from quorbit.scenario.assumptions.alternatives import has_connections
 from quorbit.scenario.assumptions.limits import Changes, find_lifts, list_values, without_faults
 from quorbit.virtual.reruns.first_blocks import find_long_faults
 from quorbit.world.run_settings import scenario_pace
-
-if TYPE_CHECKING:
-    from quorbit.consensus.replica import Replica
-    from quorbit.result.model import Result
-    from quorbit.scenario import Scenario
 
 NEGLIGIBLE: Final = 0.03
 """A limit is not tried below this suspicion. To be named, it must make a fifth of a block's time."""

@@ -1,10 +1,8 @@
 """Compares a run in real time with a simulation, whose network has the queues and shared uplinks that nodes lack."""
 
-from __future__ import annotations
-
 from contextlib import redirect_stdout
 from io import StringIO
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -12,15 +10,13 @@ from quorbit.diagnosis.caveats import DIFFERS_FROM_SIMULATION, RunCaveat
 from quorbit.diagnosis.compared_times import CONFIRMATION, DONE, MEDIANS, TRANSACTION_LATENCY
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.result.build_result import build_result
+from quorbit.result.model import Result
+from quorbit.scenario import Scenario
 from quorbit.scenario.merge.default_network import with_queues
 from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.time_units import three_digits
 from quorbit.virtual.reruns.first_blocks import block_metric_of, rerun_until
 from quorbit.world.build import build_world
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
-    from quorbit.scenario import Scenario
 
 NOTABLE_DIFFERENCE: Final = 0.1
 """A time is reported if it differs from the simulated one by more than this share of that."""

@@ -1,7 +1,5 @@
 """Estimates what a rerun of a few blocks costs: in events and not in seconds, so that the output is deterministic."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

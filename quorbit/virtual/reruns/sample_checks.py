@@ -1,22 +1,18 @@
 """Tells whether sample blocks stand for a run's blocks. They are evenly spaced, and none waits for another."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
 from quorbit.bounds.simulated_races import MiningRules
 from quorbit.bounds.stale_races import NEVER_S, Samples
+from quorbit.consensus.messages import Payload
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
+from quorbit.scenario import Scenario
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Feature
-
-if TYPE_CHECKING:
-    from quorbit.consensus.messages import Payload
-    from quorbit.result.model import Result
-    from quorbit.scenario import Scenario
-    from quorbit.world.run_settings import Setup
+lazy from quorbit.result.model import Result
+lazy from quorbit.world.run_settings import Setup
 
 MOST_SAMPLING_ERROR: Final = 0.25
 """The largest standard error, as a share of a rate, with which that rate needs no warning."""

@@ -1,7 +1,5 @@
 """Reports the progress of the sample blocks that follow a run, and lets Ctrl-C stop them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass

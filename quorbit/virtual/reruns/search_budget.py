@@ -8,23 +8,19 @@ given up once their clocks have counted `OVERRUN` times the budget.
 Costs are estimated in events, so that the outcome is the same on every machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import numpy as np
 
 from quorbit.consensus.pace import blocks_in_flight
 from quorbit.consensus.replica import Dag, Replica
+from quorbit.network.arrays import FloatArray
+from quorbit.result.model import Result
 from quorbit.virtual.reruns.limit_suspects import blocks_in_series
 from quorbit.virtual.reruns.rerun_costs import RerunCosts, cost_of_batched, estimate_costs
 from quorbit.world.run_settings import protocol_parameters
-
-if TYPE_CHECKING:
-    from quorbit.network.arrays import FloatArray
-    from quorbit.result.model import Result
 
 FEW_SECONDS: Final = 900_000
 """A cheaper run counts as if it had cost this many events."""

@@ -3,10 +3,6 @@
 No run loses the estimate from its own blocks for what they met, since a study would then average only the lucky runs.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import numpy as np
 from msgspec.structs import replace
 
@@ -15,13 +11,11 @@ from quorbit.bounds.fork_estimates import why_no_estimate
 from quorbit.consensus.protocols.longest_chain import LongestChainParameters
 from quorbit.diagnosis.run_length import find_missed_gaps, span_of_gaps_s
 from quorbit.measure.stale_shares import ENOUGH_STALE
+from quorbit.result.model import Result
 from quorbit.virtual.reruns.sample_blocks import NoEstimateError, count_planned, with_estimates, with_sampled_rates
 from quorbit.virtual.reruns.sample_monitor import SampleMonitor, SamplesStoppedError
 from quorbit.world.host_strata import has_rare_miners, rarest_share
-
-if TYPE_CHECKING:
-    from quorbit.result.model import Result
-    from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup
 
 
 def with_predicted_losses(result: Result, setup: Setup, monitor: SampleMonitor) -> Result:
