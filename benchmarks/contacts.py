@@ -1,6 +1,7 @@
 """Benchmarks of store and forward. The times of commands include their start-up."""
 
 import json
+from copy import replace
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
@@ -46,9 +47,9 @@ def measure() -> dict[str, float]:
 def _per_day_s(days: int) -> float:
     """Return the CPU seconds per simulated day of a run of twelve satellites that use every pass."""
     scenario = load_scenario("booked_passes", [f"duration_s={days * _DAY_S}"])
-    network = scenario.network.model_copy(update={"bookings": None})
+    network = replace(scenario.network, bookings=None)
     began_s = process_time()
-    simulate(scenario.model_copy(update={"network": network}))
+    simulate(replace(scenario, network=network))
     return (process_time() - began_s) / days
 
 

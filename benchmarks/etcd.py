@@ -13,6 +13,7 @@ import json
 import sys
 import time
 from collections.abc import Sequence
+from copy import replace
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
@@ -58,9 +59,9 @@ def etcd_ms(folder: Path) -> list[float]:
     until_s = time.time() + SETTLED_S + WRITING_S
     etcd, _ = load_scenario("etcd_in_orbit").program
     command = [sys.executable, str(WRITER), "{number}", str(until_s)]
-    writer = etcd.model_copy(update={"name": "writer", "command": command, "ready": None})
+    writer = replace(etcd, name="writer", command=command, ready=None)
     scenario = load_scenario("raft_in_orbit", (WITHOUT_QUEUES, "fault=[]", f"duration_s={SETTLED_S + WRITING_S + 5}"))
-    world = build_world(scenario.model_copy(update={"program": [etcd, writer]}))
+    world = build_world(replace(scenario, program=[etcd, writer]))
     result = Emulation(world, folder).run()
     print(f"{result.lateness_ms.p99:.2f} ms late at p99, with files in {folder.parent}", file=sys.stderr)
     notes = [folder / "files" / str(member) / "acknowledged" for member in range(len(world.delays.endpoints))]

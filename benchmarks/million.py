@@ -6,6 +6,7 @@ All five take about ten minutes. Give table names as arguments to print only tho
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
+from copy import replace
 from functools import cache
 from math import log
 from typing import Final
@@ -68,7 +69,7 @@ def reached(name: str, at_s: Sequence[int], settings: Sequence[str] = ()) -> Flo
     The last axis has four times in ms until given fractions of the data centres have the block, the mean hop count, and
     the same four times at the speed of light.
     """
-    world = build_world(load_scenario(name, settings).model_copy(update={"committee": ()}))
+    world = build_world(replace(load_scenario(name, settings), committee=()))
     plan = delays_from(world, tuple(PLACES.values()))
     assert world.constellation is not None
     ours = np.concatenate([world.constellation.satellites_of(shell) for shell in DATA_CENTRES])
@@ -160,7 +161,7 @@ def _chain(name: str) -> dict[str, float]:
 
 def _mean_delay_s(name: str) -> float:
     """Return the mean delay in seconds from twelve random data-centre satellites to all others, at time 0."""
-    world = build_world(load_scenario(name).model_copy(update={"committee": ()}))
+    world = build_world(replace(load_scenario(name), committee=()))
     assert world.constellation is not None
     ours = np.concatenate([world.constellation.satellites_of(shell) for shell in DATA_CENTRES])
     miners = np.random.default_rng(1).choice(ours, 12, replace=False)

@@ -6,6 +6,7 @@
 import json
 import subprocess
 import sys
+from copy import replace
 from pathlib import Path
 from time import process_time
 
@@ -42,7 +43,7 @@ def costs(scenario: str) -> dict[str, float]:
 
 
 def _costs(name: str) -> dict[str, float]:
-    scenario = load_scenario(name).model_copy(update={"committee": ()})
+    scenario = replace(load_scenario(name), committee=())
     began_s = process_time()
     world = build_world(scenario)
     assert world.topology is not None

@@ -9,10 +9,8 @@ The group has its own chain. Of the facts about that chain, only commits leave t
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from typing import Any
-
-import msgspec
 
 from quorbit.consensus.effects import (
     Broadcast,
@@ -147,7 +145,7 @@ class Group:
         number = self._numbers.get(sender)
         if number is None or not self._names_its_signers(within):
             return [Rejected(sender, Reason.MALFORMED)]
-        signed = msgspec.structs.replace(within.message, signature=within.signature)
+        signed = replace(within.message, signature=within.signature)
         effects = self.replica.receive(number, signed, now_ns)
         return self._translate_effects(effects) if effects else []
 

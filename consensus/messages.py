@@ -10,7 +10,8 @@ without knowing its protocol. They give:
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, fields, is_dataclass, replace
+from copy import replace
+from dataclasses import dataclass, field, fields, is_dataclass
 from functools import cached_property
 from hashlib import blake2b
 from typing import Any
@@ -178,7 +179,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
 
     def statement(self) -> Message:
         """Return the message that the signature covers: by default, this message without its signature."""
-        return msgspec.structs.replace(self, signature=b"") if self.signature else self
+        return replace(self, signature=b"") if self.signature else self
 
     def certificates(self) -> Iterator[Certificate]:
         """Yield the certificates in this message. The receiving host drops it if one of their signatures is invalid."""

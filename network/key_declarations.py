@@ -9,7 +9,8 @@ import ast
 import inspect
 import linecache
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import MISSING, dataclass, field, fields, replace
+from copy import replace
+from dataclasses import MISSING, dataclass, field, fields
 from functools import cache
 from itertools import pairwise
 from pathlib import Path

@@ -6,6 +6,7 @@ The launcher sends it to real nodes, and the virtual-time engine uses it too, so
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable
+from copy import replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final, Literal
@@ -225,7 +226,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         if self.command is not None:
             # On another machine, `protocol_folder` names that machine's copy of the program.
             folder = self.protocol_folder or self.command.folder
-            name = CommandName(name, msgspec.structs.replace(self.command, folder=folder))
+            name = CommandName(name, replace(self.command, folder=folder))
         return protocol_of(name, None if self.protocol_folder is None else Path(self.protocol_folder))
 
     def attacks(self, host: int) -> dict[str, type[Byzantine]]:

@@ -1,9 +1,9 @@
 """Runs in virtual time whose traces are written down replica by replica, as nodes write theirs."""
 
 from collections.abc import Callable, Iterable, Sequence
+from copy import replace
 from typing import Any
 
-import msgspec
 import pytest
 
 from quorbit.node.process.trace_log import TraceLog
@@ -102,8 +102,8 @@ def careless(protocol: str) -> type[Replica]:
             self.said += 1
             if self.said % 7:
                 return effect
-            spoilt = msgspec.structs.replace(effect.message, signature=b"?" * 64)
-            return msgspec.structs.replace(effect, message=spoilt)
+            spoilt = replace(effect.message, signature=b"?" * 64)
+            return replace(effect, message=spoilt)
 
     return Careless
 

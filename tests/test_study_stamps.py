@@ -2,10 +2,10 @@
 
 import json
 import shutil
+from copy import replace
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from benchmarks import studies, study_stamps
 from quorbit.diagnosis.caveats import RunCaveat

@@ -1,7 +1,7 @@
 """Adversaries that lose their persisted state (`amnesia`) or have a wrong clock (`clock_skew`)."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 import msgspec
 

@@ -3,10 +3,8 @@
 It still votes for blocks that contain them, so a censored client waits until another replica leads.
 """
 
-from dataclasses import replace
+from copy import replace
 from typing import Final
-
-import msgspec
 
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part
 from quorbit.consensus.messages import AnyPayload, Block, LanePayload
@@ -48,6 +46,6 @@ class Censor(Byzantine):
         others = [span for span in before.lanes if span[0] not in theirs]
         done = [(lane, first + count, 0) for lane, (first, count) in theirs.items()]
         pretended = LanePayload(before.first, before.count, before.size_bytes, tuple(sorted(others + done)))
-        found = self._honest(now_ns, max_bytes, msgspec.structs.replace(parent, payload=pretended))
+        found = self._honest(now_ns, max_bytes, replace(parent, payload=pretended))
         lanes = tuple((span[0], theirs[span[0]][0], 0) if span[0] in theirs else span for span in found.lanes)
         return replace(found, lanes=lanes) if isinstance(found, LanePayload) else found

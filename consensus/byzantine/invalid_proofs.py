@@ -5,7 +5,7 @@ the wrapped replica.
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import replace
+from copy import replace
 
 import msgspec
 
@@ -41,9 +41,7 @@ class WeakCertificates(Byzantine):
         names = certificate.__struct_fields__
         lists = {name: getattr(certificate, name) for name in names if isinstance(getattr(certificate, name), tuple)}
         missing = -((signed - self._committee.quorum) // self._committee.votes(certificate.signers[-1:]))
-        return msgspec.structs.replace(
-            certificate, **{name: (*each, *each[-1:] * missing) for name, each in lists.items()}
-        )
+        return replace(certificate, **{name: (*each, *each[-1:] * missing) for name, each in lists.items()})
 
 
 class StaleCertificates(Byzantine):
@@ -139,7 +137,7 @@ def _changed(value: object, change: Callable[[Certificate], Certificate], keep_l
         return value
     if isinstance(value, msgspec.Struct):
         changes = _changes(value, change, keep_lists)
-        return msgspec.structs.replace(value, **changes) if changes else value
+        return replace(value, **changes) if changes else value
     if not value or not isinstance(value[0], msgspec.Struct):
         return value
     if not keep_lists:

@@ -2,9 +2,8 @@
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
+from copy import replace
 from hashlib import blake2b
-
-import msgspec
 
 from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part, proposed_block, rewritten
@@ -135,7 +134,7 @@ class Fork(Byzantine):
             changes["chain"] = self._shortened(chain, below)
         if isinstance(gave_up, TipCertificate):
             # Pretend that no timeout reported anything newer.
-            changes["timeout_certificate"] = msgspec.structs.replace(gave_up, high=changes["justify"], tip=None)
+            changes["timeout_certificate"] = replace(gave_up, high=changes["justify"], tip=None)
         return changes
 
     def _proof(self, below: Block, newest: QuorumCertificate | None) -> QuorumCertificate | None:
@@ -174,7 +173,7 @@ def _as_fresh_proposal(message: Message) -> Message:
     """Turn MonadBFT's repeated proposal into an ordinary one; return any other message unchanged."""
     if not isinstance(message, Reproposal) or (tip := message.timeout_certificate.tip) is None:
         return message
-    block = msgspec.structs.replace(tip.block, view=message.view)
+    block = replace(tip.block, view=message.view)
     return rewritten(tip, block=block, timeout_certificate=message.timeout_certificate, refusal=None)
 
 
@@ -254,7 +253,7 @@ class WrongSignature(Byzantine):
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
         if self.me in self.recipients(outgoing):
             yield Send(self.me, outgoing.message)
-        yield from self.send_to_others(outgoing, msgspec.structs.replace(outgoing.message, signature=FORGED))
+        yield from self.send_to_others(outgoing, replace(outgoing.message, signature=FORGED))
 
 
 class InflateView(Byzantine):

@@ -5,12 +5,12 @@ repeated one can stall it for good. Other adversaries only edit the messages of 
 """
 
 from collections.abc import Iterable, Iterator, Sequence
+from copy import replace
 from random import Random
 from typing import Annotated, Any, Literal, get_args, get_origin
 
 import msgspec
 from msgspec import Meta, Struct
-from msgspec.structs import replace
 
 from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.byzantine.signature_pool import CACHE_SIZE, SignaturePool, fields, structs_within

@@ -5,12 +5,12 @@ statements that a certificate's signatures cover. A certificate can thus be buil
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from copy import replace
 from functools import cache, partial
 from random import Random
 from typing import Any, NamedTuple, get_args, get_type_hints
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, number_in

@@ -3,14 +3,13 @@
 They break no rule that a single message could show, so `quorbit.fuzz.pauses` judges them by the pause that they cause.
 """
 
-import dataclasses
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
+from copy import replace
 from itertools import islice
 from typing import Any, Final
 
 from msgspec import UNSET
-from msgspec.structs import replace
 
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part, proposed_block, rewritten
 from quorbit.consensus.effects import Broadcast, Effect, Held, Send, SetTimer
@@ -204,4 +203,4 @@ def _forge(empty: AnyPayload, way: int) -> AnyPayload:
     if isinstance(empty, Payload):
         return Payload(moved(empty.first), count, 0)
     lanes = (*((lane, moved(first), 0) for lane, first, _ in empty.lanes), *[(10**6, 0, 1)] * count)
-    return dataclasses.replace(empty, first=moved(empty.first), count=count, lanes=lanes)
+    return replace(empty, first=moved(empty.first), count=count, lanes=lanes)

@@ -6,7 +6,7 @@ locks without a line of attacking code.
 
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from quorbit.consensus.byzantine.twins_schedule import RoundTracker
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part

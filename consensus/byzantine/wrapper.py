@@ -6,6 +6,7 @@ cannot be trusted and are hidden. Only its messages, their recipients and their 
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from copy import replace
 from functools import cached_property
 from typing import ClassVar, Literal, NamedTuple
 
@@ -54,7 +55,7 @@ class Adversary(msgspec.Struct, frozen=True, kw_only=True):
             return tuple(numbers[ReplicaId(host)] for host in hosts if host in numbers)
 
         victims = None if self.victims is None else there(self.victims)
-        return msgspec.structs.replace(self, replicas=there(self.replicas), others=there(self.others), victims=victims)
+        return replace(self, replicas=there(self.replicas), others=there(self.others), victims=victims)
 
 
 class Part(NamedTuple):
@@ -242,7 +243,7 @@ class Byzantine:
 
 def rewritten(message: Message, **changes: object) -> Message:
     """Return an unsigned copy of `message` with the fields in `changes` replaced."""
-    return msgspec.structs.replace(message, signature=b"", **changes)
+    return replace(message, signature=b"", **changes)
 
 
 def proposed_block(message: Message) -> Block | None:

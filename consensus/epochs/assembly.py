@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 from quorbit.consensus.byzantine import Adversary, Byzantine, Part, declaration_of, wrap_in_adversaries

@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Iterator
+from copy import replace
 
 import msgspec
 
@@ -114,7 +115,7 @@ class ChainServer:
         the requested blocks are not stored here.
         """
         allowance = self._rate.allowance(peer, now_ns)
-        request = msgspec.structs.replace(request, max_bytes=min(request.max_bytes, allowance))
+        request = replace(request, max_bytes=min(request.max_bytes, allowance))
         if allowance <= 0 and request.wants not in ("proof", "nothing"):
             return
         if (message := self._answer(peer, request, now_ns, follows)) is not None:
@@ -133,7 +134,7 @@ class ChainServer:
         if request.wants == "overdue":
             if request.position >= self._overdue_until(now_ns):
                 return None
-            request = msgspec.structs.replace(request, wants="blocks")
+            request = replace(request, wants="blocks")
         if request.wants == "blocks":
             self.subscribers[peer] = None
         elif request.wants == "nothing":

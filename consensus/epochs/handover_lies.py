@@ -1,11 +1,10 @@
 """Attacks on the handover: a Byzantine host signs for forged blocks, sends false proofs or states, or backdates."""
 
-import dataclasses
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from copy import replace
 
 import msgspec
-from msgspec.structs import replace
 
 from quorbit.consensus.byzantine import Adversary, Byzantine, Part
 from quorbit.consensus.byzantine.invalid_proofs import StaleCertificates, WeakCertificates
@@ -41,7 +40,7 @@ def backdated(payloads: Payloads, adversary: Adversary, misbehaviours: Counter[i
         if not (isinstance(payload, LanePayload) and payload.stamp and adversary.active(now_ns)):
             return payload
         misbehaviours[adversary.number] += 1
-        return dataclasses.replace(payload, stamp=(payload.stamp[0], 0))
+        return replace(payload, stamp=(payload.stamp[0], 0))
 
     return backdate
 

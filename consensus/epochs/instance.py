@@ -6,7 +6,7 @@ rule, and passes on all of the replica's reports.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from copy import replace
 
 from quorbit.consensus.effects import (
     Broadcast,

@@ -9,6 +9,7 @@ followed by a hash of the application's state.
 
 import operator
 from collections.abc import Iterator
+from copy import replace
 from functools import cached_property, lru_cache, reduce
 from hashlib import blake2b
 from itertools import accumulate
@@ -73,7 +74,7 @@ class InEpoch(Message, frozen=True, array_like=True, dict=True):
     def unwrapped(self) -> Message:
         """The inner protocol message, with this wrapper's signature copied into it."""
         # All receivers in one process share the result.
-        message: Message = msgspec.structs.replace(self.message, signature=self.signature)
+        message: Message = replace(self.message, signature=self.signature)
         return message
 
     @cached_property

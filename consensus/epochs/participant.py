@@ -48,6 +48,7 @@ must first fetch the blocks that it missed, and may have to start over if it cra
 import math
 from collections import deque
 from collections.abc import Sequence
+from copy import replace
 from typing import Final
 
 import msgspec
@@ -258,7 +259,7 @@ class Participant:
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
         self._now_ns = now_ns
-        head = self._head = msgspec.structs.replace(recovered.get("head", self._head))
+        head = self._head = replace(recovered.get("head", self._head))
         self._closed = head.position > head.base and self._membership.closes_epoch(head.block)
         self._grown_ns = self._probes.last_ns = now_ns
         self._server.recover(recovered)
@@ -481,7 +482,7 @@ class Participant:
         return is_checkpoint
 
     def _persist_head(self) -> None:
-        self._effects.append(Persist("head", msgspec.structs.replace(self._head)))
+        self._effects.append(Persist("head", replace(self._head)))
 
     def _on_proof(self, proof: FinalityProof) -> None:
         """Store and pass on a new proof of finality. After the epoch's last block, move to the next epoch."""
@@ -593,7 +594,7 @@ class Participant:
             block = message.blocks[0]
             if self._closed or self._membership.closes_epoch(block) or not self._is_enough(proof.epoch, proof.signers):
                 return NOTHING
-            after = msgspec.structs.replace(head, position=proof.position, digest=proof.digest, block=block)
+            after = replace(head, position=proof.position, digest=proof.digest, block=block)
             effects += Committed(block), Persist("head", after)
         head.position, head.digest, head.block = proof.position, proof.digest, message.blocks[0]
         self._source, self._grown_ns = sender, now_ns

@@ -3,9 +3,8 @@
 A `Fetcher` sizes the parts, so a download gets at most 8 MB per round trip, and about a third of the route's rate.
 """
 
+from copy import replace
 from typing import Protocol
-
-from msgspec.structs import replace
 
 from quorbit.consensus.epochs.messages import StatePart, StateSnapshot, SyncRequest
 from quorbit.consensus.fetcher import Fetcher

@@ -38,6 +38,7 @@ beside its four blocks.
 """
 
 from collections.abc import Iterator, Mapping
+from copy import replace
 from dataclasses import dataclass, field
 from typing import Annotated, ClassVar
 
@@ -235,7 +236,7 @@ class Said(msgspec.Struct, frozen=True):
             yield Skip(self.view, fallback=True)
         yield from self.fallbacks
         if self.final and self.vote is not None:
-            yield msgspec.structs.replace(self.vote, phase=FINALIZE)
+            yield replace(self.vote, phase=FINALIZE)
 
 
 class SlotPromise(msgspec.Struct, frozen=True):
@@ -529,7 +530,7 @@ class Alpenglow(ChainReplica):
             self._cast_vote(slot, Vote(FINALIZE, said.view, *_block_ref(proof)), final=True)
 
     def _cast_vote(self, slot: Slot, message: Message, **said: object) -> None:
-        slot.said = msgspec.structs.replace(slot.said, **said)
+        slot.said = replace(slot.said, **said)
         self.emit(self._promise(), Broadcast(message))
 
     def _promise(self) -> Persist:

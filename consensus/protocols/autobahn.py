@@ -42,12 +42,12 @@ acknowledgements and the car that carries them. Each lane adds a batch every 2δ
 """
 
 from collections.abc import Collection, Iterable
+from copy import replace
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Annotated, ClassVar
 
 import msgspec
-from msgspec.structs import replace
 
 from quorbit.consensus.effects import (
     Broadcast,

@@ -23,6 +23,7 @@ Messages: n-1 per block and aggregator, and one from each voter to each aggregat
 """
 
 from collections.abc import Iterable, Iterator
+from copy import replace
 from itertools import islice
 from typing import Annotated, Any, ClassVar, Final
 
@@ -140,7 +141,7 @@ class Gasper(ChainReplica):
 
     @classmethod
     def facts_with(cls, parameters: Any) -> ProtocolFacts:
-        return msgspec.structs.replace(cls.facts, shape=Checkpoints(parameters.slots_per_epoch, parameters.slot_ms))
+        return replace(cls.facts, shape=Checkpoints(parameters.slots_per_epoch, parameters.slot_ms))
 
     @classmethod
     def view_name(cls, committee: Committee, view: int) -> str:
@@ -212,7 +213,7 @@ class Gasper(ChainReplica):
         if type(message) is BeaconBlock:
             self._on_block(sender, message)
         elif type(message) is Attestation:
-            vote = msgspec.structs.replace(message, signature=b"")
+            vote = replace(message, signature=b"")
             self._on_votes(sender, message, SignedVotes(vote, (sender,), (message.signature,)))
         elif type(message) is Aggregates:
             for votes in message.collected:
@@ -297,7 +298,7 @@ class Gasper(ChainReplica):
         (parent, slot), self._building = self._building, None
         payload = with_body(self.payload_for(parent.block), encode_votes(self._votes_to_include(parent, slot)))
         block = Block(parent.block.id, Height(parent.block.height + 1), slot, self.me, payload)
-        self._signed = msgspec.structs.replace(self._signed, proposed_slot=slot)
+        self._signed = replace(self._signed, proposed_slot=slot)
         self.emit(Persist(_SIGNED, self._signed), Broadcast(BeaconBlock(block)))
 
     def _votes_to_include(self, parent: ChainTip, slot: int) -> list[SignedVotes]:
@@ -319,7 +320,7 @@ class Gasper(ChainReplica):
         link = head.state_in(self.choice.epoch).current
         if link.source.epoch < self._signed.source_epoch:  # the vote would surround an earlier one
             return
-        self._signed = msgspec.structs.replace(self._signed, voted_slot=slot, source_epoch=link.source.epoch)
+        self._signed = replace(self._signed, voted_slot=slot, source_epoch=link.source.epoch)
         vote = Attestation(ATTESTATION, View(slot), head.block.height, head.block.id, link.source, link.target)
         to = tuple(sorted({self.me, *self._aggregators(slot)})) if self.parameters.aggregators else None
         self.emit(Persist(_SIGNED, self._signed), Broadcast(vote, to))

@@ -5,7 +5,8 @@ functions.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from quorbit.consensus.checkpoints import ORIGIN, Attestation, Checkpoint
 from quorbit.consensus.types import BlockId

@@ -29,6 +29,7 @@ messages per block: the proposal, the votes twice, and the certificate. A crashe
 """
 
 from collections.abc import Iterator, Mapping
+from copy import replace
 
 import msgspec
 
@@ -69,7 +70,7 @@ class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
 
     def statement(self) -> Message:
         """Return what the leader signs: all but the timeout certificate, so that relays can leave that out."""
-        return msgspec.structs.replace(self, signature=b"", timeout_certificate=None)
+        return replace(self, signature=b"", timeout_certificate=None)
 
     def certificates(self) -> Iterator[Certificate]:
         yield from super().certificates()
@@ -82,7 +83,7 @@ class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
         The copy has no timeout certificate, unless the block would be invalid without it.
         """
         needless = self.refusal is not None or self.justify.view == self.block.view - 1
-        return msgspec.structs.replace(self, timeout_certificate=None) if needless else self
+        return replace(self, timeout_certificate=None) if needless else self
 
     def signed(self) -> Iterator[Evidence]:
         """Yield every signature in this proposal, the leader's too, to verify it inside another's message."""

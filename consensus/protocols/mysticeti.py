@@ -29,11 +29,11 @@ a leader's vertex is final after 3δ, all others after 4δ; n-1 messages per ver
 """
 
 from collections.abc import Collection
+from copy import replace
 from itertools import filterfalse
 from typing import Annotated, ClassVar, Literal
 
 import msgspec
-from msgspec.structs import replace
 
 from quorbit.consensus.effects import Broadcast, Committed, Entered, Persist, SetTimer
 from quorbit.consensus.key_roles import PROTOCOL_RULE, Refines, Varied

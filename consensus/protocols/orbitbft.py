@@ -32,7 +32,8 @@ planes, two among the representatives: final after 6δ for these, and after 7δ 
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from typing import Annotated, Any
 
 from quorbit.consensus.chain import blocks_in

@@ -7,7 +7,7 @@ commits it when f + 1 members have done so. Further groups, such as shards, may 
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from copy import replace
 from typing import Any, Union
 
 from msgspec import DecodeError, msgpack

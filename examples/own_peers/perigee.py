@@ -4,8 +4,7 @@ It leaves out announcements, a limit on `seen`, and restarts, after which a mine
 """
 
 from collections import Counter
-
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.protocol import Block, Broadcast, Message, Send

@@ -5,8 +5,9 @@ quorbit plot values            # the reputations around that crash
 quorbit sweep study.toml       # a comparison with Simplex
 """
 
+from copy import replace
+
 from msgspec import Struct
-from msgspec.structs import replace
 
 from quorbit.consensus.protocols.simplex import Simplex
 from quorbit.protocol import Committed, Measured, Persist

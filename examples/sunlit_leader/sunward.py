@@ -1,8 +1,7 @@
 """Sunward: Raft whose leader hands over before it enters the Earth's shadow."""
 
 from collections.abc import Callable
-
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.consensus.protocols.raft import Raft
 from quorbit.protocol import Committee, Forecast, Recovered, Seat, SetTimer

@@ -6,7 +6,8 @@ faults or transport. The virtual-time engine and every node process build identi
 
 import random
 import sys
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from quorbit.network.delay_map import DelayMap

@@ -1,7 +1,8 @@
 """The address of a broker, and the name and password with which to connect."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import quote, unquote, urlsplit
 lazy import ssl

@@ -6,7 +6,7 @@ link's greatest length, so no message is faster than light.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from operator import attrgetter, itemgetter
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,8 @@
 """The satellites of a scenario, from Walker shells and element sets, and their propagation with SGP4."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
 from itertools import chain, groupby, islice

@@ -5,7 +5,8 @@ its line of sight dips into the atmosphere.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from math import inf
 from pathlib import Path
 from typing import Final, Literal

@@ -1,8 +1,8 @@
 """Compute which inter-satellite links (ISLs) and ground-satellite links (GSLs) exist at a given time."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from copy import copy
-from dataclasses import dataclass, field, replace
+from copy import copy, replace
+from dataclasses import dataclass, field
 from math import inf, tau
 from typing import Final
 

@@ -1,7 +1,8 @@
 """Tables with two names in each row: satellites that are linked, or replicas that are peers."""
 
 import re
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from itertools import dropwhile
 from pathlib import Path
 from typing import Final

@@ -7,8 +7,8 @@ of its sending once more is known. It cannot be due before then.
 
 from collections import deque
 from collections.abc import Iterator
-from copy import deepcopy
-from dataclasses import dataclass, replace
+from copy import deepcopy, replace
+from dataclasses import dataclass
 from itertools import count
 from typing import Final
 

@@ -1,7 +1,8 @@
 """The TCP or QUIC settings that all connections of a run share, from the scenario's `[network.transport]` table."""
 
 import math
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, Literal
 

@@ -16,6 +16,7 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from copy import replace
 from hashlib import blake2b
 from traceback import FrameSummary, extract_tb
 from typing import Any
@@ -238,7 +239,7 @@ class Executor(ApplicationCaller):
             if position != self.position or not self.history.is_checkpoint(position):
                 return None
             self._snapshots.put(position, self._take_snapshot(self._instance))
-        state = _encode(msgspec.structs.replace(self.history.export(position), snapshot=self._snapshots[position]))
+        state = _encode(replace(self.history.export(position), snapshot=self._snapshots[position]))
         if len(state) > self.max_state_bytes:
             fault = f"the state has {len(state):,} bytes, but real nodes send at most {self.max_state_bytes:,}"
             raise self.blame(["snapshot"], f"{fault}; run in virtual time, or with fewer transactions")

@@ -1,5 +1,6 @@
 """A replica's record of its final blocks and their results, for replays, look-ups and the detection of duplicates."""
 
+from copy import replace
 from hashlib import blake2b
 
 import msgspec
@@ -40,7 +41,7 @@ class StateTransfer(msgspec.Struct, frozen=True, array_like=True):
 
     def hash_with(self, root: bytes) -> bytes:
         """Return the hash that voters sign. The state `root` stands for the snapshot, whose bytes may differ."""
-        return blake2b(msgspec.msgpack.encode(msgspec.structs.replace(self, snapshot=root)), digest_size=32).digest()
+        return blake2b(msgspec.msgpack.encode(replace(self, snapshot=root)), digest_size=32).digest()
 
 
 class History:

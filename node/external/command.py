@@ -3,6 +3,7 @@
 import os
 import shlex
 from collections.abc import Mapping, Sequence
+from copy import replace
 from functools import cache
 from glob import glob
 from hashlib import blake2b, file_digest
@@ -65,7 +66,7 @@ class Command(msgspec.Struct, frozen=True):
         for name, file in self.files().items():
             with file.open("rb") as content:
                 digest.update(blake2b(os.fsencode(name)).digest() + file_digest(content, "blake2b").digest())
-        return msgspec.structs.replace(self, hash=digest.hexdigest())
+        return replace(self, hash=digest.hexdigest())
 
     def snapshot(self) -> Mapping[str, bytes]:
         """Read the program's files, and return their contents by relative path. Raises OSError.

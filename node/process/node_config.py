@@ -1,11 +1,11 @@
 """The configuration that the launcher sends to one node: the run's settings, and the node's replica and delays."""
 
 import zlib
+from copy import replace
 from pathlib import Path
 
 import msgspec
 import numpy as np
-from msgspec.structs import replace
 
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import NEVER_NS

@@ -5,6 +5,7 @@ belongs to one replica.
 """
 
 from collections.abc import Callable, Collection, Sequence
+from copy import replace
 from typing import Any
 
 import msgspec
@@ -315,7 +316,7 @@ class TraceLog(BlockLog):
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         message = envelope.message
         if type(message) is StateSnapshot:  # observers need only its size
-            message = msgspec.structs.replace(message, state=b"")
+            message = replace(message, state=b"")
         self.write(
             SentRecord(
                 now_ns,

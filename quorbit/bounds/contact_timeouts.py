@@ -5,10 +5,10 @@ The settings are the assumed maximum message delay Δ, the view timeout and the 
 
 from bisect import bisect_left
 from collections.abc import Callable, Mapping
+from copy import replace
 from math import floor
 from typing import Final
 
-import msgspec
 import numpy as np
 
 from quorbit.bounds.contact_arrivals import ContactArrivals
@@ -73,7 +73,7 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
         if derived_s is not None:
             interval_s = derived_s
             found[key] = float(derived_s) * units_per_s(key)
-            parameters = msgspec.structs.replace(parameters, **{key: found[key]})
+            parameters = replace(parameters, **{key: found[key]})
     takes_time = facts.timeout_deltas is not None and not isinstance(facts.shape, Lockstep | Dag | Lottery | None)
     if consensus.timeout_ms is None and takes_time and longest_s is not None:
         slowest_s = slowest_decision_s(world, protocol, facts, longest_s)

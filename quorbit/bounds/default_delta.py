@@ -15,7 +15,7 @@ stake where Δ paces the blocks. The blocks need this:
 - Miners, and any protocol with a written `consensus.timeout_ms`, need nothing.
 """
 
-from dataclasses import replace
+from copy import replace
 from functools import cached_property
 from math import ceil, inf, log, sqrt
 from typing import Final

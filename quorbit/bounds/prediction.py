@@ -2,10 +2,10 @@
 
 import math
 from collections.abc import Sequence
+from copy import replace
 from typing import Annotated, NamedTuple
 
 import numpy as np
-from msgspec.structs import replace
 
 from quorbit.bounds.dag import DagRounds
 from quorbit.bounds.earliest_arrival import earliest_arrivals

@@ -7,10 +7,10 @@ block with a probability equal to its share of hash power, until its strategy pu
 
 import math
 from collections.abc import Callable, Mapping, Sequence
+from copy import replace
 from typing import Final, NamedTuple
 
 import numpy as np
-from msgspec.structs import replace
 
 from quorbit.bounds.fork_rates import Prediction
 from quorbit.consensus.byzantine.mining import PrivateAttack, SelfishMining

@@ -1,7 +1,7 @@
 """Resolves the settings of a run, where every engine begins, and warns of those that are too short for its network."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from quorbit.bounds.contact_timeouts import derive_timing
@@ -62,7 +62,7 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
     consensus, found = scenario.consensus, derive_timing(world, protocol)
     parameters = consensus.parameters | {key: value for key, value in found.items() if key in pace_keys(protocol)}
     others = {key: value for key, value in found.items() if key not in pace_keys(protocol)}
-    consensus = consensus.model_copy(update={**others, "parameters": parameters})
+    consensus = replace(consensus, **{**others, "parameters": parameters})
     warnings = (
         *world.warnings,
         *_warn_if_too_short(world, consensus.timeout_ms),
@@ -74,9 +74,9 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
     derived |= {("consensus", "parameters", key): value for key, value in found.items() if key not in others}
     mqtt = scenario.mqtt
     if "lateness_budget_ms" not in mqtt.model_fields_set:
-        mqtt = mqtt.model_copy(update={"lateness_budget_ms": consensus.delta_ms / LATENESS_DIVISOR})
+        mqtt = replace(mqtt, lateness_budget_ms=consensus.delta_ms / LATENESS_DIVISOR)
         derived[LATENESS] = mqtt.lateness_budget_ms
-    scenario = with_derived(scenario.model_copy(update={"consensus": consensus, "mqtt": mqtt}), derived)
+    scenario = with_derived(replace(scenario, consensus=consensus, mqtt=mqtt), derived)
     return Setup(replace(world, scenario=scenario, warnings=warnings), protocol)
 
 
@@ -133,7 +133,7 @@ def _warn_of_lost_contacts(scenario: Scenario, found: Mapping[str, float]) -> It
 
 def _warn_of_few_blocks(scenario: Scenario, consensus: Consensus, protocol: type[Replica]) -> Iterator[str]:
     """Yield a warning if a longest-chain run is probably too short for its first block to get enough confirmations."""
-    pace = scenario_pace(scenario.model_copy(update={"consensus": consensus}), protocol)
+    pace = scenario_pace(replace(scenario, consensus=consensus), protocol)
     if protocol.facts.reverts and scenario.duration_s < pace.finality_blocks * pace.interval_s:
         yield (
             f"duration_s = {scenario.duration_s:g} is short for this chain: it has a block every"
@@ -153,7 +153,7 @@ def contact_row(world: World, protocol: type[Replica]) -> dict[str, object]:
     if longest_s is not None or "delta_ms" in consensus.model_fields_set:
         consensus = setup_of(world, protocol).scenario.consensus
         delta_s = consensus.delta_ms / 1e3
-    pace = scenario_pace(world.scenario.model_copy(update={"consensus": consensus}), protocol)
+    pace = scenario_pace(replace(world.scenario, consensus=consensus), protocol)
     return {
         "contacts_per_day": len(plan.contacts) / 2 / (plan.until_ns / DAY_NS),
         "usual_pass_s": median_pass_s(world),

@@ -8,7 +8,8 @@ All times are integer nanoseconds. Functions handle many blocks at once: the fir
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from typing import Final
 
 import numpy as np

@@ -6,8 +6,7 @@ and all epochs. In contrast, each check in `invariants` sees only one epoch's co
 
 import re
 from collections.abc import Sequence
-
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.checks.invariants import Check, Verdict
 from quorbit.checks.stranded_transactions import StrandedTransactions

@@ -1,7 +1,7 @@
 """Follows the replicas of an algorithm without a chain: when its run ends, and whether all of them have finished."""
 
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from quorbit.checks.invariants import Verdict, Violation, not_applicable

@@ -1,6 +1,7 @@
 """Creates the observers and checks that are attached to every run, and warns about questionable settings."""
 
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 

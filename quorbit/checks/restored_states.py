@@ -1,6 +1,6 @@
 """The check that a state from a snapshot behaves like the honest one, which an equal root alone does not show."""
 
-from dataclasses import replace
+from copy import replace
 
 from quorbit.checks.invariants import Check, Verdict
 from quorbit.consensus.types import BlockId, ReplicaId

@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Sequence
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated
@@ -83,7 +84,7 @@ def _emulate_programs(
             given = {"program": (program_of(command),), "question": "", "expectation": ""}
         except ValueError as error:
             raise typer.BadParameter(str(error), param_hint="PROGRAM") from None
-        scenario = scenario.model_copy(update=given)
+        scenario = replace(scenario, **given)
     check_for_emulation(scenario)
     folder = out or run_folder(path.stem, scenario, "emulate")
     check_writable(folder, "--out")

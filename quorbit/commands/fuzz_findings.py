@@ -4,11 +4,11 @@ import os
 import re
 import sys
 from collections.abc import Mapping, Sequence
+from copy import replace
 from pathlib import Path
 from typing import Final, NamedTuple, TypedDict
 
 import tomli_w
-from msgspec.structs import replace
 from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text

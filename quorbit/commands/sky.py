@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Sequence
+from copy import replace
 from dataclasses import asdict
 from itertools import chain, combinations
 from pathlib import Path
@@ -310,9 +311,7 @@ def _histories(delays: DelayMap, until_s: float, line: ProgressLine) -> list[dic
 def _show_arrivals(scenario: Scenario, at_s: Sequence[float], places: Sequence[str], as_json: bool) -> None:
     """Print how long a block from each endpoint in `places` takes to reach all satellites."""
     with ProgressLine("building the network") as line:
-        world = build_world(
-            scenario.model_copy(update={"committee": (), "follower": (), "client": ()}), line.begin, to_run=False
-        )
+        world = build_world(replace(scenario, committee=(), follower=(), client=()), line.begin, to_run=False)
         try:
             rows = arrival_rows(world, places, at_s, line.each)
         except ValueError as error:

@@ -1,6 +1,7 @@
 """The files that `quorbit sky` writes: delays as CSV, links as GraphML, and the globe page."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from copy import replace
 from itertools import chain, permutations
 from pathlib import Path
 from typing import NamedTuple
@@ -73,9 +74,7 @@ def write_view(file: Path, scenario: Scenario, at_s: Sequence[float], show: bool
     """Write an HTML page that shows the constellation on a globe. With `show`, open it in the browser."""
     with ProgressLine("building the network") as line:
         # Replicas are not drawn, and the scenario need not define any.
-        world = build_world(
-            scenario.model_copy(update={"committee": (), "follower": (), "client": ()}), line.begin, to_run=False
-        )
+        world = build_world(replace(scenario, committee=(), follower=(), client=()), line.begin, to_run=False)
         line.begin("drawing")
         try:
             page = render_scene_page(sky_scene(world, span_s(scenario, at_s)))

@@ -1,6 +1,7 @@
 """Build the packet network of an emulation from the network model that simulations use."""
 
 from collections import Counter
+from copy import replace
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -69,5 +70,5 @@ def _with_packet_size(scenario: Scenario) -> Scenario:
     network = scenario.network
     if network.transport.rules is None:
         return scenario
-    network = network.model_copy(update={"mtu_bytes": min(network.mtu_bytes, MTU_BYTES)})
-    return scenario.model_copy(update={"network": network})
+    network = replace(network, mtu_bytes=min(network.mtu_bytes, MTU_BYTES))
+    return replace(scenario, network=network)

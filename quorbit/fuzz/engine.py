@@ -6,7 +6,7 @@ The two digests differ if a run depends on the iteration order of a set, or on e
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from itertools import count
 
 from quorbit.fuzz.campaign import Campaign

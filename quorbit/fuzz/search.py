@@ -10,13 +10,11 @@ import json
 import math
 import os
 import random
-from copy import deepcopy
+from copy import deepcopy, replace
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import combinations
 from typing import NamedTuple
-
-from msgspec.structs import replace
 
 from quorbit.consensus.byzantine.message_assembler import Habit
 from quorbit.consensus.messages import Block

@@ -1,5 +1,7 @@
 """The choice of the clock by which a scenario runs on node processes."""
 
+from copy import replace
+
 from quorbit.launch.supported_on_nodes import in_real_time
 from quorbit.scenario import Scenario
 
@@ -12,5 +14,5 @@ def with_chosen_clock(scenario: Scenario, *, needs_real_time: bool = False) -> S
     """
     mqtt = scenario.mqtt
     clock = mqtt.clock or ("model" if needs_real_time or mqtt.time_scale is not None else "stepped")
-    chosen = scenario.model_copy(update={"mqtt": mqtt.model_copy(update={"clock": clock})})
+    chosen = replace(scenario, mqtt=replace(mqtt, clock=clock))
     return chosen if clock == "stepped" else in_real_time(chosen)

@@ -12,7 +12,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from concurrent.futures import Future
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from typing import Any, Final, cast
 
 from distributed import Client

@@ -2,12 +2,12 @@
 
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from copy import replace
 from itertools import takewhile
 from typing import NamedTuple
 
 import msgspec
 import numpy as np
-from msgspec.structs import replace
 
 from quorbit.consensus.messages import Message, UnsentProposal
 from quorbit.consensus.types import ReplicaId

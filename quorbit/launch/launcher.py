@@ -7,7 +7,8 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -201,7 +202,7 @@ def _estimate(setup: Setup, grouping: Grouping, options: Options) -> tuple[float
 def _with_time_scale(setup: Setup, scale: float) -> Setup:
     """Return `setup` with `mqtt.time_scale` set, so that the saved scenario repeats the run at this speed."""
     scenario = setup.scenario
-    scenario = scenario.model_copy(update={"mqtt": scenario.mqtt.model_copy(update={"time_scale": scale})})
+    scenario = replace(scenario, mqtt=replace(scenario.mqtt, time_scale=scale))
     return replace(setup, world=replace(setup.world, scenario=scenario))
 
 

@@ -5,10 +5,9 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from itertools import accumulate
-
-import msgspec
 
 from quorbit.launch import LaunchError
 from quorbit.launch.collect import ReportAssembler
@@ -135,15 +134,15 @@ class LauncherChannel:
     def start(self, start_unix_ns: int, copied: Iterable[int] = ()) -> None:
         """Tell all nodes when the run starts. The replicas in `copied` are to send their traces during the run."""
         positions = dict.fromkeys(copied, 0)
-        self._update(msgspec.structs.replace(self._status, start_unix_ns=start_unix_ns, copied=positions))
+        self._update(replace(self._status, start_unix_ns=start_unix_ns, copied=positions))
 
     def stop(self, end_ns: int | None = None) -> None:
         """Tell all nodes to end the run at `end_ns` after its start, or now if that is None."""
-        self._update(msgspec.structs.replace(self._status, stopped=True, end_ns=end_ns))
+        self._update(replace(self._status, stopped=True, end_ns=end_ns))
 
     def halt(self, violation: str) -> None:
         """Tell the nodes of a served chain to confirm no more transactions, because of a safety `violation`."""
-        self._update(msgspec.structs.replace(self._status, violation=violation))
+        self._update(replace(self._status, violation=violation))
 
     def reconfigure(self, configs: Sequence[NodeConfig]) -> None:
         """Publish new configurations for the nodes. A long run uses this to send them the upcoming network delays."""
@@ -182,7 +181,7 @@ class LauncherChannel:
         self.link.publish(topics.run_status(self.run), payload, retain=True)
 
     def _confirm_report(self, replica: int) -> None:
-        self._update(msgspec.structs.replace(self._status, received=(*self._status.received, replica)))
+        self._update(replace(self._status, received=(*self._status.received, replica)))
 
     def _last_will(self) -> tuple[str, bytes]:
         return topics.last_will(self.run), self._signer.sign(ALL, LastWill())
@@ -227,7 +226,7 @@ class LauncherChannel:
         # After a lost frame or a lost confirmation, the node begins again at the position in the latest status.
         if copy.after == self._status.copied.get(replica):
             self.collections[replica].add_copy(copy)
-            self._update(msgspec.structs.replace(self._status, copied=self._status.copied | {replica: copy.position}))
+            self._update(replace(self._status, copied=self._status.copied | {replica: copy.position}))
 
     def _on_heartbeat(self, replica: int, heartbeat: Heartbeat) -> None:
         self.on_heartbeat(replica, heartbeat)

@@ -1,9 +1,7 @@
 """Builds the configuration that the launcher sends to each replica of a run on real nodes."""
 
 from collections.abc import Collection, Iterator
-from dataclasses import replace
-
-import msgspec
+from copy import replace
 
 from quorbit.consensus.replica import Dag
 from quorbit.consensus.types import ReplicaId
@@ -50,7 +48,7 @@ def node_configs(
     for i, clients in enumerate(client_configs(setup)):
         if gossip is not None:
             own = tuple(change for change in changes if change.host == i or change is changes[0])
-            gossip = msgspec.structs.replace(gossip, changes=own)
+            gossip = replace(gossip, changes=own)
         timetable = network.timetable(i, period_ns)
         if setup.config.conditions.transport is not None:
             timetable = timetable.for_connections(network.delays, i)
@@ -66,7 +64,7 @@ def node_configs(
             gossip=gossip,
             clients=clients,
         )
-        yield msgspec.structs.replace(
+        yield replace(
             config,
             wall_clock=mqtt.clock == "wall",
             lateness_budget_ns=budget_ns,
@@ -79,5 +77,5 @@ def node_configs(
 def _with_takers(setup: Setup) -> RunConfig:
     config = setup.config
     if setup.submissions is None and config.transactions_per_s and isinstance(setup.facts.shape, Dag):
-        return msgspec.structs.replace(config, takers=LoadTakers(setup).list_all())
+        return replace(config, takers=LoadTakers(setup).list_all())
     return config

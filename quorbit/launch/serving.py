@@ -10,7 +10,8 @@ import socket
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
@@ -113,8 +114,8 @@ class ServedRun:
             self._delays = setup.world.delays_between([*setup.world.delays.endpoints, serving.location])
         if scenario.application.is_external:
             parameters = msgspec.to_builtins(AbciParameters(self._start_applications(), self._genesis))
-            application = msgspec.structs.replace(config.application, parameters=parameters)
-            self._config = msgspec.structs.replace(config, application=application)
+            application = replace(config.application, parameters=parameters)
+            self._config = replace(config, application=application)
 
     def configs_at(self, now_ns: int) -> list[NodeConfig]:
         """Build each node's configuration, with the network delays of the next `LOOKAHEAD_S` seconds from `now_ns`."""
@@ -126,7 +127,7 @@ class ServedRun:
         period_ns = since_ns, min(now_ns + lookahead_ns, self._config.duration_ns)
         timeout_s = max(COMMIT_TIMEOUT_S, COMMIT_TIMEOUT_DELTAS * self._config.delta_ns / 1e9 * self._scale)
         return [
-            msgspec.structs.replace(
+            replace(
                 config,
                 run=self._config,
                 rpc=RpcSettings(port, self._genesis, timeout_s, self._route(config.replica, *period_ns)),
@@ -173,7 +174,7 @@ class ServedRun:
         end_s = min(round(now_ns / 1e9 + NOTICE_S / self._scale, 3), world.scenario.duration_s)
         # A scenario is invalid if a fault's window lies outside the run.
         shortest_s = max((fault.end_s or fault.begin_s + 1 for fault in world.scenario.fault), default=0.001)
-        scenario = world.scenario.model_copy(update={"duration_s": max(end_s, shortest_s)})
+        scenario = replace(world.scenario, duration_s=max(end_s, shortest_s))
         end_ns = seconds(scenario.duration_s)
         episodes = tuple(tuple(each for each in fault if each.window.begin_ns <= end_ns) for fault in world.episodes)
         self.setup = Setup(replace(world, scenario=scenario, episodes=episodes), self.setup.protocol, world)

@@ -6,7 +6,7 @@ start, and the nodes' traces are checked afterwards, which also covers later con
 
 import os
 from contextlib import redirect_stdout, suppress
-from dataclasses import replace
+from copy import replace
 from io import StringIO
 from typing import Final
 
@@ -49,8 +49,8 @@ def refuse_shared_contacts(setup: Setup) -> None:
 
 
 def _run_trial(setup: Setup) -> EarlyArrivals:
-    compute = setup.scenario.compute.model_copy(update={"signatures": "modelled"})
-    world = replace(setup.world, scenario=setup.scenario.model_copy(update={"compute": compute}))
+    compute = replace(setup.scenario.compute, signatures="modelled")
+    world = replace(setup.world, scenario=replace(setup.scenario, compute=compute))
     run = assemble(world, batch_votes=False)
     arrivals = count_early_arrivals(setup, run.messaging.channel)
     try:

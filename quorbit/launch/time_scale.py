@@ -8,7 +8,8 @@ import math
 import os
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
@@ -171,8 +172,8 @@ def _sample(setup: Setup, work: _Workload) -> tuple[int, int]:
     Return the CPU time and the wall time that the simulation took, in ns.
     """
     # `work` counts the verifications, so real signatures would only be paid for twice.
-    compute = setup.scenario.compute.model_copy(update={"signatures": "modelled"})
-    world = replace(setup.world, scenario=setup.scenario.model_copy(update={"compute": compute}))
+    compute = replace(setup.scenario.compute, signatures="modelled")
+    world = replace(setup.world, scenario=replace(setup.scenario, compute=compute))
     run = assemble(world, observers=[work])
     cpu_ns, wall_ns = time.thread_time_ns(), time.perf_counter_ns()
     with watched(run.hosts, patience_s(os.environ)):

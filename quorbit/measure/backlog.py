@@ -7,7 +7,8 @@ Below capacity they are stationary: their steps cancel, and the test errs on the
 
 import math
 from bisect import bisect_left, bisect_right
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from itertools import compress
 from typing import Final, NamedTuple, Protocol
 

@@ -6,6 +6,7 @@ The `BlockLog` observes the trace. All block metrics are computed from it after 
 from array import array
 from collections import Counter
 from collections.abc import Callable, Container, Iterable
+from copy import replace
 from operator import attrgetter
 from typing import Final
 
@@ -84,7 +85,7 @@ class BlockLog(Observer):
     def discard_transactions(self, block: Block) -> None:
         """Count `block` as empty from now on, because the transactions that it names are invalid."""
         row, stamp = self.row(block.id), getattr(block.payload, "stamp", msgspec.UNSET)
-        self.blocks[row] = msgspec.structs.replace(self.blocks[row], payload=LanePayload(0, 0, 0, (), stamp=stamp))
+        self.blocks[row] = replace(self.blocks[row], payload=LanePayload(0, 0, 0, (), stamp=stamp))
         self.blocks[row].__dict__["id"] = block.id
 
     def reset_counts(self) -> None:

@@ -2,11 +2,10 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, fields, is_dataclass, replace
+from copy import replace
+from dataclasses import dataclass, fields, is_dataclass
 from itertools import zip_longest
 from typing import Any, Final
-
-import msgspec
 
 from quorbit.network.traffic_statistics import CopyCounts, LinkUse, NetworkUsage
 from quorbit.node.cpu import Work
@@ -89,7 +88,7 @@ def _minus[Counts](after: Counts, before: Any) -> Counts:
     if isinstance(after, list):
         found = [_minus(*pair) for pair in zip_longest(after, before)]
     elif isinstance(after, Work):
-        found = msgspec.structs.replace(after, **_differences(after, before, after.__struct_fields__))
+        found = replace(after, **_differences(after, before, after.__struct_fields__))
     elif is_dataclass(after):
         found = replace(found, **_differences(after, before, [each.name for each in fields(after)]))
     else:

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Mapping, Sequence
+from copy import replace
 from dataclasses import asdict
 from typing import Annotated
 
@@ -373,7 +374,7 @@ def with_uplink_load(
         mean_ns = sum_in_order([use.waited_ns[host] for host in hosts]) / copies
         longest_ns = max(use.longest_wait_ns[host] for host in hosts)
         waits = UplinkWait(mean=round(mean_ns / MS, 6), max=round(longest_ns / MS, 6))
-    return msgspec.structs.replace(
+    return replace(
         network,
         uplink_utilisation=round(min(1.0, shares[busiest]), 6),
         busiest_uplink=BusyUplink(replica=busiest, endpoint=endpoints[busiest], bytes=round(use.sent_bytes[busiest])),

@@ -1,9 +1,8 @@
 """Guesses `[origin]` and `real_chain.preset` for a stored scenario of 1.2.0 or earlier, which has neither."""
 
+from copy import replace
 from math import isclose
 from typing import Any
-
-from msgspec.structs import replace
 
 from quorbit.consensus.replica import Replica
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol

@@ -1,8 +1,7 @@
 """Gives the result of an algorithm without a chain its outcome, checks and warnings, none of which is about blocks."""
 
 from collections.abc import Iterator, Sequence
-
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.checks.finishing import PROGRESS, FinishLog, name_replicas
 from quorbit.consensus.groups import Within

@@ -1,6 +1,6 @@
 """Computes the parts of a run's result that describe its clients."""
 
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.measure.client_latency import measure_clients, slowest_first
 from quorbit.measure.confirmation import (

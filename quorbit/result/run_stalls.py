@@ -3,10 +3,9 @@
 import math
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from copy import replace
 from functools import cache, partial
 from typing import Final
-
-from msgspec.structs import replace
 
 from quorbit.consensus.byzantine import declaration_of
 from quorbit.consensus.byzantine.withholding import SendLate

@@ -1,7 +1,7 @@
 """Computing time of replicas: the `[compute]` table and its presets."""
 
 from collections.abc import Iterable, Mapping
-from types import MappingProxyType
+from copy import replace
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 from pydantic import Field
@@ -102,7 +102,7 @@ class Compute(Table):
 
     def for_group(self, own: GroupCompute | None) -> Compute:
         """Return the times of a `[[committee]]` table's replicas, given the table's own `compute`."""
-        return self if own is None else self.model_copy(update={key: each for key, each in own if each is not None})
+        return self if own is None else replace(self, **{key: each for key, each in own if each is not None})
 
 
 class _GroupPreset(Table):
@@ -134,7 +134,7 @@ else:
     )
 
 
-VERIFICATION_KEYS: Final[Mapping[str, tuple[str, ...]]] = MappingProxyType(
+VERIFICATION_KEYS: Final[Mapping[str, tuple[str, ...]]] = frozendict(
     {
         "single": (),
         "batch": ("batch_base_us", "batch_us"),

@@ -5,15 +5,13 @@ import re
 import unicodedata
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from copy import deepcopy
-from dataclasses import replace
+from copy import deepcopy, replace
 from functools import partial
 from os import PathLike
 from pathlib import Path
 from tomllib import TOMLDecodeError
 from typing import TypeGuard
 
-import msgspec
 from pydantic import TypeAdapter, ValidationError
 
 from quorbit.consensus.replica import Replica
@@ -199,7 +197,7 @@ def changed_scenario(scenario: Scenario, overrides: Sequence[str | Setting]) -> 
 
 
 def _still_gives(given: Input, scenario: Scenario) -> bool:
-    """Return False if the scenario was changed by `model_copy`, or if the files that it was loaded from were."""
+    """Return False if the scenario was changed by `copy.replace`, or if the files that it was loaded from were."""
     with suppress(ScenarioError):
         return _build(given) == scenario
     return False
@@ -298,7 +296,7 @@ def _adapt(layers: Layers, protocol: type[Replica] | None, stored: Origin) -> Or
     is_drawn = FIRST_LEADER not in layers.overrides and layers.get(FIRST_LEADER) == stored.drawn_leader
     drawn_leader = stored.drawn_leader if is_drawn else None
     migrated = {"independent_draws": stored.independent_draws, "one_block_per_pass": stored.one_block_per_pass}
-    return msgspec.structs.replace(origin, drawn_leader=drawn_leader, **migrated)
+    return replace(origin, drawn_leader=drawn_leader, **migrated)
 
 
 def _filled_in(scenario: Scenario, layers: Layers, origin: Origin) -> dict[KeyPath, object]:
@@ -397,12 +395,12 @@ def with_cities(scenario: Scenario, names: Sequence[str]) -> Scenario:
     endpoints = [name if "/" in name else f"gs/{name}" for name in names]
     added = cities_among(endpoints, (station.name for station in scenario.ground_station))
     stations = (*scenario.ground_station, *map(GroundStationTable.model_validate, added))
-    return scenario.model_copy(update={"ground_station": stations}) if added else scenario
+    return replace(scenario, ground_station=stations) if added else scenario
 
 
 def with_derived(scenario: Scenario, values: Mapping[KeyPath, object]) -> Scenario:
     """Return a copy which records that Quorbit, and not the user, has chosen these of the scenario's values."""
-    copy = scenario.model_copy()
+    copy = replace(scenario)
     copy._origin = None if scenario._origin is None else scenario._origin.with_derived(values)
     return copy
 
@@ -421,12 +419,10 @@ def has_written_leader(scenario: Scenario) -> bool:
 
 def with_drawn_leader(scenario: Scenario, first_leader: int) -> Scenario:
     """Return a copy with a `first_leader` that a study drew. A window may move on from it to a replica that is up."""
-    consensus = scenario.consensus.model_copy(update={"first_leader": first_leader})
-    copy = scenario.model_copy(update={"consensus": consensus})
+    consensus = replace(scenario.consensus, first_leader=first_leader)
+    copy = replace(scenario, consensus=consensus)
     if scenario.at_s:
-        copy._origin = msgspec.structs.replace(
-            scenario._origin or Origin(), stated_leader=False, drawn_leader=first_leader
-        )
+        copy._origin = replace(scenario._origin or Origin(), stated_leader=False, drawn_leader=first_leader)
     return copy
 
 

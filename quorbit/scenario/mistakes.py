@@ -12,7 +12,7 @@ from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.toml_line_numbers import line_of
 
 _OVERLONG_WORD: Final = re.compile(r"(\S{300})\S{100,}")
-ABSENT: Final = object()
+ABSENT = sentinel("ABSENT")
 """Sentinel for "no value", such as in a mistake about a missing key."""
 
 

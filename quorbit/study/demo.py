@@ -1,5 +1,6 @@
 """The parts of `quorbit demo`: the study `orbit_or_fibre`, and one of its cases on real nodes."""
 
+from copy import replace
 from typing import Final
 
 from quorbit.example_menu import STUDIES
@@ -23,8 +24,8 @@ def plan_demo() -> Plan:
 def shown_case(plan: Plan) -> Scenario:
     """Return the run that the demo shows on the globe and repeats on real nodes: the first of PBFT in orbit."""
     scenario = next(job.scenario for job in plan.sweep.jobs(1) if job.variant == "In orbit PBFT")
-    mqtt = scenario.mqtt.model_copy(update={"clock": "wall", "lateness_budget_ms": 50.0})
-    return scenario.model_copy(update={"title": "PBFT on ten satellites", "mqtt": mqtt})
+    mqtt = replace(scenario.mqtt, clock="wall", lateness_budget_ms=50.0)
+    return replace(scenario, title="PBFT on ten satellites", mqtt=mqtt)
 
 
 def compare_on_nodes(virtual: Result) -> str:

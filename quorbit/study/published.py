@@ -6,7 +6,8 @@ They are the files in `scenarios/papers/` that have a table `[published]` beside
 import math
 import tomllib
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Literal, Self
 
@@ -140,7 +141,7 @@ class Experiment:
             return jobs
         probe = Probe(published.statistic, published.window_s, pairs)
         suffix = "/".join(map(str, (probe.statistic, *probe.window_s, *pairs)))
-        return [msgspec.structs.replace(job, key=f"{job.key}/{suffix}", probe=probe) for job in jobs]
+        return [replace(job, key=f"{job.key}/{suffix}", probe=probe) for job in jobs]
 
     def read_values(self, row: Row) -> list[float]:
         """Return the measured quantity from a run's summary, or one for each pair; NaN if it is missing."""

@@ -7,7 +7,7 @@ next proposal, whose proposer is the leader. This needs no help from the protoco
 from collections.abc import Callable, Collection
 from concurrent.futures import BrokenExecutor
 from contextlib import redirect_stdout, suppress
-from dataclasses import replace
+from copy import replace
 from io import StringIO
 from typing import NamedTuple
 
@@ -158,4 +158,4 @@ def _without_external_application(world: World) -> World:
     application = world.scenario.application
     if application is None or not application.is_external:
         return world
-    return replace(world, scenario=world.scenario.model_copy(update={"application": None}))
+    return replace(world, scenario=replace(world.scenario, application=None))

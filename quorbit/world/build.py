@@ -3,7 +3,8 @@
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property, partial
 from itertools import chain
@@ -403,7 +404,7 @@ def build_world(
         warnings += isl_limit_warning(scenario, topology, (), ())
     if constellation is not None:
         # Record the start time, which may come from the element sets, so that the run can be repeated.
-        scenario = scenario.model_copy(update={"start": constellation.start})
+        scenario = replace(scenario, start=constellation.start)
     numbers = {id(table): number for number, table in enumerate(scenario.committee)}
     groups = tuple(numbers[id(table)] for table in (*tables, *placement.later_tables))
     found = tables, (*warnings, *routes.warnings), directory, episodes, placement.membership, groups
@@ -497,7 +498,7 @@ def world_for(scenario: Scenario, world: World) -> World:
     load_scenario_attacks(scenario)
     built = world.scenario
     start = built.start if scenario.start is None else scenario.start
-    dated = scenario.model_copy(update={"start": start})
+    dated = replace(scenario, start=start)
     drawn = with_drawn_targets(dated, world.directory, lambda: _isls_at_start(world.topology))
     wanted = with_lossy_lasers(drawn, Lasers(world.directory, world.topology))
     told, to_tell = _run_warnings(built), _run_warnings(wanted)

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterator, Sequence
+from copy import replace
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -61,7 +62,7 @@ class Geometry:
 
     @cached_property
     def _links(self) -> MeshSource:
-        scenario = self._scenario.model_copy(update={"ground_station": ()})
+        scenario = replace(self._scenario, ground_station=())
         topology = Topology(self._constellation, (), rules_of(scenario))
         delays = build_delay_map(scenario, self._constellation.endpoints[:1], topology, ())
         return network_model_of(scenario, delays).mesh()

@@ -7,6 +7,7 @@ with `every_s` counts as lasting from its first window on. A named target is not
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from copy import replace
 from math import inf
 
 from quorbit.network.arrays import IntArray
@@ -33,13 +34,13 @@ def with_drawn_targets(scenario: Scenario, directory: Directory, isls: Callable[
         fault = drawn
         if fault.relay_loss is not None:
             blackholes.append(_blackhole_of(fault))
-            fault = fault.model_copy(update={"relay_loss": None, "avoid_after_s": None})
+            fault = replace(fault, relay_loss=None, avoid_after_s=None)
         if _needs_replicas(written) and fault.among is None:
             hosting = tuple(name for name in fault.targets if directory.resolve([name]).replicas)
             nobody = {"target": written.target, "among": written.among, "count": 0}
-            fault = fault.model_copy(update={"target": hosting} if hosting else nobody)
+            fault = replace(fault, **({"target": hosting} if hosting else nobody))
         faults.append(fault)
-    return scenario.model_copy(update={"fault": (*faults, *blackholes)})
+    return replace(scenario, fault=(*faults, *blackholes))
 
 
 def _draw_all(scenario: Scenario, directory: Directory, isls: Callable[[], IntArray]) -> list[Fault]:
@@ -54,14 +55,14 @@ def _draw_all(scenario: Scenario, directory: Directory, isls: Callable[[], IntAr
         if count > len(names) or not names:
             continue
         if not count:
-            faults[number] = fault.model_copy(update={"count": 0, "share": None})
+            faults[number] = replace(fault, count=0, share=None)
             continue
         order: list[int] = numpy_random(scenario.seed, f"fault/{number}").permutation(len(names)).tolist()
         if not (origin and origin.independent_draws):
             others = [faults[each] for each in settled if _avoids(fault, scenario.fault[each])]
             order = _put_victims_last(order, names, others, directory)
         keys = {"count": None, "share": None, "among": None} if fault.among or fault.share is not None else {}
-        faults[number] = fault.model_copy(update={"target": tuple(names[i] for i in sorted(order[:count])), **keys})
+        faults[number] = replace(fault, **{"target": tuple(names[i] for i in sorted(order[:count])), **keys})
         settled.append(number)
     return faults
 
@@ -127,7 +128,7 @@ def _blackhole_of(fault: Fault) -> Fault:
     del unused["protons_per_cm2_s"]
     if fault.idle:
         del unused["count"], unused["among"]
-    return fault.model_copy(update={**unused, "kind": Blackhole.name, "rate": fault.relay_loss})
+    return replace(fault, **{**unused, "kind": Blackhole.name, "rate": fault.relay_loss})
 
 
 def _candidates(fault: Fault, directory: Directory, isls: Callable[[], IntArray]) -> Sequence[str]:

@@ -4,6 +4,7 @@ Unlike a drawn target, the leader never enters the scenario: a stored run that i
 """
 
 from collections.abc import Iterator, Mapping
+from copy import replace
 from typing import NamedTuple
 
 from quorbit.scenario import Fault, Scenario
@@ -28,16 +29,16 @@ def with_named_leaders(scenario: Scenario, leaders: FaultLeaders) -> Scenario:
     if not any(fault.is_on_leader for fault in scenario.fault):
         return scenario
     faults = tuple(_named(fault, leaders.get(number)) for number, fault in enumerate(scenario.fault))
-    return scenario.model_copy(update={"fault": faults})
+    return replace(scenario, fault=faults)
 
 
 def _named(fault: Fault, leader: Leader | None) -> Fault:
     if not fault.is_on_leader:
         return fault
     if leader is None or leader.replica is None:
-        return fault.model_copy(update={"count": 0, "share": None})
+        return replace(fault, count=0, share=None)
     names = (f"replica/{leader.replica}" if name == LEADER else name for name in fault.targets)
-    return fault.model_copy(update={"target": tuple(dict.fromkeys(names))})
+    return replace(fault, target=tuple(dict.fromkeys(names)))
 
 
 def leader_warnings(scenario: Scenario, leaders: FaultLeaders) -> Iterator[str]:

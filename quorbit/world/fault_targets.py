@@ -1,7 +1,8 @@
 """Resolves a fault's target names to the replicas, clients, endpoints and links of a network."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from functools import reduce
 from itertools import product
 from operator import or_

@@ -6,6 +6,7 @@ show a stall that the flight does not have.
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator
+from copy import replace
 from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -120,7 +121,7 @@ def takes_down_only(world: World, fault: Fault) -> bool:
 def _find_downtimes_in_flight(world: World, after_s: float) -> Iterator[Episode]:
     """Yield the episodes that take replicas down, from the start of the flight until `after_s` into the window."""
     faults = tuple(_only_on_hosts(world, fault) for fault in world.faults)
-    earlier = world.scenario.model_copy(update={"fault": faults, "duration_s": after_s})
+    earlier = replace(world.scenario, fault=faults, duration_s=after_s)
     for episodes in episodes_since(earlier, world.directory, world.constellation, -seconds(earlier.flown_s)):
         yield from episodes
 
@@ -129,10 +130,10 @@ def _only_on_hosts(world: World, fault: Fault) -> Fault:
     """Narrow a fault to the hosts that it takes down, or make it idle. It keeps its number, which seeds its draws."""
     replicas = world.target(fault.targets).replicas if _takes_down(fault) and not fault.idle else ()
     if not replicas:
-        return fault.model_copy(update={"count": 0, "share": None})
+        return replace(fault, count=0, share=None)
     if FAULTS[fault.kind].harms != "places":
         return fault
-    return fault.model_copy(update={"target": tuple(sorted({world.hosts[each] for each in replicas}))})
+    return replace(fault, target=tuple(sorted({world.hosts[each] for each in replicas})))
 
 
 def _find_down(world: World, until_ns: int) -> Iterator[int]:

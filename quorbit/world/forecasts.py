@@ -1,9 +1,9 @@
 """Predicts the delays and positions of a world without its faults, for protocols that ask for a forecast."""
 
+from copy import replace
 from functools import cached_property, lru_cache
 from typing import Final
 
-import msgspec
 import numpy as np
 
 from quorbit.consensus.forecast import Endpoint
@@ -52,7 +52,7 @@ class Forecaster:
     @cached_property
     def _network(self) -> NetworkModel:
         world = self._world
-        scenario = world.scenario.model_copy(update={"fault": ()})
+        scenario = replace(world.scenario, fault=())
         delays = build_delay_map(scenario, world.all_delays.endpoints, world.topology, (), len(world.hosts))
         return network_model_of(scenario, delays)
 
@@ -81,7 +81,7 @@ class Forecaster:
             raise ScenarioError([text])
         positions = None if self._table.positions is None else self._filled(self._table.positions)
         rows = (self._row(step, source).tobytes() for step in range(steps) for source in range(n))
-        return msgspec.structs.replace(self._table, delay_ns=b"".join(rows), positions=positions)
+        return replace(self._table, delay_ns=b"".join(rows), positions=positions)
 
     def _filled(self, positions: PositionTable) -> PositionTable:
         count = positions.steps * len(self._table.endpoints)
@@ -92,4 +92,4 @@ class Forecaster:
             )
             raise ScenarioError([text])
         rows = (self._position_rows(step).tobytes() for step in range(positions.steps))
-        return msgspec.structs.replace(positions, rows=b"".join(rows))
+        return replace(positions, rows=b"".join(rows))

@@ -1,6 +1,7 @@
 """Tells lasers from other links in the targets of faults on messages, because a laser also relays."""
 
 from collections.abc import Iterator
+from copy import replace
 from typing import Final
 
 import numpy as np
@@ -62,13 +63,13 @@ def with_lossy_lasers(scenario: Scenario, lasers: Lasers) -> Scenario:
         further += others
     # Loading puts the dishes' faults last, and a stored scenario must keep the numbers of the others.
     dishes = next((number for number, fault in enumerate(faults) if fault.of_dish), len(faults))
-    return scenario.model_copy(update={"fault": (*faults[:dishes], *further, *faults[dishes:])})
+    return replace(scenario, fault=(*faults[:dishes], *further, *faults[dishes:]))
 
 
 def _split(loss: Fault, lasers: Lasers) -> list[Fault]:
     names = tuple(between_replicas(name) if lasers.join_hosts_instead(name) else name for name in loss.targets)
     parts = tuple(name for name in names if not joins_satellites(name)), tuple(filter(joins_satellites, names))
-    return [loss if part == loss.targets else loss.model_copy(update={"target": part}) for part in parts if part]
+    return [loss if part == loss.targets else replace(loss, target=part) for part in parts if part]
 
 
 def laser_mistakes(scenario: Scenario, lasers: Lasers) -> Iterator[Mistake]:

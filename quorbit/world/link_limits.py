@@ -4,7 +4,7 @@ It compares the routes at the start with those that the same shells would have w
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from functools import cached_property
 from math import ceil, inf, log10
 from random import Random

@@ -1,6 +1,7 @@
 """Warnings about replicas that cannot reach each other at the start."""
 
 from collections.abc import Sequence
+from copy import replace
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -110,8 +111,8 @@ def keys_for_waiting(scenario: Scenario) -> str:
 
 def _keys_for_isls(scenario: Scenario, endpoints: Sequence[str], topology: Topology) -> str:
     """Return the settings that give each shell its usual ISLs, or "" unless these connect over 2/3 of `endpoints`."""
-    shells = [each.model_copy(update={"isl": type(each).model_fields["isl"].default}) for each in scenario.shell]
-    linked = scenario.model_copy(update={"shell": tuple(shells)})
+    shells = [replace(each, isl=type(each).model_fields["isl"].default) for each in scenario.shell]
+    linked = replace(scenario, shell=tuple(shells))
     topology = Topology(topology.constellation, topology.stations, rules_of(linked))
     reachable = build_delay_map(linked, endpoints, topology, ()).at(0).reachable
     if 3 * largest_connected_group(reachable) <= 2 * len(endpoints):

@@ -2,7 +2,8 @@
 
 import math
 from collections.abc import Callable, Collection, Iterator
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from functools import cache, cached_property
 from typing import TYPE_CHECKING, Any
 
@@ -91,7 +92,7 @@ class Setup:
         config = run_config_of(self.world, self.protocol)
         if not (self.scenario.flown_s and self.facts.has_leaders) or has_written_leader(self.scenario):
             return config
-        return msgspec.structs.replace(config, first_leader=self.first_leader.choose())
+        return replace(config, first_leader=self.first_leader.choose())
 
     @cached_property
     def first_leader(self) -> FirstLeader:
@@ -258,7 +259,7 @@ def _sync_rules_of(world: World, protocol: type[Replica]) -> SyncRules:
         return rules
     lead_ns, state_bytes = seconds(min(epochs.lead_s, epochs.length_s)), epochs.state_bytes or 0
     exchange_ns = 8 * delta_ns if state_bytes or scenario.application else 0
-    return msgspec.structs.replace(
+    return replace(
         rules,
         lead_ns=lead_ns,
         state_bytes=epochs.state_bytes,

@@ -1,7 +1,7 @@
 """Converts stakes, which may be fractional or very large, to integer numbers of votes."""
 
 from bisect import bisect_right
-from dataclasses import replace
+from copy import replace
 from decimal import Decimal
 from fractions import Fraction
 from itertools import accumulate

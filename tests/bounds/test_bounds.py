@@ -1,7 +1,7 @@
 """Bounds: equal to brute force, to an independent oracle, and to whole runs at zero load, to the nanosecond."""
 
-import dataclasses
 from collections.abc import Callable, Sequence
+from copy import replace
 from itertools import combinations, pairwise
 from typing import Any, Final
 
@@ -921,8 +921,8 @@ def hasty(protocol: str) -> type[Replica]:
 
     class Hasty(loaded):
         def __init__(self, seat: Seat) -> None:
-            committee = dataclasses.replace(seat.committee, quorum=seat.committee.quorum - 1)
-            super().__init__(dataclasses.replace(seat, committee=committee))
+            committee = replace(seat.committee, quorum=seat.committee.quorum - 1)
+            super().__init__(replace(seat, committee=committee))
 
     return Hasty
 

@@ -1,10 +1,10 @@
 """The rates that follow from the time that miners spend behind, and when a run's answer leads with them."""
 
 import json
+from copy import replace
 
 import numpy as np
 import pytest
-from msgspec.structs import replace
 
 from quorbit import Result, simulate
 from quorbit.bounds.fork_estimates import MinedBlocks, estimate_forks

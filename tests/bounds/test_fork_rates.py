@@ -1,11 +1,10 @@
 """A fork rate is predicted only where its formula holds."""
 
-import dataclasses
 import math
+from copy import replace
 
 import msgspec
 import pytest
-from msgspec.structs import replace
 
 from quorbit import simulate
 from quorbit.bounds.prediction import scenario_bound
@@ -33,7 +32,7 @@ class WithoutInterval(LongestChain):
         confirmations: int = 2
 
     def __init__(self, seat):
-        super().__init__(dataclasses.replace(seat, parameters=LongestChainParameters(confirmations=2)))
+        super().__init__(replace(seat, parameters=LongestChainParameters(confirmations=2)))
 
 
 def mining(miners=10, delay_ms=100, protocol="longest_chain", **more):

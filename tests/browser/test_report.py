@@ -1,10 +1,10 @@
 """Reports in a real browser: they open from disk, ask for nothing, say what the result says, and keep nobody out."""
 
+from copy import replace
 from functools import cache
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 from playwright.sync_api import Page
 
 from quorbit import simulate

@@ -1,8 +1,8 @@
 """A run that makes little progress names the cause, in its warnings and in its answer."""
 
+from copy import replace
 from io import StringIO
 
-import msgspec
 import pytest
 from rich.console import Console
 
@@ -243,7 +243,7 @@ class Understating(HotStuff):
 
     def payload_for(self, parent):
         whole = super().payload_for(parent)
-        return msgspec.structs.replace(whole, size_bytes=whole.size_bytes // 2)
+        return replace(whole, size_bytes=whole.size_bytes // 2)
 
 
 def test_rejected_blocks_are_not_blamed_on_the_timeout():

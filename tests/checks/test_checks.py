@@ -1,8 +1,8 @@
 """The checks, event by event: what each lets pass and what it does not."""
 
+from copy import replace
 from typing import Any
 
-import msgspec
 import numpy as np
 import pytest
 
@@ -60,7 +60,7 @@ NOBODY: IntArray = np.zeros(0, dtype=np.int64)
 def block(parent: Block, view: int, count: int = 0, **changes: Any) -> Block:
     payload = Payload(parent.payload.end, count, 100 * count)
     made = Block(parent.id, Height(parent.height + 1), View(view), ReplicaId(view % N), payload)
-    return msgspec.structs.replace(made, **changes)
+    return replace(made, **changes)
 
 
 ONE = block(GENESIS, 1)
@@ -75,7 +75,7 @@ def notary() -> Notary:
 
 def signed(notary: Notary, sender: int, message: Any) -> Envelope:
     signature = notary.sign(ReplicaId(sender), message)
-    return Envelope(ReplicaId(sender), msgspec.structs.replace(message, signature=signature))
+    return Envelope(ReplicaId(sender), replace(message, signature=signature))
 
 
 def commit(check: Check, replica: int, *blocks: Block) -> Check:
@@ -139,7 +139,7 @@ def test_agreement_is_by_parent_links_not_by_heights_alone() -> None:
     check = commit(Agreement(), 0, ONE)
     commit(check, 1, block(RIVAL, 3))
     assert not check.verdict().ok
-    rootless = msgspec.structs.replace(ONE, parent=BlockId(b"elsewhere"))
+    rootless = replace(ONE, parent=BlockId(b"elsewhere"))
     assert not commit(Agreement(), 0, rootless).verdict().ok
 
 
@@ -246,7 +246,7 @@ def propose(
     check.proposed(now_ns, sender, made, message)
     envelope = signed(notary, sender, message)
     if not sign:
-        envelope = Envelope(sender, msgspec.structs.replace(message, signature=bytes(64)))
+        envelope = Envelope(sender, replace(message, signature=bytes(64)))
     check.sent(now_ns, envelope, NOBODY, now_ns)
 
 
@@ -500,7 +500,7 @@ def test_too_few_duplicate_or_strange_signers_are_seen(notary: Notary, signers: 
 
 def test_signatures_of_something_else_are_seen(notary: Notary) -> None:
     good = certificate(notary, 1, ONE, 0, 1, 3)
-    check = soundness(notary, msgspec.structs.replace(good, view=View(2)))
+    check = soundness(notary, replace(good, view=View(2)))
     assert "does not verify" in check.verdict().violations[0]
 
 

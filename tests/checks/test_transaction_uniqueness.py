@@ -1,7 +1,8 @@
 """No submission is ordered twice: the check, and the rule of the DAG protocols that it guards."""
 
+from copy import replace
+
 import pytest
-from msgspec.structs import replace
 
 from quorbit import simulate
 from quorbit.checks.transaction_uniqueness import TransactionUniqueness

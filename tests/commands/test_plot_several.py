@@ -6,10 +6,10 @@ import shutil
 import signal
 import subprocess
 import sys
+from copy import replace
 from itertools import pairwise
 from pathlib import Path
 
-import msgspec
 import numpy as np
 import pytest
 from pyarrow import parquet
@@ -140,8 +140,8 @@ def test_a_curve_ends_where_its_blocks_did_and_a_run_without_one_is_named(capsys
 
 def test_each_run_carries_its_caveats():
     plain, short = lab(), lab("duration_blocks=100", "duration_s=0.3")
-    partial = msgspec.structs.replace(plain, partial=True)
-    invalid = msgspec.structs.replace(plain, engine=msgspec.structs.replace(plain.engine, invalid="late"))
+    partial = replace(plain, partial=True)
+    invalid = replace(plain, engine=replace(plain.engine, invalid="late"))
     runs = [LabelledRun.of(*each, "finality") for each in zip("abcd", (plain, partial, invalid, short), strict=True)]
     figure = several_runs(runs, "finality", 3.5)
     assert legend_of(figure)[:3] == ["a", "b †", "c ‡"]

@@ -1,7 +1,8 @@
 """Attacks on the councils of `examples/groups/`, whose leader carries another block than the next valid one."""
 
+from copy import replace
+
 from msgspec import msgpack
-from msgspec.structs import replace
 
 from quorbit.adversary import Byzantine, proposed_block, rewritten
 from quorbit.protocol import Block, Payload, body_of, with_body

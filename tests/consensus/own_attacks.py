@@ -1,6 +1,6 @@
 """Attacks as a user writes them. The first ones repeat built-in behaviours, and the others have a mistake each."""
 
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.adversary import Byzantine, proposed_block, rewritten
 from quorbit.protocol import GENESIS, Broadcast, Committed, Persist, Proposed, Send, SetTimer, Vote, Within

@@ -1,6 +1,7 @@
 """A protocol declares leaders, forks and reversals apart, and may put data of its own into blocks."""
 
-import msgspec
+from copy import replace
+
 import pytest
 
 from quorbit.consensus.messages import LanePayload
@@ -33,6 +34,6 @@ def test_a_body_is_hashed_sent_and_counted_with_its_block(payload):
     (received,) = decoder([Ancestors]).decode(encode(Ancestors((one,)))).blocks
     assert (received.id, body_of(received), received.payload.lanes) == (one.id, bytes(99), payload.lanes)
     assert Envelope(0, Ancestors((one,))).size_bytes > Envelope(0, Ancestors((plain,))).size_bytes + 99
-    assert body_of(msgspec.structs.replace(one, payload=one.payload.emptied())) == bytes(99)
+    assert body_of(replace(one, payload=one.payload.emptied())) == bytes(99)
     assert body_of(plain) == b""
     assert b"body" not in encode(Ancestors((plain,)))

@@ -1,6 +1,6 @@
 """The limits on what a replica serves to peers that catch up."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

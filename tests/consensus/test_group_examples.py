@@ -2,6 +2,7 @@
 
 import re
 import sys
+from copy import replace
 from pathlib import Path
 
 import msgspec
@@ -105,7 +106,7 @@ def test_liars_that_fork_nothing_get_no_warning(shards):
 def test_a_protocol_that_votes_by_plane_gets_no_warning(shards):
     scenario = shards("pbft", fault=LIARS, duration_s=0.3)
     base = load_protocol("manual_shards:Shards")
-    by_plane = type("ByPlane", (base,), {"facts": msgspec.structs.replace(base.facts, by_plane=True)})
+    by_plane = type("ByPlane", (base,), {"facts": replace(base.facts, by_plane=True)})
     assert load_protocol("orbitbft").facts.by_plane
     assert "forked_group" in [each.kind for each in simulate(scenario).caveats]
     assert "forked_group" not in [each.kind for each in simulate(scenario, protocol=by_plane).caveats]

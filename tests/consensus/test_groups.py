@@ -1,11 +1,11 @@
 """Groups: a protocol among some of the replicas does what it does where there are no others."""
 
+from copy import replace
 from functools import cache
 from typing import Any
 
 import numpy as np
 import pytest
-from msgspec.structs import replace as replace_struct
 
 from quorbit.consensus.effects import Settled
 from quorbit.consensus.groups import Group, Within
@@ -198,9 +198,9 @@ def test_what_is_asked_for_inside_goes_to_the_right_places_outside(inside: Effec
 
 def test_a_member_hears_others_by_their_numbers_in_the_group_with_their_signatures() -> None:
     """The signature covers the group's name too: in another group it is worth nothing."""
-    group, spoken = echo(), replace_struct(said(VOTE, ()), signature=b"s" * 64)
+    group, spoken = echo(), replace(said(VOTE, ()), signature=b"s" * 64)
     group.receive(ReplicaId(11), spoken, 0)
-    assert group.replica.heard[-1] == (5, replace_struct(VOTE, signature=b"s" * 64))
+    assert group.replica.heard[-1] == (5, replace(VOTE, signature=b"s" * 64))
     assert spoken.statement() == said(VOTE, ())
     assert InFew(b"other", VOTE).statement() != spoken.statement()
 

@@ -1,6 +1,7 @@
 """Messages: blocks are what they hash to, certificates say what was signed."""
 
-import msgspec
+from copy import replace
+
 import pytest
 
 from quorbit.consensus.messages import Certificate
@@ -37,7 +38,7 @@ BLOCK = child(GENESIS, 3, count=2)
     ],
 )
 def test_every_field_of_a_block_is_in_its_name(change: dict[str, object]) -> None:
-    assert msgspec.structs.replace(BLOCK, **change).id != BLOCK.id
+    assert replace(BLOCK, **change).id != BLOCK.id
     assert len(BLOCK.id) == 32
     assert Block(BLOCK.parent, BLOCK.height, BLOCK.view, BLOCK.proposer, BLOCK.payload).id == BLOCK.id
 
@@ -74,7 +75,7 @@ def test_kinds_are_names_and_votes_go_by_their_phase() -> None:
 def test_a_message_without_a_signature_is_its_own_statement() -> None:
     one = vote("prepare", 1, BLOCK)
     assert one.statement() is one
-    assert msgspec.structs.replace(one, signature=b"x").statement() == one
+    assert replace(one, signature=b"x").statement() == one
 
 
 def test_ancestors_weigh_their_transactions() -> None:

@@ -1,6 +1,7 @@
 """MonadBFT against its paper (arXiv 2502.20692) and its authors' node. What is shared is in `test_hotstuff`."""
 
-import msgspec
+from copy import replace
+
 import pytest
 
 from quorbit.consensus.chained import PHASE
@@ -186,7 +187,7 @@ def test_a_timeout_certificate_holds_the_highest_report() -> None:
     first, second = on(GENESIS, FIRST), on(FIRST, SECOND)
     assert gave_up(2, first, second).tip == second
     assert gave_up(2, first, None, high=FIRST).tip is None
-    hidden = msgspec.structs.replace(gave_up(2, first, second), tip=first, high=first.justify)
+    hidden = replace(gave_up(2, first, second), tip=first, high=first.justify)
     assert tell(holding(0, FIRST), 3, Reproposal(View(3), hidden)) == [
         Rejected(ReplicaId(3), Reason.WEAK_CERTIFICATE),
     ]
@@ -197,10 +198,10 @@ def test_a_timeout_certificate_holds_the_highest_report() -> None:
     [
         on(GENESIS, child(GENESIS, 3)),
         on(GENESIS, child(GENESIS, 3), gave_up(2, on(GENESIS, FIRST))),
-        msgspec.structs.replace(on(GENESIS, child(GENESIS, 3)), refusal=certificate(REFUSE, 2, GENESIS)),
-        msgspec.structs.replace(on(GENESIS, child(GENESIS, 3)), refusal=certificate(REFUSE, 3, FIRST)),
-        msgspec.structs.replace(on(GENESIS, child(GENESIS, 3)), refusal=certificate(PHASE, 3, GENESIS)),
-        msgspec.structs.replace(on(GENESIS, child(GENESIS, 3)), refusal=certificate(REFUSE, 3, GENESIS, 0, 1)),
+        replace(on(GENESIS, child(GENESIS, 3)), refusal=certificate(REFUSE, 2, GENESIS)),
+        replace(on(GENESIS, child(GENESIS, 3)), refusal=certificate(REFUSE, 3, FIRST)),
+        replace(on(GENESIS, child(GENESIS, 3)), refusal=certificate(PHASE, 3, GENESIS)),
+        replace(on(GENESIS, child(GENESIS, 3)), refusal=certificate(REFUSE, 3, GENESIS, 0, 1)),
     ],
 )
 def test_a_tip_without_a_right_to_its_view_does_not_count(tip: FreshProposal) -> None:
@@ -272,7 +273,7 @@ def test_a_leader_that_lacks_the_tip_asks_for_it_and_may_replace_it_once_a_quoru
     new = FreshProposal(child(FIRST, 3), tip.justify, known, certificate(REFUSE, 3, FIRST, 0, 1, 3))
     assert replaced == [new]
     assert votes(tell(holding(0, FIRST), 3, new))
-    assert tell(holding(0, FIRST), 3, msgspec.structs.replace(new, timeout_certificate=None)) == [
+    assert tell(holding(0, FIRST), 3, replace(new, timeout_certificate=None)) == [
         Rejected(ReplicaId(3), Reason.UNJUSTIFIED_VIEW)
     ]
 

@@ -4,8 +4,8 @@ The cases are those of the authors' committer (github.com/asonnino/mysticeti, `c
 """
 
 from collections.abc import Iterable, Sequence
+from copy import replace
 
-import msgspec
 import pytest
 
 from quorbit.consensus.protocols.mysticeti import (
@@ -254,7 +254,7 @@ def test_a_vertex_goes_on_where_its_author_ended() -> None:
     for each in first:
         tell(replica, each.name.author, each)
     right = vertex(2, 1, first)
-    wrong = msgspec.structs.replace(right, block=vertex(2, 1, ()).block)
+    wrong = replace(right, block=vertex(2, 1, ()).block)
     assert tell(replica, 1, wrong) == [Rejected(ReplicaId(1), Reason.WRONG_PARENT)]
 
 
@@ -413,7 +413,7 @@ def test_a_vertex_that_names_real_vertices_under_false_places_is_rejected():
     for each in first:
         tell(replica, each.name.author, each)
     far = vertex(10**9, 3, first)
-    far = Vertex(far.block, tuple(msgspec.structs.replace(each, round=10**9 - 1) for each in far.references))
+    far = Vertex(far.block, tuple(replace(each, round=10**9 - 1) for each in far.references))
     thrice = Vertex(vertex(2, 3, first).block, tuple(Reference(1, each, first[3].name.vertex) for each in (3, 0, 1)))
     for false in (far, thrice):
         assert tell(replica, 3, false) == [Rejected(3, Reason.MALFORMED)]

@@ -1,8 +1,8 @@
 """Raft, rule by rule, against the extended version of its paper."""
 
 from collections import deque
+from copy import replace
 
-import msgspec
 import pytest
 
 from quorbit.consensus.protocols.raft import (
@@ -109,7 +109,7 @@ def test_a_replica_without_a_leader_asks_who_would_vote_for_it_and_then_for_vote
     for sender in (2, 2, 3):
         assert said(tell(replica, sender, Granted(View(2), early=True))) == []
     effects = tell(replica, 4, Granted(View(2), early=True))
-    assert said(effects) == [msgspec.structs.replace(question, early=False)]
+    assert said(effects) == [replace(question, early=False)]
     assert Entered(View(2), timed_out=True) in effects
     assert [promise.view for promise in promises(effects)] == [2]
     for sender, message in ((2, Granted(View(2), early=False)), (3, Granted(View(2), early=False))):

@@ -1,13 +1,13 @@
 """Leaders among recent voters (Carousel, arXiv 2110.00960): the rule, and what one replica makes of it."""
 
 from collections import Counter
+from copy import replace
 from itertools import groupby
 from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from quorbit import simulate
 from quorbit.bounds.prediction import scenario_bound

@@ -1,5 +1,6 @@
 """Tendermint against its paper: arXiv 1807.04938, algorithm 1. One rule a test, by its lines."""
 
+from copy import replace
 from typing import Any
 from unittest.mock import ANY
 
@@ -601,11 +602,11 @@ WEAK = [
     Standing(certificate(PRECOMMIT, 4_000_001, FIRST, 0, 0, 1)),
     Standing(certificate(PREVOTE, 4_000_001, FIRST)),
     Standing(certificate(PRECOMMIT, 8_000_002, FIRST)),
-    Standing(msgspec.structs.replace(certificate(PRECOMMIT, 4_000_001, FIRST), block=NIL)),
-    Standing(msgspec.structs.replace(NOTHING_YET, block=FIRST.id)),
+    Standing(replace(certificate(PRECOMMIT, 4_000_001, FIRST), block=NIL)),
+    Standing(replace(NOTHING_YET, block=FIRST.id)),
     Standing(NOTHING_YET, certificate(PRECOMMIT, 4_000_001, FIRST)),
     Standing(NOTHING_YET, polka(0, FIRST, 0, 1)),
-    Standing(NOTHING_YET, msgspec.structs.replace(polka(0, FIRST), block=NIL)),
+    Standing(NOTHING_YET, replace(polka(0, FIRST), block=NIL)),
     Standing(NOTHING_YET, None, RoundCertificate(View(4_000_001), *_replicas(0, 1), Height(1), (NIL,) * 2)),
     Standing(NOTHING_YET, None, RoundCertificate(View(8_000_002), *_replicas(0, 1, 2), Height(1), (NIL,) * 3)),
 ]

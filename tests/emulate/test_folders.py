@@ -2,12 +2,12 @@
 
 import json
 import sys
+from copy import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit.cli import main
 from quorbit.emulate.emulation_result import FILES, EmulationResult, ProgramReport

@@ -2,9 +2,7 @@
 
 import time
 from collections.abc import Callable
-from dataclasses import replace
-
-import msgspec
+from copy import replace
 
 from quorbit.consensus.notarizing import Nullify, Propose
 from quorbit.consensus.protocols.hotstuff import HotStuff
@@ -297,7 +295,7 @@ class CredulousRaft(Raft):
     """It votes for a candidate whatever that lacks."""
 
     def _on_request_vote(self, sender: ReplicaId, request: RequestVote) -> None:
-        super()._on_request_vote(sender, msgspec.structs.replace(request, last_view=request.view))
+        super()._on_request_vote(sender, replace(request, last_view=request.view))
 
 
 class HastyRaft(Raft):
@@ -391,13 +389,13 @@ class NeedyJolteon(Jolteon):
 class OddJolteon(Jolteon):
     """It bears what no committee is made for."""
 
-    facts = msgspec.structs.replace(Jolteon.facts, resilience=4)
+    facts = replace(Jolteon.facts, resilience=4)
 
 
 class NemoNemo(Mysticeti):
     """It bears crashes only."""
 
-    facts = msgspec.structs.replace(Mysticeti.facts, resilience=2)
+    facts = replace(Mysticeti.facts, resilience=2)
 
     class Parameters(DagParameters, frozen=True, kw_only=True):
         family: Relative = "nemo_nemo"

@@ -1,7 +1,7 @@
 """Attacks with well-formed messages: each finds the fault for which it was written, and spares the mended protocol."""
 
 import random
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

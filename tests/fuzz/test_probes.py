@@ -2,11 +2,11 @@
 
 import json
 import time
+from copy import replace
 from ctypes import c_bool
 from itertools import count
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit.cli import main
 from quorbit.consensus.protocols.jolteon import Jolteon

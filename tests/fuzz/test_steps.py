@@ -5,11 +5,11 @@ import os
 import random
 import subprocess
 import sys
+from copy import replace
 from itertools import islice
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit.cli import main
 from quorbit.consensus.protocols.hotstuff2 import HotStuff2

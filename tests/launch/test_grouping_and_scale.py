@@ -1,7 +1,7 @@
 """The assignment of replicas to node processes, and the choice of the time scale."""
 
 import math
-from dataclasses import replace
+from copy import replace
 from functools import cache
 
 import pytest

@@ -1,7 +1,7 @@
 """From what nodes handed in to a result: the same numbers as the run in virtual time whose traces they are."""
 
 import math
-from dataclasses import replace
+from copy import replace
 from itertools import pairwise
 from typing import Any
 

@@ -1,6 +1,7 @@
 """Replicas that share node processes give the results of virtual time, with clients, gossip and simulated crashes."""
 
-import msgspec
+from copy import replace
+
 import pytest
 
 from quorbit.node.process.frame_types import parse_frame
@@ -132,8 +133,8 @@ async def test_gasper_gives_the_results_of_virtual_time_over_gossip_and_after_a_
     assert real.consensus.committed_blocks >= 8
     assert real.propagation == ideal.propagation
     # A block's hash covers the signatures of its attestations, which differ between the two modes.
-    chain = msgspec.structs.replace(real.consensus.main_chain, head=ideal.consensus.main_chain.head)
-    assert msgspec.structs.replace(real.consensus, main_chain=chain) == ideal.consensus
+    chain = replace(real.consensus.main_chain, head=ideal.consensus.main_chain.head)
+    assert replace(real.consensus, main_chain=chain) == ideal.consensus
 
 
 async def test_a_relay_cannot_suppress_a_gossiped_broadcast_by_sending_other_content_under_its_name():
@@ -147,7 +148,7 @@ async def test_a_relay_cannot_suppress_a_gossiped_broadcast_by_sending_other_con
                 # Replica 5 is quicker than the origin, with a copy in which one bit of the signature is wrong.
                 signature = self.dispatchers[GROUPS[0]]._decode(copy.content).signature
                 wrong = copy.content.replace(signature, bytes([signature[0] ^ 1]) + signature[1:])
-                forged = encode_parcel(msgspec.structs.replace(copy, content=wrong))
+                forged = encode_parcel(replace(copy, content=wrong))
                 self.replicas[5].runner.stream.send(1, (-1,), forged, True)
             super()._publish(sender, to, payload)
 

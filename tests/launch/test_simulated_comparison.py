@@ -1,9 +1,9 @@
 """A run in real time says so if its simulation gives another headline time, and only then."""
 
 import re
+from copy import replace
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit import Result, simulate
 from quorbit.commands.cross_check import cross_checked

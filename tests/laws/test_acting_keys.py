@@ -4,7 +4,7 @@ The scenarios are in `key_trials`. A refusal is no effect: both scenarios of a t
 """
 
 import sys
-from dataclasses import replace
+from copy import replace
 
 import msgspec
 import pytest

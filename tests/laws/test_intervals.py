@@ -7,11 +7,11 @@ the measured shares.
 
 import re
 from collections import Counter
+from copy import replace
 from dataclasses import dataclass
 from functools import cache
 from statistics import geometric_mean
 
-import msgspec
 import pytest
 
 from quorbit.study.analysis import analyse
@@ -101,15 +101,12 @@ class Population:
     def draw(self, rng):
         """Return the rows of one study."""
         drawn = rng.choices(self.repetitions, k=REPETITIONS)
-        return [msgspec.structs.replace(row, repetition=at) for at, rows in enumerate(drawn) for row in rows]
+        return [replace(row, repetition=at) for at, rows in enumerate(drawn) for row in rows]
 
     def draw_equal(self, rng):
         """Return the rows of a study in which both variants are independent repetitions of the second."""
         return [
-            msgspec.structs.replace(row, variant=name)
-            for name in self.names
-            for row in self.draw(rng)
-            if row.variant == self.names[1]
+            replace(row, variant=name) for name in self.names for row in self.draw(rng) if row.variant == self.names[1]
         ]
 
     def compare(self, rows, metric):

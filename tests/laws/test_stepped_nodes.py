@@ -1,6 +1,6 @@
 """The law that a run on stepped nodes has the digest and the results of the same run in virtual time."""
 
-from dataclasses import replace
+from copy import replace
 from unittest import mock
 
 import pytest

@@ -1,8 +1,8 @@
 """Whether the backlog grows: on commits at given times, and in drawn runs at a known share of their capacity."""
 
+from copy import replace
 from types import SimpleNamespace
 
-import msgspec
 import numpy as np
 import pytest
 from scipy.stats import t
@@ -100,7 +100,7 @@ def test_few_commits_show_only_a_load_far_above_capacity(capacity, stable):
 @pytest.mark.parametrize(("segments", "interval"), [(4, "68.2 to 132"), (10, "77.4 to 123"), (None, "77.4 to 123")])
 def test_the_printed_interval_has_the_degrees_of_freedom_of_the_estimate(segments, interval):
     """Older results do not say how many segments they had."""
-    found = msgspec.structs.replace(
+    found = replace(
         told([7] * 19, gap_ms=10), backlog_growth_per_s=100.0, backlog_growth_se=10.0, backlog_growth_segments=segments
     )
     assert format_growth(found) == f"100 per second (95 % interval {interval})"

@@ -5,12 +5,12 @@ import json
 import shutil
 import subprocess
 import sys
+from copy import replace
 from datetime import UTC, datetime
 from functools import partialmethod
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 from pyarrow import parquet
 
 from quorbit import load_scenario, simulate

@@ -5,7 +5,7 @@ after it first ran on them. Each docstring gives the mistake and an execution wi
 Run one with `quorbit fuzz tests.mutants.blind_trial:NAME`.
 """
 
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.consensus.protocols.autobahn import Autobahn
 from quorbit.consensus.protocols.hotstuff import HotStuff

@@ -4,7 +4,7 @@ Their author knew the fuzzer, so they are no blind trial. The fuzzer was develop
 written before that work and first tried after it. Try one with `quorbit fuzz tests.mutants.certificate_rules:NAME`.
 """
 
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.consensus.protocols.alpenglow import Alpenglow
 from quorbit.consensus.protocols.autobahn import PREPARE, Autobahn

@@ -4,7 +4,7 @@ Each docstring gives the mistake and an execution within the fault bound that ex
 C and so on; Z is Byzantine. Try one with `quorbit fuzz tests.mutants.third_blind_trial:NAME`.
 """
 
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.consensus.effects import Adopted, Broadcast, Reason
 from quorbit.consensus.notarizing import Nullify

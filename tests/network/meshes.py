@@ -2,8 +2,7 @@
 
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
-from copy import copy
-from dataclasses import replace
+from copy import copy, replace
 from heapq import heappop, heappush
 from typing import Any
 

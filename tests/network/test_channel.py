@@ -1,6 +1,6 @@
 """Channels: each of the parts of one-way delay alone, and stacked; drops keep their reasons."""
 
-from dataclasses import replace
+from copy import replace
 
 import numpy as np
 import pytest

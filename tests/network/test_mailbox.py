@@ -3,7 +3,7 @@
 import asyncio
 import math
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Plans: what the rest sees of the network."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from itertools import permutations
 

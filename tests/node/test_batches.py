@@ -1,9 +1,9 @@
 """`[workload.batches]`: when batches are sealed, what blocks wait for, and that faults lose no transaction."""
 
 from collections import Counter, defaultdict
+from copy import replace
 from itertools import pairwise
 
-import msgspec
 import pytest
 
 from quorbit import simulate
@@ -140,7 +140,7 @@ def test_block_max_bytes_limits_the_number_of_batches_and_the_oldest_go_first():
     payload = pool.payloads(0)(9, 4 * DIGEST_BYTES - 1, GENESIS)
     assert payload == LanePayload(0, 5, 3 * DIGEST_BYTES, ((0, 0, 2), (1, 0, 3)))
     assert pool.valid(payload, GENESIS, 6)
-    parent = msgspec.structs.replace(GENESIS, payload=payload)
+    parent = replace(GENESIS, payload=payload)
     assert pool.payloads(0)(9, 1000, parent) == LanePayload(5, 1, DIGEST_BYTES, ((0, 2, 1), (1, 3, 0)))
     assert not pool.valid(payload, parent, 9), "the same batches again"
     assert not pool.valid(LanePayload(0, 1, DIGEST_BYTES, ((0, 0, 1),)), GENESIS, 9), "half a batch"

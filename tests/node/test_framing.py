@@ -1,6 +1,7 @@
 """Frames: what was signed is what is opened; whatever else arrives is refused for a reason, and nothing more."""
 
 from collections.abc import Iterator
+from copy import replace
 from typing import Any
 
 import msgspec
@@ -188,13 +189,13 @@ def test_a_frame_of_another_run_is_refused() -> None:
 
 @pytest.mark.parametrize("sender", [3, 10**9, LAUNCHER, ALL, -3, 2**64 - 1])
 def test_a_sender_who_is_no_member_is_refused(sender: int) -> None:
-    frame = msgspec.structs.replace(SMALL, sender=sender)
+    frame = replace(SMALL, sender=sender)
     assert {judge(sign_frame(frame, key)) for key in KEYS} == {Refusal.UNKNOWN_SENDER}
 
 
 def test_nobody_signs_for_another() -> None:
     for sender in MEMBERS:
-        frame = msgspec.structs.replace(SMALL, sender=sender)
+        frame = replace(SMALL, sender=sender)
         judged = [judge(sign_frame(frame, key)) for key in KEYS]
         expected: list[Any] = [Refusal.BAD_SIGNATURE] * 3
         expected[sender] = frame
@@ -204,7 +205,7 @@ def test_nobody_signs_for_another() -> None:
 def test_a_signature_is_for_one_frame_and_for_frames_only() -> None:
     signature = sign_frame(SMALL, KEYS[1])[:SIGNATURE_BYTES]
     for field, value in (("run", "s"), ("to", 2), ("incarnation", 6), ("serial", 3), ("body", LastWill())):
-        other = msgspec.structs.replace(SMALL, **{field: value})
+        other = replace(SMALL, **{field: value})
         assert judge(signature + packed(other), run=other.run) is Refusal.BAD_SIGNATURE
     # What a replica signs is no frame, even if it reads like one.
     content = packed(SMALL)
@@ -221,7 +222,7 @@ def test_only_its_launcher_gives_out_a_runs_configurations() -> None:
     assert judge_config(sign_frame(CONFIG, LAUNCHER_KEY)) == CONFIG.body
     # With the launcher's key in it, and another's signature; with another's key in it and that one's signature.
     assert judge_config(sign_frame(CONFIG, thief)) is Refusal.BAD_SIGNATURE
-    own = msgspec.structs.replace(CONFIG, body=NodeConfigFrame(thief.public, b"config"))
+    own = replace(CONFIG, body=NodeConfigFrame(thief.public, b"config"))
     assert judge_config(sign_frame(own, thief)) is Refusal.UNKNOWN_SENDER
     assert judge_config(sign_frame(own, LAUNCHER_KEY)) is Refusal.UNKNOWN_SENDER
 
@@ -229,11 +230,11 @@ def test_only_its_launcher_gives_out_a_runs_configurations() -> None:
 @pytest.mark.parametrize(
     "frame",
     [
-        msgspec.structs.replace(CONFIG, run="another"),
-        msgspec.structs.replace(CONFIG, sender=0),
-        msgspec.structs.replace(CONFIG, sender=ALL),
-        msgspec.structs.replace(CONFIG, body=RunStatus(1)),
-        msgspec.structs.replace(CONFIG, body=Piece(0, 1, LAUNCHER_KEY.public)),
+        replace(CONFIG, run="another"),
+        replace(CONFIG, sender=0),
+        replace(CONFIG, sender=ALL),
+        replace(CONFIG, body=RunStatus(1)),
+        replace(CONFIG, body=Piece(0, 1, LAUNCHER_KEY.public)),
     ],
 )
 def test_what_the_launcher_signed_for_something_else_is_no_configuration(frame: Frame) -> None:

@@ -1,9 +1,9 @@
 """The host: it carries out what a replica wants in order, charges the CPU, and keeps crashes honest."""
 
 from collections.abc import Callable, Sequence
+from copy import replace
 from typing import Any
 
-import msgspec
 import numpy as np
 import pytest
 
@@ -63,7 +63,7 @@ class Puppet:
         return self._event("start", now_ns, dict(recovered))
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
-        return self._event("receive", now_ns, sender, msgspec.structs.replace(message, signature=b""))
+        return self._event("receive", now_ns, sender, replace(message, signature=b""))
 
     def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
         return self._event("fire", now_ns, timer)
@@ -241,7 +241,7 @@ def test_signatures_of_long_ago_cost_again(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 def test_a_bad_signature_costs_its_verification_and_is_rejected() -> None:
-    forged = msgspec.structs.replace(VOTE, signature=b"x" * 64)
+    forged = replace(VOTE, signature=b"x" * 64)
     stage = Theatre(at_start(Send(ReplicaId(1), forged)), cpu=Cpu(verify_ns=40)).run()
     assert stage.told(1, "receive") == []
     assert stage.tape.events[-1] == ("rejected", 140, 1, 0, "bad_signature")

@@ -1,8 +1,8 @@
 """Keys: real signatures, one verification per distinct signature, and nothing forged passes."""
 
+from copy import replace
 from typing import Any
 
-import msgspec
 import pytest
 
 from quorbit.node.keys import Ed25519, Modelled, Notary, fingerprint
@@ -33,9 +33,7 @@ def certified(notary: Notary, *signers: int) -> QuorumCertificate:
 
 
 def envelope(notary: Notary, sender: int, message: Any) -> Envelope:
-    return Envelope(
-        ReplicaId(sender), msgspec.structs.replace(message, signature=notary.sign(ReplicaId(sender), message))
-    )
+    return Envelope(ReplicaId(sender), replace(message, signature=notary.sign(ReplicaId(sender), message)))
 
 
 @pytest.mark.parametrize("scheme_class", SCHEMES)
@@ -85,9 +83,9 @@ def test_what_a_message_carries_is_verified_too(scheme_class: Any) -> None:
     good = certified(notary, 0, 1, 3)
     assert notary.check(envelope(notary, 2, Proposal(child, good)))
     assert notary.verifications == 4
-    forged = msgspec.structs.replace(good, signatures=(*good.signatures[:2], bytes(64)))
+    forged = replace(good, signatures=(*good.signatures[:2], bytes(64)))
     assert not notary.check(envelope(notary, 2, Proposal(child, forged)))
-    borrowed = msgspec.structs.replace(good, signers=(ReplicaId(0), ReplicaId(1), ReplicaId(2)))
+    borrowed = replace(good, signers=(ReplicaId(0), ReplicaId(1), ReplicaId(2)))
     assert not notary.check(envelope(notary, 2, Proposal(child, borrowed)))
     assert notary.check(envelope(notary, 2, Proposal(child, genesis_certificate("vote"))))
 
@@ -96,7 +94,7 @@ def test_a_good_signature_of_another_statement_is_not_taken_for_known() -> None:
     notary = Notary(Modelled(4, b"seed"), b"d")
     sent = envelope(notary, 1, VOTE)
     assert notary.check(sent)
-    other = msgspec.structs.replace(VOTE, view=View(2), signature=sent.message.signature)
+    other = replace(VOTE, view=View(2), signature=sent.message.signature)
     assert not notary.check(Envelope(ReplicaId(1), other))
 
 

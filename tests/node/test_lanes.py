@@ -1,7 +1,7 @@
 """Lanes: what replicas keep of what clients send, and which of it they put into blocks."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 import msgspec
 import pytest

@@ -1,6 +1,7 @@
 """A node's configuration arrives as it was sent, and says when the node starts."""
 
 import zlib
+from copy import replace
 from typing import Any
 
 import msgspec
@@ -61,7 +62,7 @@ def config(source: int = 2, **changes: Any) -> NodeConfig:
     made = node_config_for(
         ReplicaId(source), RUN_CONFIG, timetable(source), members, ((1 * S, 2 * S), (5 * S, None)), 2.5
     )
-    return msgspec.structs.replace(made, **changes)
+    return replace(made, **changes)
 
 
 def test_a_configuration_arrives_as_it_was_written() -> None:

@@ -1,8 +1,8 @@
 """Frames are accepted only from the member that they name, on its own topic, by the receiver they are addressed to."""
 
 from collections.abc import Callable
+from copy import replace
 
-import msgspec
 import pytest
 
 from quorbit.node.process import topics
@@ -122,7 +122,7 @@ def node_config(key: SigningKey = LAUNCHER_KEY, run: str = RUN, to: int = ME) ->
 
 def run_status(serial: int, body: Body | None = None, key: SigningKey = LAUNCHER_KEY, **fields: object) -> bytes:
     frame = Frame(RUN, LAUNCHER, ALL, 1, serial, RunStatus(serial) if body is None else body)
-    return sign_frame(msgspec.structs.replace(frame, **fields), key)
+    return sign_frame(replace(frame, **fields), key)
 
 
 def listening() -> LauncherListener:

@@ -1,5 +1,6 @@
 """The wire: every message of every protocol survives it, and weighs what it is."""
 
+from copy import replace
 from typing import Any
 
 import msgspec
@@ -124,7 +125,7 @@ CUT = LaneCut(Height(1), GENESIS.id, (BATCH, BATCH))
 GAVE_UP_SLOT = GiveUp(View(4), ReplicaId(2), Proven(CUT, CERTIFICATE), CUT, View(3), signature=b"g" * 64)
 ATTESTED = Attestation("attestation", View(3), Height(1), BLOCK.id, ORIGIN, ORIGIN)
 VOTES = SignedVotes(ATTESTED, SIGNERS, SIGNATURES)
-BEACON = msgspec.structs.replace(CHILD, payload=with_body(CHILD.payload, encode_votes([VOTES])))
+BEACON = replace(CHILD, payload=with_body(CHILD.payload, encode_votes([VOTES])))
 SAMPLES: dict[type[Message], tuple[Message, int, int]] = {
     Vote: (Vote("vote", View(3), Height(1), BLOCK.id, signature=b"s" * 64), 0, 1),
     Proposal: (Proposal(CHILD, CERTIFICATE, GAVE_UP, signature=b"s" * 64), 512, 7),
@@ -209,7 +210,7 @@ def test_an_envelope_weighs_its_encoding_and_its_transactions(kind: type[Message
 @pytest.mark.parametrize(("n", "bits"), [(4, 1), (8, 1), (9, 2), (4_000, 500)])
 def test_an_aggregated_certificate_has_one_signature_and_a_bit_for_each_replica(n: int, bits: int) -> None:
     """Seen from outside: what is left of the message without its signers, plus what takes their place."""
-    bare = msgspec.structs.replace(CERTIFICATE, signers=(), signatures=())
+    bare = replace(CERTIFICATE, signers=(), signatures=())
     rest = len(encode(Advance(bare, signature=b"s" * 96))) - 2  # two empty lists
     headers = 2 + (2 if bits < 256 else 3)
     one = Envelope(ReplicaId(3), Advance(CERTIFICATE, signature=b"s" * 64), aggregated=n)
@@ -252,10 +253,10 @@ def test_a_certificate_with_fewer_signatures_than_signers_cannot_be_decoded() ->
 
 def test_a_signature_covers_the_statement_and_the_domain_but_not_itself() -> None:
     vote: Any = SAMPLES[Vote][0]
-    unsigned = msgspec.structs.replace(vote, signature=b"")
+    unsigned = replace(vote, signature=b"")
     assert signed_bytes(vote.statement(), b"d") == signed_bytes(unsigned.statement(), b"d")
     assert signed_bytes(vote.statement(), b"d") != signed_bytes(vote.statement(), b"e")
-    other = msgspec.structs.replace(vote, block=BlockId(bytes(32)))
+    other = replace(vote, block=BlockId(bytes(32)))
     assert signed_bytes(vote.statement(), b"d") != signed_bytes(other.statement(), b"d")
 
 

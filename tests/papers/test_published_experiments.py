@@ -3,12 +3,12 @@
 import json
 import os
 import re
+from copy import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import numpy as np
 import pytest
-from msgspec.structs import replace
 
 from quorbit import example_menu
 from quorbit.cli import main

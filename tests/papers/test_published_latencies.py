@@ -4,8 +4,8 @@ PBFT decisions follow each other and are independent. Blocks of chained HotStuff
 twenty stand in for them. Standard errors are the run's own, combined with the published ones.
 """
 
-import dataclasses
 import random
+from copy import replace
 from functools import cache
 from typing import Any
 
@@ -224,8 +224,8 @@ class OneVoteTooFew(Pbft):
     """A mutant: it certifies with one vote less than the committee's quorum."""
 
     def __init__(self, seat: Seat) -> None:
-        committee = dataclasses.replace(seat.committee, quorum=seat.committee.quorum - 1)
-        super().__init__(dataclasses.replace(seat, committee=committee))
+        committee = replace(seat.committee, quorum=seat.committee.quorum - 1)
+        super().__init__(replace(seat, committee=committee))
 
 
 @pytest.mark.validate

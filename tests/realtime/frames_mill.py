@@ -6,6 +6,7 @@ the most dangerous, and some frames among the bad ones have to be good, to show 
 
 import random
 from collections.abc import Callable, Iterator, Sequence
+from copy import replace
 from typing import Final, NamedTuple
 
 import msgspec
@@ -66,7 +67,7 @@ class Member:
     def frame(self, to: int, body: Body, **changes: int | str) -> Frame:
         """A frame whose serial is the next one; nobody has been told yet."""
         frame = Frame(self.run, self.number, to, _ALIEN, self._serial + 1, body)
-        return msgspec.structs.replace(frame, **changes)
+        return replace(frame, **changes)
 
     def message_frame(
         self, to: int, message: bytes, due_ns: int | None = None, count: int | None = None
@@ -402,7 +403,7 @@ class Mill:
         """A greeting of a member that counts its committee wrong."""
         member = self._member()
         n, expected = self._pick([(0, 4), (4, 0), (3, 3), (5, 4), (4, 5)])
-        greeting = msgspec.structs.replace(member.greeting(4, expected), sent_to=(0,) * n)
+        greeting = replace(member.greeting(4, expected), sent_to=(0,) * n)
         return self._waste("lame greeting", member, ALL, greeting, Refusal.MALFORMED)
 
     def deep(self) -> Parcel:
@@ -496,7 +497,7 @@ class Mill:
 
     def _vote(self, member: Member) -> bytes:
         vote = Vote(phase="prepare", view=View(0), height=Height(1), block=BlockId(self._random.randbytes(32)))
-        return encode(msgspec.structs.replace(vote, signature=self._notary.sign(ReplicaId(member.number), vote)))
+        return encode(replace(vote, signature=self._notary.sign(ReplicaId(member.number), vote)))
 
     def _body(self) -> tuple[Member, int, Body]:
         """What a member could say next, mostly a message."""

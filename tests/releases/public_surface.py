@@ -4,7 +4,6 @@
 is public. A line names one promise: something new is a new line and changes no other.
 """
 
-import dataclasses
 import enum
 import inspect
 import json
@@ -14,6 +13,7 @@ import re
 from annotationlib import Format, get_annotations
 from collections import Counter
 from contextlib import redirect_stdout
+from copy import replace
 from importlib.metadata import distribution
 from io import StringIO
 from itertools import chain, groupby
@@ -319,11 +319,11 @@ def replicas():
     yield from (("a ChainReplica's self.tree", line) for line in members(type(replica.tree)))
     raft = load_protocol("raft")
     yield from (("a Raft", line) for line in signature(".transfer_leadership", raft.transfer_leadership, skip=1))
-    made = raft(dataclasses.replace(SEAT, parameters=raft.Parameters()))
+    made = raft(replace(SEAT, parameters=raft.Parameters()))
     yield from (("a Raft", f"self.{name}") for name in vars(made) if name == "leads")
     miner = load_protocol("longest_chain")
     yield from (("a LongestChain", line) for line in signature(".choose_tip", miner.choose_tip, skip=1))
-    made = miner(dataclasses.replace(SEAT, parameters=miner.Parameters()))
+    made = miner(replace(SEAT, parameters=miner.Parameters()))
     yield from (("a LongestChain", f"self.{name}") for name in vars(made) if name == "tip")
 
 

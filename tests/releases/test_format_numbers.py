@@ -7,8 +7,8 @@ import json
 import shutil
 import subprocess
 import tomllib
+from copy import replace
 
-import msgspec
 import pytest
 from pyarrow import parquet
 
@@ -50,7 +50,7 @@ def stored(tmp_path_factory, unpacked):
         shutil.copy(file, rows)
     # A new emulation would need network namespaces.
     emulation = EmulationResult.read(unpacked("0.2.0/stored/emulation"))
-    msgspec.structs.replace(emulation, scenario=load_scenario("cosmos_hub")).write(folder / "emulation")
+    replace(emulation, scenario=load_scenario("cosmos_hub")).write(folder / "emulation")
     return folder
 
 

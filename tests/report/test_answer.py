@@ -2,13 +2,13 @@
 
 import math
 import re
+from copy import replace
 from io import StringIO
 from itertools import pairwise
 from pathlib import Path
 
 import numpy as np
 import pytest
-from msgspec.structs import replace
 from rich.console import Console
 
 from quorbit import load_scenario, simulate

@@ -3,6 +3,7 @@
 import gzip
 import json
 from collections import defaultdict
+from copy import replace
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -75,7 +76,7 @@ def test_the_same_run_gives_the_same_bytes(run: Result, tmp_path: Path) -> None:
 @pytest.mark.parametrize("end_s", [4.0, 3600.0])
 def test_cesium_finds_satellites_where_they_are(run: Result, end_s: float) -> None:
     """Cesium puts a polynomial through the positions that are nearest in time."""
-    longer = msgspec.structs.replace(run, engine=msgspec.structs.replace(run.engine, virtual_s=end_s))
+    longer = replace(run, engine=replace(run.engine, virtual_s=end_s))
     packets = {packet["id"]: packet for packet in czml_packets(longer)}
     constellation = build_world(run.scenario).constellation
     assert constellation is not None
@@ -127,7 +128,7 @@ def test_lines_hold_to_places_and_are_shown_within_the_run(run: Result, packets:
 
 
 def test_a_run_without_messages_has_places_and_no_lines(run: Result) -> None:
-    quiet = msgspec.structs.replace(run, links=run.links[:0], loads=run.loads[:0])
+    quiet = replace(run, links=run.links[:0], loads=run.loads[:0])
     assert not any("polyline" in packet for packet in czml_packets(quiet))
 
 

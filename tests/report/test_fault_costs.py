@@ -2,11 +2,11 @@
 
 import json
 import re
+from copy import replace
 from functools import cache
 from types import SimpleNamespace
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit import Result, load_scenario, simulate
 from quorbit.diagnosis.fault_cost import FaultCost

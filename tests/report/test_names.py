@@ -5,6 +5,7 @@ import io
 import json
 import re
 import shlex
+from copy import replace
 from html.parser import HTMLParser
 
 import msgspec
@@ -58,7 +59,7 @@ def study_of(names, question=""):
         for name in names
         for one in range(3)
     ]
-    return msgspec.structs.replace(analyse(rows, "consensus.finality_ms.p50", ("start",)), question=question)
+    return replace(analyse(rows, "consensus.finality_ms.p50", ("start",)), question=question)
 
 
 @pytest.mark.validate
@@ -153,7 +154,7 @@ def test_delays_for_other_testbeds(folder, tmp_path, capsys):
 @settings(max_examples=30)
 @given(title=st.text(st.characters(exclude_categories=["Cs"])))
 def test_perfetto_has_any_title(run, title):
-    named = msgspec.structs.replace(run, scenario=run.scenario.model_copy(update={"title": title}))
+    named = replace(run, scenario=run.scenario.model_copy(update={"title": title}))
     assert json.loads(msgspec.json.encode(trace_of(named)))["otherData"]["title"] == title
 
 

@@ -1,9 +1,9 @@
 """Causes other than faults that an answer names: timeouts, full blocks and the leader. Also the attackers' row."""
 
+from copy import replace
 from io import StringIO
 
 import pytest
-from msgspec.structs import replace
 from rich.console import Console
 
 from quorbit import simulate

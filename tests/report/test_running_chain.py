@@ -1,12 +1,12 @@
 """What the presets print: the figures of a running chain, what was changed, and how far to trust it."""
 
 import json
+from copy import replace
 from functools import cache
 
 import numpy as np
 import pyarrow as pa
 import pytest
-from msgspec.structs import replace
 
 from quorbit import load_scenario, run_study, simulate
 from quorbit.consensus.protocols.pbft import Pbft

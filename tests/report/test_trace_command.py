@@ -4,11 +4,11 @@ import json
 import os
 import re
 import sys
+from copy import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit.cli import main
 from quorbit.consensus.notarizing import Nullify

@@ -1,10 +1,10 @@
 """The rows of the host groups in the summary and on the page, and those that an answer names."""
 
+from copy import replace
 from functools import cache
 from io import StringIO
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit.commands.literal_console import LiteralConsole
 from quorbit.measure.head_results import HeadMetrics, MainChain

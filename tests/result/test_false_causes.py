@@ -1,7 +1,8 @@
 """A sentence names a cause only if it is large enough for the effect. Each run has something tiny or harmless."""
 
+from copy import replace
+
 import pytest
-from msgspec.structs import replace
 
 from quorbit import simulate
 from quorbit.network.delivery.faults import NETWORK_FAULTS, Duplicate, Slow

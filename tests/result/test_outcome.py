@@ -2,12 +2,12 @@
 
 import json
 import re
+from copy import replace
 from io import StringIO
 from pathlib import Path
 
 import numpy as np
 import pytest
-from msgspec.structs import replace
 from rich.console import Console
 
 from quorbit import Result, load_scenario, simulate

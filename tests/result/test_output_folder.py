@@ -5,11 +5,11 @@ import json
 import os
 import shutil
 import sys
+from copy import replace
 from itertools import count
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit import Result, load_scenario, load_study, run_study, simulate
 from quorbit.cli import main

@@ -1,10 +1,10 @@
 """A run stores its stalls, and names missing routes and busy processors only where they are the cause."""
 
+from copy import replace
 from itertools import combinations
 
 import numpy as np
 import pytest
-from msgspec.structs import replace
 
 from quorbit import simulate
 from quorbit.diagnosis import route_gaps

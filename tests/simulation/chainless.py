@@ -1,6 +1,6 @@
 """Algorithms without a chain, whose times are known in advance."""
 
-from dataclasses import replace
+from copy import replace
 from typing import Union
 
 from quorbit.consensus.protocols.pbft import Pbft

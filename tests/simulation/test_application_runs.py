@@ -1,6 +1,6 @@
 """Runs with an application in virtual time: execution, the mempool, faults, and the check of state roots."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,10 +1,10 @@
 """Algorithms without a chain: when their runs end, what is checked and said, and what is refused."""
 
 import re
+from copy import replace
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 from rich.console import Console
 
 from quorbit import Result, ScenarioError, simulate

@@ -1,8 +1,9 @@
 """A customer on fibre: it is no antenna, and its transactions are timed until the confirmation is back."""
 
+from copy import replace
+
 import numpy as np
 import pytest
-from msgspec.structs import replace
 
 from quorbit.network.delay_map import Outage
 from quorbit.network.model import WaitForContacts

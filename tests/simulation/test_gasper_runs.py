@@ -1,6 +1,7 @@
 """Gasper in whole runs: what its results say, what its checks catch, and what it refuses to believe."""
 
-import msgspec
+from copy import replace
+
 import pytest
 
 from quorbit import simulate
@@ -205,11 +206,11 @@ def changing_votes(change):
 
 
 def twice(vote):
-    return [vote, msgspec.structs.replace(vote, target=Checkpoint(vote.target.epoch, b"other"))]
+    return [vote, replace(vote, target=Checkpoint(vote.target.epoch, b"other"))]
 
 
 def from_genesis(vote):
-    return [msgspec.structs.replace(vote, source=Checkpoint(0, GENESIS.id)) if vote.target.epoch == 5 else vote]
+    return [replace(vote, source=Checkpoint(0, GENESIS.id)) if vote.target.epoch == 5 else vote]
 
 
 @pytest.mark.parametrize(("change", "words"), [(twice, "a second vote for epoch 0"), (from_genesis, "surrounds")])
@@ -223,7 +224,7 @@ def test_a_second_block_for_a_slot_is_found():
     def edit(replica, effect):
         if not isinstance(effect, Broadcast) or (block := effect.message.proposes()) is None:
             return [effect]
-        return [effect, Broadcast(BeaconBlock(msgspec.structs.replace(block, payload=block.payload.emptied())))]
+        return [effect, Broadcast(BeaconBlock(replace(block, payload=block.payload.emptied())))]
 
     assert "slashing rules" in failed(run(2, editing(edit)))
 
@@ -247,7 +248,7 @@ def test_forged_signatures_are_rejected_inside_any_message(place):
             return [effect]
         payload = with_body(block.payload, encode_votes([forged_votes(replica)]))
         forged = {
-            "block": BeaconBlock(msgspec.structs.replace(block, payload=payload)),
+            "block": BeaconBlock(replace(block, payload=payload)),
             "aggregate": Aggregates((forged_votes(replica),)),
             "answer": SignedAncestors((block,), (bytes(64),)),
         }

@@ -2,9 +2,9 @@
 
 from collections import defaultdict
 from collections.abc import Sequence
+from copy import replace
 from typing import Any, ClassVar
 
-import msgspec
 import pytest
 from hypothesis import given
 
@@ -124,7 +124,7 @@ def two_faced(protocol: type[Minimmit], *sides: Sequence[int], votes: bool) -> A
 
 
 def emptied(block: Block) -> Block:
-    return msgspec.structs.replace(block, payload=Payload(block.payload.first, 0, 0))
+    return replace(block, payload=Payload(block.payload.first, 0, 0))
 
 
 def with_two_faced(protocol: type[Minimmit], *sides: Sequence[int], votes: bool) -> Result:

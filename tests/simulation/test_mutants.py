@@ -1,9 +1,8 @@
 """Every check has a mutant that trips it, in a scenario able to show it; the honest protocol passes the same one."""
 
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
-import msgspec
 import pytest
 
 from quorbit.consensus.protocols.hotstuff import HotStuff
@@ -172,9 +171,9 @@ class Equivocating(Pbft):
             if self.me not in self.accomplices:
                 super().emit(effect)
             elif self.me == 0 and isinstance(message, PrePrepare):
-                other = msgspec.structs.replace(message.block, payload=Payload(message.block.payload.first, 0, 0))
+                other = replace(message.block, payload=Payload(message.block.payload.first, 0, 0))
                 if message.block.payload.count == 0:
-                    other = msgspec.structs.replace(other, payload=Payload(0, 1, 128))
+                    other = replace(other, payload=Payload(0, 1, 128))
                 for to, block in ((1, message.block), (2, other)):
                     self.support(ReplicaId(to), block)
                     for accomplice in self.accomplices - {0}:
@@ -258,7 +257,7 @@ class Forging(LongestChain):
         for effect in effects:
             message = effect.message if isinstance(effect, Broadcast) else None
             if self.me == 0 and isinstance(message, Mined) and message.block.view % 2:
-                super().emit(Broadcast(msgspec.structs.replace(message, signature=b"x" * 64)))
+                super().emit(Broadcast(replace(message, signature=b"x" * 64)))
             else:
                 super().emit(effect)
 
@@ -272,7 +271,7 @@ class Hasty(LongestChain):
     """Takes a block for final one confirmation too soon."""
 
     def __init__(self, seat: Seat) -> None:
-        super().__init__(replace(seat, parameters=msgspec.structs.replace(seat.parameters, confirmations=2)))
+        super().__init__(replace(seat, parameters=replace(seat.parameters, confirmations=2)))
 
 
 def test_a_block_that_is_final_too_soon_trips_confirmations() -> None:
@@ -287,7 +286,7 @@ class DoubleVoting(HotStuff):
         for effect in effects:
             super().emit(effect)
             if self.me == 1 and isinstance(effect, Send) and type(effect.message) is Vote:
-                super().emit(Send(effect.to, msgspec.structs.replace(effect.message, block=BlockId(bytes(32)))))
+                super().emit(Send(effect.to, replace(effect.message, block=BlockId(bytes(32)))))
 
 
 def test_a_double_voter_trips_no_double_vote() -> None:
@@ -301,7 +300,7 @@ class Amnesic(Pbft):
         for effect in effects:
             super().emit(effect)
             if self.me == 2 and isinstance(effect, Broadcast) and isinstance(effect.message, Vote):
-                super().emit(Broadcast(msgspec.structs.replace(effect.message, block=BlockId(bytes(32)))))
+                super().emit(Broadcast(replace(effect.message, block=BlockId(bytes(32)))))
 
 
 def test_a_double_voter_of_pbft_trips_it_too() -> None:
@@ -315,7 +314,7 @@ class WeakCertificates(HotStuff):
         for effect in effects:
             message = getattr(effect, "message", None)
             if self.me == 1 and isinstance(message, Proposal) and message.justify.view > 4:
-                super().emit(Broadcast(msgspec.structs.replace(message, justify=self.tampered(message.justify))))
+                super().emit(Broadcast(replace(message, justify=self.tampered(message.justify))))
             else:
                 super().emit(effect)
 
@@ -325,22 +324,22 @@ class WeakCertificates(HotStuff):
 
 class TooFewSigners(WeakCertificates):
     def tampered(self, justify: QuorumCertificate) -> QuorumCertificate:
-        return msgspec.structs.replace(justify, signers=justify.signers[:2], signatures=justify.signatures[:2])
+        return replace(justify, signers=justify.signers[:2], signatures=justify.signatures[:2])
 
 
 class DuplicateSigners(WeakCertificates):
     def tampered(self, justify: QuorumCertificate) -> QuorumCertificate:
-        return msgspec.structs.replace(justify, signers=justify.signers[:1] * 3, signatures=justify.signatures[:1] * 3)
+        return replace(justify, signers=justify.signers[:1] * 3, signatures=justify.signatures[:1] * 3)
 
 
 class ForgedSigners(WeakCertificates):
     def tampered(self, justify: QuorumCertificate) -> QuorumCertificate:
-        return msgspec.structs.replace(justify, signatures=(bytes(64),) * 3)
+        return replace(justify, signatures=(bytes(64),) * 3)
 
 
 class OtherBlock(WeakCertificates):
     def tampered(self, justify: QuorumCertificate) -> QuorumCertificate:
-        return msgspec.structs.replace(justify, view=View(justify.view - 1))
+        return replace(justify, view=View(justify.view - 1))
 
 
 class ForgedRounds(Tendermint):

@@ -1,6 +1,7 @@
 """A message that only passes on certificates costs no signature of its own."""
 
-import msgspec
+from copy import replace
+
 import pytest
 
 from quorbit.consensus.epochs.messages import BlockRange, FinalBlocks, FinalityProof, InEpoch, Proven, StateSnapshot
@@ -25,7 +26,7 @@ CPU = Cpu(sign_ns=1, verify_ns=10)
 
 
 def signed(message, letter=b"s"):
-    return msgspec.structs.replace(message, signature=letter * 64)
+    return replace(message, signature=letter * 64)
 
 
 NEW_VIEW = NewView(2, (signed(ViewChange(2, 0, PROOF, ()), b"v"),))

@@ -3,13 +3,13 @@
 import math
 import re
 import textwrap
+from copy import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 import msgspec
 import numpy as np
 import pytest
-from msgspec.structs import replace
 
 from quorbit import ScenarioError, load_scenario, simulate
 from quorbit.bounds.run_setup import setup_of

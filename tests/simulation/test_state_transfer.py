@@ -1,5 +1,6 @@
 """A new voter's application gets its state from the snapshot that an old voter sends."""
 
+from copy import replace
 from hashlib import sha256
 
 import msgspec
@@ -186,7 +187,7 @@ def test_a_changed_state_is_refused_and_leaves_the_application_as_it_was(tmp_pat
 
     def forge_first(self, state, state_hash, now_ns):
         true, root = msgspec.msgpack.decode(state, type=StateTransfer), self._instance.state_root()
-        forged = b"\xc1" if change is None else msgspec.msgpack.encode(msgspec.structs.replace(true, **change))
+        forged = b"\xc1" if change is None else msgspec.msgpack.encode(replace(true, **change))
         outcomes.append((adopt(self, forged, state_hash, now_ns), self._instance.state_root() == root))
         return adopt(self, state, state_hash, now_ns)
 
@@ -200,7 +201,7 @@ def test_a_state_at_another_position_than_the_chains_fails_the_check_of_state_ro
 
     def claim_later_blocks(self, position, now_ns):
         state = msgspec.msgpack.decode(export(self, position, now_ns), type=StateTransfer)
-        return msgspec.msgpack.encode(msgspec.structs.replace(state, position=10**9))
+        return msgspec.msgpack.encode(replace(state, position=10**9))
 
     monkeypatch.setattr(Executor, "snapshot", claim_later_blocks)
     monkeypatch.setattr(Executor, "adopt", lambda *_: True)

@@ -5,9 +5,9 @@ script. What the rest commit goes to the checks that ride along on every run.
 """
 
 from collections.abc import Callable, Collection, Iterable, Sequence
+from copy import replace
 from typing import Any
 
-import msgspec
 import pytest
 
 from quorbit.checks.invariants import Agreement, CommitOrder
@@ -243,7 +243,7 @@ class ForgetfulStore(Tendermint):
     def emit(self, *effects: Effect) -> None:
         for effect in effects:
             if isinstance(effect, Persist) and isinstance(effect.value, TendermintPromise):
-                effect = Persist(effect.key, msgspec.structs.replace(effect.value, locked=None, valid=None))
+                effect = Persist(effect.key, replace(effect.value, locked=None, valid=None))
             super().emit(effect)
 
 

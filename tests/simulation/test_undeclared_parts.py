@@ -1,7 +1,8 @@
 """A user's messages pay for what they carry. A run warns if none pays for the transactions."""
 
+from copy import replace
+
 import pytest
-from msgspec.structs import replace
 
 from quorbit import ScenarioError, load_scenario, simulate
 from quorbit.consensus.epochs.messages import InEpoch

@@ -1,7 +1,8 @@
 """Variants of built-in protocols: the forecast that they may use, and their hooks for leaders, timeouts and waits."""
 
+from copy import replace
+
 import pytest
-from msgspec.structs import replace
 
 from quorbit import Observer, ScenarioError, simulate
 from quorbit.bounds.prediction import scenario_bound

@@ -1,10 +1,9 @@
 """With `propose_empty = false`, a transaction wakes the leader. Latency does not depend on Δ, and other waits hold."""
 
-import dataclasses
+from copy import replace
 from itertools import pairwise
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit import simulate
 from quorbit.consensus.membership import timestamp_ns
@@ -236,7 +235,7 @@ def test_an_epochs_end_fills_no_window_with_empty_blocks(tmp_path, protocol):
 def test_an_epochs_end_wakes_a_subclass_that_builds_its_own_seat(tmp_path):
     class Smaller(HotStuff):
         def __init__(self, seat):
-            super().__init__(dataclasses.replace(seat, block_max_bytes=1000))
+            super().__init__(replace(seat, block_max_bytes=1000))
 
     assert_hands_over_in_time(simulate(quiet_handover(tmp_path, "hotstuff"), protocol=Smaller))
 

@@ -13,12 +13,12 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from copy import replace
 from functools import partial
 from itertools import count
 from pathlib import Path
 
 import dask
-import msgspec
 import pytest
 from dask.system import CPU_COUNT
 from distributed import Client, LocalCluster, as_completed
@@ -249,7 +249,7 @@ def test_a_cluster_that_starts_its_workers_on_demand_is_waited_for(tmp_path, mon
 
 def test_a_worker_that_joins_later_with_other_libraries_makes_no_row():
     (job,) = Sweep.of({"one": load_scenario("smoke")}).jobs(1)
-    parcel = msgspec.structs.replace(pack(job), source={**pack(job).source, "numpy": "0.1"})
+    parcel = replace(pack(job), source={**pack(job).source, "numpy": "0.1"})
     with pytest.raises(ValueError, match=r"joined later has numpy .*, but this machine has 0\.1"):
         run_portable_jobs([parcel])
 
@@ -293,7 +293,7 @@ def comparable(rows):
     """Leave out what describes the machine and the process."""
     measured = ("engine.wall_s", "engine.cpu_s", "engine.deliveries_per_s", "engine.peak_rss_mb")
     return {
-        row.key: msgspec.structs.replace(
+        row.key: replace(
             row,
             cpu_s=0,
             shares_modules=False,

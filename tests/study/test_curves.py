@@ -2,10 +2,10 @@
 
 import csv
 import io
+from copy import replace
 
 import numpy as np
 import pytest
-from msgspec.structs import replace
 
 from quorbit.study.analysis import analyse, reanalyse
 from quorbit.study.design.variants import design_of, variants_of

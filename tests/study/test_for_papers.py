@@ -1,10 +1,10 @@
 """What a study puts into figures, tables and pages that others read without the command line."""
 
 import csv
+from copy import replace
 from io import BytesIO
 from pathlib import Path
 
-import msgspec
 import numpy as np
 import pytest
 
@@ -40,7 +40,7 @@ def forks(theory):
         numbers = {FORKS: rate, "consensus.fork_rate.count": 1000 * rate, "consensus.fork_rate.of": 1000.0}
         numbers["bound.fork_rate.predicted"] = theory * rate
         rows += [Row(key="", variant=one.name, repetition=i, ok=True, mined=True, numbers=numbers) for i in range(3)]
-    return msgspec.structs.replace(analyse(rows, FORKS, ("start",), design_of(variants)), theory=True)
+    return replace(analyse(rows, FORKS, ("start",), design_of(variants)), theory=True)
 
 
 def notes_in(figure):
@@ -86,8 +86,7 @@ def test_the_margin_between_two_rates_is_not_read_as_points():
     rows, *_ = rows_of([TWO], [(240, 260, 250), (270, 230, 255)])
     numbers = [{FORKS: (count := row.numbers[FINALITY]) / 1000, "consensus.fork_rate.count": count} for row in rows]
     rows = [
-        msgspec.structs.replace(row, numbers=each | {"consensus.fork_rate.of": 1000.0})
-        for row, each in zip(rows, numbers, strict=True)
+        replace(row, numbers=each | {"consensus.fork_rate.of": 1000.0}) for row, each in zip(rows, numbers, strict=True)
     ]
     assert "of the ratio: 0.74 to 1.34" in analyse(rows, FORKS, ("start",)).verdict
 
@@ -96,7 +95,7 @@ def test_a_ranking_by_finality_also_gives_that_by_confirmation():
     rows, *rest = rows_of([TWO], [(100, 101, 102), (200, 202, 204)])
     confirmed = {"workload.confirmed_share": 1.0}
     waits = [confirmed | {"workload.confirmation_ms.p50": 1000 - 2 * row.numbers[FINALITY]} for row in rows]
-    rows = [msgspec.structs.replace(row, numbers=row.numbers | wait) for row, wait in zip(rows, waits, strict=True)]
+    rows = [replace(row, numbers=row.numbers | wait) for row, wait in zip(rows, waits, strict=True)]
     study = analyse(rows, *rest)
     assert words_of(study) == {("lost", "booked"): "higher"}
     assert words_of(study, "workload.confirmation_ms.p50") == {("lost", "booked"): "lower"}
@@ -138,7 +137,7 @@ def named_study(heading):
 
 def headings_in(study, key):
     """The texts that are above the legend or the rows, if `key` is on the axis."""
-    figure = chart(msgspec.structs.replace(study, design=study.design.with_main(key)), PHONE_IN)
+    figure = chart(replace(study, design=study.design.with_main(key)), PHONE_IN)
     figure.draw_without_rendering()
     texts = [text for text in (figure.legends[0].get_title(), *figure.axes[0].texts) if text.get_text()]
     assert all(figure.bbox.contains(*corner) for text in texts for corner in text.get_window_extent().corners())
@@ -238,8 +237,8 @@ def test_a_figure_has_a_few_words_for_each_symbol_and_no_line_through_a_chain_th
     rows, *rest = rows_of(["committee.count=4,7,10,13"], [(100, 101), (110, 111), (50, 51), (130, 131)])
     more = {"engine.virtual_s": 9.0, "bound.median_ms": 40.0}
     ideal = RunCaveat(kind="no_access_delay", summary="ground links are ideal", detail="", remedy="add an access delay")
-    rows = [msgspec.structs.replace(row, numbers=row.numbers | more, caveats=[ideal]) for row in rows]
-    rows[4:6] = (msgspec.structs.replace(row, outcome="stopped", last_final_s=2) for row in rows[4:6])
+    rows = [replace(row, numbers=row.numbers | more, caveats=[ideal]) for row in rows]
+    rows[4:6] = (replace(row, outcome="stopped", last_final_s=2) for row in rows[4:6])
     figure = chart(analyse(rows, *rest))
     assert notes_in(figure) == "† The chain stopped after 2 s. ‡ Ground links have no access delay."
     curve, bound = (line.get_ydata() for line in figure.axes[0].get_lines() if len(line.get_ydata()) == 4)

@@ -1,7 +1,8 @@
 """Like metrics share a panel of a study's figure, or at least its scale."""
 
+from copy import replace
+
 import pytest
-from msgspec.structs import replace
 
 from quorbit.scenario.models import label_of
 from quorbit.study.analysis import analyse, name_columns

@@ -2,9 +2,9 @@
 
 import json
 import re
+from copy import replace
 from pathlib import Path
 
-import msgspec
 import pytest
 
 from quorbit import load_scenario, load_study, run_study, simulate
@@ -51,8 +51,8 @@ class RealTime:
         lateness = LatenessPercentiles(p50=1.0, p99=6.0 if is_late else 1.0, max=6.0)
         engine = {"time_scale": scale, "lateness_ms": lateness, "invalid": "late" if is_late else None}
         partial = changes.pop("partial", False)
-        engine = msgspec.structs.replace(result.engine, **engine | changes)
-        return msgspec.structs.replace(result, engine=engine, partial=partial)
+        engine = replace(result.engine, **engine | changes)
+        return replace(result, engine=engine, partial=partial)
 
 
 @pytest.fixture

@@ -2,11 +2,10 @@
 
 import re
 import shlex
+from copy import replace
 from pathlib import Path
 
-import msgspec
 import pytest
-from msgspec.structs import replace
 
 from quorbit import load_scenario, run_study, simulate
 from quorbit.cli import main
@@ -109,8 +108,8 @@ def test_a_world_that_drops_its_load_is_not_called_faster():
     metric = "consensus.transaction_latency_ms.p50"
     values = dict(zip(MOVES, ([400, 404, 408], [200, 202, 204], [200, 202, 204]), strict=True))
     load = {"workload.submitted": 100, "workload.final": 99, "engine.virtual_s": 60}
-    sound = [msgspec.structs.replace(row, numbers=row.numbers | load) for row in rows_of(values, metric)]
-    overloaded = [msgspec.structs.replace(row, overloaded=row.numbers[metric] < 300) for row in sound]
+    sound = [replace(row, numbers=row.numbers | load) for row in rows_of(values, metric)]
+    overloaded = [replace(row, overloaded=row.numbers[metric] < 300) for row in sound]
     design = Design.of_names(MOVES, NETWORK)
     assert "the chain is faster" in analyse(sound, metric, (), design, notes=NOTES).verdict
     assert "it is not known whether the chain" in analyse(overloaded, metric, (), design, notes=NOTES).verdict

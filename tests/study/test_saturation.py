@@ -2,6 +2,7 @@
 
 import json
 import re
+from copy import replace
 from pathlib import Path
 from statistics import fmean
 
@@ -306,7 +307,7 @@ def test_a_chain_that_a_late_fault_stops_sustains_no_load():
     assert findings.capacities[0].transactions_per_s == 0
     assert "sustains no load" in findings.verdict
     assert "after its last fault" in as_markdown(findings)
-    never_started = [msgspec.structs.replace(row, ok=False) for row in run(plan.jobs(1))]
+    never_started = [replace(row, ok=False) for row in run(plan.jobs(1))]
     assert "sustains no load" in plan.analyse(never_started).verdict
 
 

@@ -1,10 +1,10 @@
 """Verdicts say no more than their repetitions show, in every shape of study."""
 
 import re
+from copy import replace
 
 import numpy as np
 import pytest
-from msgspec.structs import replace
 
 from quorbit.study.analysis import analyse
 from quorbit.study.design.variants import design_of, variants_of

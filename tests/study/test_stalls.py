@@ -2,10 +2,10 @@
 
 import csv
 import io
+from copy import replace
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit import run_study
 from quorbit.study.analysis import analyse, name_columns, reanalyse

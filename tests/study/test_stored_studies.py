@@ -4,6 +4,7 @@ import io
 import json
 import resource
 import shutil
+from copy import replace
 from pathlib import Path
 
 import msgspec
@@ -154,7 +155,7 @@ def runs(digest):
 
 @pytest.mark.parametrize("digest", ["old", "new"])
 def test_the_same_study_of_an_earlier_release_is_kept_with_its_page(tmp_path, digest):
-    study = msgspec.structs.replace(read_stored_study(RELEASED), asked="this")
+    study = replace(read_stored_study(RELEASED), asked="this")
     write_study(tmp_path, study, runs("old"), {})
     change(tmp_path, quorbit="1.5.0")
     (tmp_path / "report.html").write_text("its page")
@@ -162,14 +163,14 @@ def test_the_same_study_of_an_earlier_release_is_kept_with_its_page(tmp_path, di
     write_study(tmp_path, study, runs(digest), {})
     (kept,) = tmp_path.glob("earlier-*")
     assert not (tmp_path / "report.html").exists()
-    write_study(tmp_path, msgspec.structs.replace(study, asked="that"), runs("more"), {})
+    write_study(tmp_path, replace(study, asked="that"), runs("more"), {})
     assert len(list(tmp_path.glob("earlier-*"))) == 2
     assert {name: (kept / name).read_bytes() for name in before} == before
 
 
 @pytest.mark.validate
 def test_a_table_of_other_runs_is_noticed(tmp_path, capsys):
-    study = msgspec.structs.replace(read_stored_study(RELEASED), asked="this")
+    study = replace(read_stored_study(RELEASED), asked="this")
     for name in ("one", "other"):
         write_study(tmp_path / name, study, runs(name), {})
     assert main(["report", str(tmp_path / "one")]) == 0

@@ -2,9 +2,9 @@
 
 import csv
 import json
+from copy import replace
 from pathlib import Path
 
-import msgspec
 import numpy as np
 import pytest
 
@@ -107,8 +107,8 @@ def test_programs_read_the_estimate_too(default, tmp_path):
 def test_one_run_without_an_estimate_leaves_the_count_but_a_failed_run_does_not(default):
     first, *others = default.rows
     numbers = {key: value for key, value in first.numbers.items() if key != ESTIMATED}
-    assert default.plan.analyse([msgspec.structs.replace(first, numbers=numbers), *others]).metric == COUNTED
-    failed = msgspec.structs.replace(first, numbers={}, ok=False)
+    assert default.plan.analyse([replace(first, numbers=numbers), *others]).metric == COUNTED
+    failed = replace(first, numbers={}, ok=False)
     assert default.plan.analyse([failed, *others]).metric == ESTIMATED
 
 
@@ -228,7 +228,7 @@ def test_a_count_that_contradicts_the_estimate_leads_and_says_so():
 
 def test_the_count_leads_if_one_run_knows_of_gaps_in_contact(default):
     first, *others = default.rows
-    first = msgspec.structs.replace(first, numbers=first.numbers | {"consensus.unsampled_gaps": 1})
+    first = replace(first, numbers=first.numbers | {"consensus.unsampled_gaps": 1})
     seen = default.plan.analyse([first, *others])
     assert make_tables(seen)[0].header[1:] == ["Stale rate (%)", "Estimated stale rate (%)"]
     assert any("can miss gaps in contact" in each for each in seen.remarks())
@@ -237,14 +237,14 @@ def test_the_count_leads_if_one_run_knows_of_gaps_in_contact(default):
 @pytest.mark.parametrize(("blocks", "leads"), [(0.2, False), (5, True)])
 def test_the_estimate_leads_only_if_all_runs_together_have_enough_blocks_of_a_rare_miner(default, blocks, leads):
     rare = {"consensus.rare_miner_blocks": blocks}
-    rows = [msgspec.structs.replace(row, numbers=row.numbers | rare) for row in default.rows]
+    rows = [replace(row, numbers=row.numbers | rare) for row in default.rows]
     assert (default.plan.analyse(rows).metric == ESTIMATED) == leads
 
 
 def test_the_estimate_leads_if_no_run_is_long_enough_for_a_count(default):
     short = {"ok": False, "outcome": "undecided"}
     numbers = ({ESTIMATED: row.numbers[ESTIMATED], "outcome.needed_s": 60} for row in default.rows)
-    rows = [msgspec.structs.replace(row, numbers=next(numbers), **short) for row in default.rows]
+    rows = [replace(row, numbers=next(numbers), **short) for row in default.rows]
     assert default.plan.analyse(rows).metric == ESTIMATED
 
 

@@ -2,9 +2,9 @@
 # ruff: noqa: E501 - each expected line stands whole
 
 import re
+from copy import replace
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit.commands.study_runner import print_comparison
 from quorbit.study.analysis import analyse

@@ -1,6 +1,6 @@
 """The fault target "leader": whom it hits, what the result says, and where it is refused."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,10 +1,10 @@
 """The search for a run's limit: when it runs, what it costs, and how the answer and the page give it."""
 
 import sys
+from copy import replace
 from functools import cache
 from types import SimpleNamespace
 
-import msgspec
 import numpy as np
 import pytest
 
@@ -110,7 +110,7 @@ def test_the_answer_has_one_line_on_the_limit_and_the_bar_agrees(name):
 @slow
 def test_the_search_adds_one_key_which_is_stored(tmp_path):
     before, after = plain(*CASES["uplinks"]), checked(*CASES["uplinks"])
-    assert msgspec.structs.replace(after, limit=None).to_dict() == before.to_dict()
+    assert replace(after, limit=None).to_dict() == before.to_dict()
     after.write(tmp_path)
     assert answer(Result.read(tmp_path)) == answer(after)
 

@@ -7,7 +7,7 @@ import os
 import signal
 import weakref
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from io import StringIO
 from pathlib import Path

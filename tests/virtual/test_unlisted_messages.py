@@ -1,9 +1,9 @@
 """A protocol that sends a type which it has not listed gets an error that names it, also from inside a wrapper."""
 
+from copy import replace
 from typing import Annotated, Union
 
 import pytest
-from msgspec.structs import replace
 
 from quorbit import ProtocolError, simulate
 from quorbit.consensus.protocols.raft import Behind, Raft

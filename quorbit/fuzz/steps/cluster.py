@@ -6,7 +6,7 @@ The replicas run in the normal hosts, under the normal safety checks.
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from typing import Any, Final, cast
 

@@ -11,12 +11,12 @@ A field is named by its path, such as `block.height` or `cut.tips.2.block`. The 
 
 import random
 from collections.abc import Iterator, Sequence
+from copy import replace
 from functools import lru_cache
 from hashlib import blake2b
 from typing import Any, Final
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from quorbit.consensus.messages import Block, Message
 

@@ -15,11 +15,10 @@ Random schedules seldom reach these situations, so a campaign plays the probes f
 
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
+from copy import replace
 from functools import partial
 from itertools import islice, product
 from typing import Any, Final
-
-from msgspec.structs import replace
 
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Replica

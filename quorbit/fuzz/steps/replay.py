@@ -1,9 +1,8 @@
 """Replays a fuzzer script, a recorded list of deliveries, timers and restarts, to shrink it or describe its events."""
 
 from collections.abc import Iterator
+from copy import replace
 from typing import Final
-
-from msgspec.structs import replace
 
 from quorbit.consensus.effects import Committed, Entered, Reason, Rejected
 from quorbit.consensus.messages import Block

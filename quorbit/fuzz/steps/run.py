@@ -7,11 +7,10 @@ import os
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from copy import replace
 from itertools import chain
 from operator import attrgetter
 from typing import Final
-
-import msgspec
 
 from quorbit.consensus.messages import Message, QuorumCertificate, Vote
 from quorbit.consensus.replica import Checkpoints, Dag
@@ -272,7 +271,7 @@ class Run(Cluster):
         # The protocol's message classes may raise at any point here. A real node would then drop the message.
         with suppress(Exception):
             if changed is not None:
-                signed = msgspec.structs.replace(changed, signature=self.notary.sign(me, changed))
+                signed = replace(changed, signature=self.notary.sign(me, changed))
                 envelope = Envelope(me, decoder([type(signed)]).decode(encode(signed)))
                 return envelope if self.notary.check(envelope) else None
         return None

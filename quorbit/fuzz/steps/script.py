@@ -1,6 +1,7 @@
 """Fuzzer scripts and their TOML format. A script records a run's deliveries, timers and restarts for replay."""
 
 import re
+from copy import replace
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, NamedTuple
 
@@ -110,7 +111,7 @@ class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 def format_script(script: Script, comment: str) -> str:
-    tables = msgspec.to_builtins(msgspec.structs.replace(script, protocol=str(script.protocol)))
+    tables = msgspec.to_builtins(replace(script, protocol=str(script.protocol)))
     tables = protocol_keys(script.protocol) | tables | {"steps": [*map(str, script.steps)]}
     return "".join(f"# {' '.join(line.split())}\n" for line in comment.splitlines()) + tomli_w.dumps(tables)
 
@@ -125,9 +126,7 @@ def read_script(file: Path) -> Script:
         steps = msgspec.convert(tables.pop("steps", []), list[str])
         program = _start_program(tables, file.parent)
         script = msgspec.convert(tables, Script)
-        script = msgspec.structs.replace(
-            script, protocol=program or script.protocol, steps=tuple(map(Step.parse, steps))
-        )
+        script = replace(script, protocol=program or script.protocol, steps=tuple(map(Step.parse, steps)))
     except msgspec.MsgspecError as error:
         raise ValueError(str(error)) from None
     named = [

@@ -7,7 +7,7 @@ that is running.
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 from quorbit.consensus.byzantine import (

@@ -3,6 +3,7 @@
 import subprocess
 from collections import Counter
 from collections.abc import Callable, Sequence
+from copy import replace
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
@@ -136,7 +137,7 @@ class NodePool:
     def start(self) -> None:
         is_external = self._access.launcher in self._access.nodes  # ours may be slow to start on a busy machine
         self._check_permissions(CONNECT_TIMEOUT_S if is_external else RECONNECT_TIMEOUT_S)
-        self._config = msgspec.structs.replace(self._config, piece_bytes=self._find_piece_bytes())
+        self._config = replace(self._config, piece_bytes=self._find_piece_bytes())
         for node in self.nodes:
             node.start()
         for node in self.nodes:

@@ -4,8 +4,9 @@ A run stores every wait without a quorum as a stall. But a council needs no quor
 forward replicas need not be up at the same time.
 """
 
+from copy import replace
+
 import numpy as np
-from msgspec.structs import replace
 
 from quorbit.measure.pauses import STALL_FACTOR
 from quorbit.measure.running_chain import final_in_order

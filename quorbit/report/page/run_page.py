@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -142,7 +143,7 @@ def _list_assumptions(result: Result) -> list[Assumption]:
     """Return a run's assumptions. A user's protocol counts as unknown, so that a page is the same without its code."""
     scenario = result.scenario
     if scenario.consensus.protocol not in BUILT_IN:
-        scenario = scenario.model_copy(update={"consensus": scenario.consensus.model_copy(update={"protocol": ""})})
+        scenario = replace(scenario, consensus=replace(scenario.consensus, protocol=""))
     return list_assumptions(scenario, chainless=has_no_chain(result))
 
 

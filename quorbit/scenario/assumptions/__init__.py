@@ -6,6 +6,7 @@ its topic, or why it has none: see `quorbit.consensus.key_roles`.
 """
 
 from collections.abc import Callable, Mapping
+from copy import replace
 from typing import Final
 
 from quorbit.scenario.assumptions import broadcasts, network, protocol, real_chains, replicas
@@ -58,6 +59,6 @@ def list_assumptions(scenario: Scenario, *, chainless: bool = False) -> list[Ass
     chainless = chainless or (protocol is not None and protocol.facts.chainless)
     on_fibre = bool(scenario.committee) and all(each.on == TERRESTRIAL for each in scenario.committee)
     if on_fibre and not scenario.network.hybrid:
-        scenario = scenario.model_copy(update={"shell": ()})  # no message of the replicas reaches a satellite
+        scenario = replace(scenario, shell=())  # no message of the replicas reaches a satellite
     topics = (topic for topic in TOPICS if not (chainless and topic in _OF_CHAINS))
     return [found._replace(topic=topic) for topic in topics if (found := TOPICS[topic](scenario))]

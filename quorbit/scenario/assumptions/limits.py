@@ -4,6 +4,7 @@ A limit finds its keys by their roles and units. So a new bit rate or CPU time n
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from copy import replace
 from functools import cache
 from math import inf
 from typing import Any, Final, NamedTuple
@@ -140,7 +141,7 @@ def _replaced(part: Any, path: KeyPath, value: object) -> Any:
     if isinstance(key, int):
         return (*part[:key], _replaced(part[key], rest, value), *part[key + 1 :])
     if isinstance(part, BaseModel):
-        return part.model_copy(update={key: _replaced(getattr(part, key), rest, value)})
+        return replace(part, **{key: _replaced(getattr(part, key), rest, value)})
     return {**part, key: value}
 
 

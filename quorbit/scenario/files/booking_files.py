@@ -1,7 +1,8 @@
 """Reader for `network.bookings`: a table of the passes that are booked at ground stations."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from itertools import takewhile
 from pathlib import Path
 from typing import Final, NamedTuple

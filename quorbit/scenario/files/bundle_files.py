@@ -4,6 +4,7 @@ import os
 import stat
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
+from copy import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -59,7 +60,7 @@ class Portable(NamedTuple):
                 root, contents = found
                 names[root] = PROTOCOL_FOLDER
                 files |= {f"{PROTOCOL_FOLDER}/{name}": content for name, content in contents.items()}
-                scenario = scenario.model_copy(update={table: getattr(scenario, table).model_copy(update={key: root})})
+                scenario = replace(scenario, **{table: replace(getattr(scenario, table), **{key: root})})
         if written is not None and PROTOCOL_FOLDER in names.values():
             files[f"{PROTOCOL_FOLDER}/{WRITTEN_FILE}"] = os.fsencode(os.path.basename(written))
         return cls(scenario.toml(names), files)

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from quorbit.network.tables.table_columns import Column, Header, Match, name_key

@@ -4,7 +4,7 @@ A conflict within one layer is left for validation to report.
 """
 
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 from typing import Any, Final
 
 import numpy as np

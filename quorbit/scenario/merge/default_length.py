@@ -1,9 +1,8 @@
 """The length of a run whose scenario gives none: 20 blocks, or a minute if something depends on the time."""
 
+from copy import replace
 from math import isfinite
 from typing import Final
-
-from msgspec.structs import replace
 
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.checks.timeline import needs_timeline
@@ -70,13 +69,13 @@ def with_default_seconds(scenario: Scenario, duration_s: float = MINUTE_S) -> Sc
     """Return a scenario that runs for `duration_s` as if that were written, unless the user has given it a length."""
     if not has_default_length(scenario):
         return scenario
-    copy = scenario.model_copy(update={"duration_s": duration_s, "duration_blocks": None})
+    copy = replace(scenario, duration_s=duration_s, duration_blocks=None)
     copy._origin = _without_length(scenario)
     return copy
 
 
 def _with_length(scenario: Scenario, duration_s: float, blocks: int | None = None) -> Scenario:
-    copy = scenario.model_copy(update={"duration_s": duration_s, "duration_blocks": blocks})
+    copy = replace(scenario, duration_s=duration_s, duration_blocks=blocks)
     lengths: dict[KeyPath, float] = {DURATION: duration_s} if blocks is None else {DURATION: duration_s, BLOCKS: blocks}
     copy._origin = _without_length(scenario).with_derived(lengths)
     return copy

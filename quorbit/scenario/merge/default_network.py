@@ -5,9 +5,8 @@ connections. Loading writes the choice into `[network]`, so all later code reads
 has every key, so its `[origin]` says which of them were chosen, and which were written.
 """
 
+from copy import replace
 from typing import Any, Final
-
-from msgspec.structs import replace
 
 from quorbit.consensus.replica import LaneCuts
 from quorbit.network.arrays import SECOND_NS
@@ -205,7 +204,7 @@ def with_model_of_preset(scenario: Scenario) -> Scenario:
     """
     if scenario.real_chain is None or scenario.real_chain.preset is None:
         return scenario
-    healthy = scenario.model_copy(update={"fault": ()})  # an outage may force a detour, but must not change the model
+    healthy = replace(scenario, fault=())  # an outage may force a detour, but must not change the model
     return scenario if UsedParts(healthy).satellites else without_queues(scenario)
 
 
@@ -225,6 +224,6 @@ def _with_model(scenario: Scenario, old: str, new: str) -> Scenario:
     origin = scenario._origin
     if origin is None or not origin.implied_model or scenario.network.model != old:
         return scenario
-    copy = scenario.model_copy(update={"network": scenario.network.model_copy(update={"model": new})})
+    copy = replace(scenario, network=replace(scenario.network, model=new))
     copy._origin = replace(origin, transport_model=new)
     return copy

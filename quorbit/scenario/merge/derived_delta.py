@@ -1,5 +1,6 @@
 """Gives a loaded scenario the Δ that its network needs, with the times that loading has computed from the usual one."""
 
+from copy import replace
 from typing import Any
 
 from quorbit.consensus.replica import Replica
@@ -25,12 +26,12 @@ def with_derived_delta(scenario: Scenario, protocol: type[Replica], delta_ms: fl
     if pace is not None and is_derived(scenario, TIMEOUT, timeout_ms):
         timeout_ms = times[TIMEOUT] = paced_timeout_ms(keys, protocol, pace) or timeout_ms
     changes: dict[str, object] = {
-        "consensus": scenario.consensus.model_copy(update={str(path[-1]): value for path, value in times.items()})
+        "consensus": replace(scenario.consensus, **{str(path[-1]): value for path, value in times.items()})
     }
     is_default = has_default_length(scenario)
     if not is_default and is_derived(scenario, DURATION, scenario.duration_s):
         changes["duration_s"] = times[DURATION] = _duration_s(scenario, protocol, keys | {"timeout_ms": timeout_ms})
-    copy = scenario.model_copy(update=changes)
+    copy = replace(scenario, **changes)
     copy._origin = (scenario._origin or Origin()).with_derived(times)
     return with_default_length(copy) if is_default else copy
 

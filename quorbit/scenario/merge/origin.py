@@ -5,11 +5,11 @@ It has only the keys whose values can follow other keys. A value that no longer 
 
 import json
 from collections.abc import Iterable, Mapping
+from copy import replace
 from hashlib import blake2b
 from typing import Any, Final
 
 import msgspec
-from msgspec.structs import replace
 
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import Layers, find_preset, list_groups, table_at, tables_at, value_at

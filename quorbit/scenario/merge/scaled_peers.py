@@ -2,9 +2,8 @@
 
 import math
 from collections.abc import Mapping
+from copy import replace
 from typing import Any, Final
-
-from msgspec.structs import replace
 
 from quorbit.example_menu import Example, chain_names
 from quorbit.network.spreading.gossip import Gossip, GossipRules
@@ -67,8 +66,8 @@ def with_scaled_peers(scenario: Scenario, layers: Layers) -> Scenario:
     peers = peers_for(preset, Places(scenario).replicas)
     if peers == rules.peers:
         return scenario
-    gossip = getattr(network, Gossip.name).model_copy(update={"peers": peers})
-    copy = scenario.model_copy(update={"network": network.model_copy(update={Gossip.name: gossip})})
+    gossip = replace(getattr(network, Gossip.name), peers=peers)
+    copy = replace(scenario, network=replace(network, **{Gossip.name: gossip}))
     origin, key = scenario._origin or Origin(), key_text(PEERS)
     copy._origin = replace(
         origin, inherited=origin.inherited | {key: peers}, unadapted=origin.unadapted | {key: rules.peers}

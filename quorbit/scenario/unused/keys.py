@@ -1,6 +1,7 @@
 """Finds the keys that the user wrote and that cannot act, by the `Needs` in their declarations, and warns of them."""
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from copy import replace
 from functools import cache
 from typing import Final, NamedTuple
 
@@ -87,14 +88,14 @@ def copied_keys(tables: Mapping[str, object], overrides: Collection[KeyPath]) ->
 
 def excuse(scenario: Scenario, paths: Collection[KeyPath]) -> Scenario:
     """Return a copy of the scenario that does not warn of the keys at `paths`."""
-    copy = scenario.model_copy()
+    copy = replace(scenario)
     copy._excused = scenario._excused.union(paths)
     return copy
 
 
 def without_nodes(scenario: Scenario) -> Scenario:
     """Return a copy of the scenario that warns of the keys for node processes."""
-    copy = scenario.model_copy()
+    copy = replace(scenario)
     copy._without_nodes = True
     return copy
 

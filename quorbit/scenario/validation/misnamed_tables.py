@@ -1,6 +1,6 @@
 """Reads `[[faults]]` or `[fault]` as the table that was meant, so that the mistakes inside are reported with it."""
 
-from dataclasses import replace
+from copy import replace
 
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import Input

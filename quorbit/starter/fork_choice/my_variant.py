@@ -4,8 +4,7 @@ Sompolinsky and Zohar, "Secure High-Rate Transaction Processing in Bitcoin", FC 
 """
 
 from collections import Counter
-
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.protocol import Block, BlockId, Seat

@@ -2,8 +2,7 @@
 
 import math
 from collections.abc import Callable
-
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.protocol import Committee, Forecast, ReplicaId

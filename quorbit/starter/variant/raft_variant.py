@@ -1,8 +1,7 @@
 """RaftVariant: Raft whose leader hands over to the best-placed replica that is up."""
 
 import math
-
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.consensus.protocols.raft import Raft
 from quorbit.protocol import Message, Recovered, ReplicaId, Seat, SetTimer

@@ -7,6 +7,7 @@ design.
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from copy import replace
 from typing import Final, Literal
 
 import msgspec
@@ -99,7 +100,7 @@ class Design(msgspec.Struct, frozen=True):
     def for_figures(self) -> Design:
         """Return the design with each factor as axes and legends show it."""
         factors = [factor if factor.drawn is msgspec.UNSET else factor.drawn for factor in self.factors]
-        return msgspec.structs.replace(self, factors=factors)
+        return replace(self, factors=factors)
 
     def with_main(self, key: str = "") -> Design:
         """Return a copy of this study design that puts the varied setting `key` on the x-axis.
@@ -118,13 +119,13 @@ class Design(msgspec.Struct, frozen=True):
             if len(found) != 1:
                 keys = ", ".join(factor.key for factor in self.factors)
                 raise ValueError(f"{key}: must be a metric, or one of the keys that the study varies: {keys}")
-            return msgspec.structs.replace(self, main=found[0])
+            return replace(self, main=found[0])
         sizes = [len(factor.levels) for factor in self.factors]
         numeric = [index for index, factor in enumerate(self.factors) if factor.numeric]
         # A numeric setting with only two values is passed over if any other setting has more.
         curves = [index for index in numeric if sizes[index] > 2 or max(sizes) == 2]
         categories = [index for index, factor in enumerate(self.factors) if not factor.numeric and sizes[index] > 1]
-        return msgspec.structs.replace(self, main=max(curves, key=sizes.__getitem__, default=[*categories, 0][0]))
+        return replace(self, main=max(curves, key=sizes.__getitem__, default=[*categories, 0][0]))
 
     def has_baseline(self, factor: int) -> bool:
         """Return True if a study file names the values of this factor, so that their order is the user's choice."""
@@ -181,7 +182,7 @@ class Design(msgspec.Struct, frozen=True):
         texts = [level.text for level in factor.levels]
         levels = {name: [*self.variants[old], texts.index(level)] for name, (old, level) in variants.items()}
         values = {name: self.values.get(old, {}) for name, (old, _) in variants.items()}
-        return Design([*self.factors, msgspec.structs.replace(factor, named=False)], levels, values)
+        return Design([*self.factors, replace(factor, named=False)], levels, values)
 
 
 def capitalise(text: str) -> str:

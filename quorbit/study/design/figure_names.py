@@ -3,6 +3,7 @@
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
+from copy import replace
 from itertools import pairwise
 
 import msgspec
@@ -42,9 +43,9 @@ def with_figure_names(
         group = name_host_group(found[1], variants.values())
         of_group = [(variant, each.get(_key_in_results(group, variants[variant]))) for variant, each in runs]
         if shares := _find_shares(design, index, of_group):
-            factors[index] = msgspec.structs.replace(factor, drawn=_as_shares(factor, group, shares))
+            factors[index] = replace(factor, drawn=_as_shares(factor, group, shares))
     places = find_client_places(variants.values()) or msgspec.UNSET
-    return msgspec.structs.replace(design, factors=factors, client_places=places)
+    return replace(design, factors=factors, client_places=places)
 
 
 def name_host_group(chosen: str, scenarios: Iterable[Scenario]) -> str:

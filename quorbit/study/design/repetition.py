@@ -7,6 +7,7 @@ first leader also depends on the committee, since each replica gets its turn.
 """
 
 from collections.abc import Iterable
+from copy import replace
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -45,13 +46,13 @@ def with_epochs(scenario: Scenario, start: datetime | None) -> Scenario:
     reference time (`epoch`) are changed. Bookings in seconds are pinned too, because they follow the satellites.
     """
     shells = tuple(
-        shell.model_copy(update={"epoch": start}) if isinstance(shell, Walker) and shell.epoch is None else shell
+        replace(shell, epoch=start) if isinstance(shell, Walker) and shell.epoch is None else shell
         for shell in scenario.shell
     )
     network = scenario.network
     if network.bookings is not None and network.bookings_start is None and not read_bookings(network.bookings).absolute:
-        network = network.model_copy(update={"bookings_start": start})
-    return scenario.model_copy(update={"shell": shells, "network": network})
+        network = replace(network, bookings_start=start)
+    return replace(scenario, shell=shells, network=network)
 
 
 def _draw_first_leader(committee: Places, number: int, seed: int) -> int:
@@ -78,9 +79,9 @@ def _with_dish_phase(scenario: Scenario, offset_s: float) -> Scenario:
     pauses = list(map(Fault.model_validate, list_dish_faults(stations, offset_s)))
     if not pauses or "reconfiguration_offset_s" in scenario.network.model_fields_set:
         return scenario
-    network = scenario.network.model_copy(update={"reconfiguration_offset_s": offset_s})
+    network = replace(scenario.network, reconfiguration_offset_s=offset_s)
     own = (fault for fault in scenario.fault if not fault.of_dish)
-    return scenario.model_copy(update={"network": network, "fault": (*own, *pauses)})
+    return replace(scenario, network=network, fault=(*own, *pauses))
 
 
 def repetition(scenario: Scenario, number: int, start: datetime | None, over: tuple[str, ...], seed: int) -> Scenario:
@@ -112,5 +113,5 @@ def repetition(scenario: Scenario, number: int, start: datetime | None, over: tu
             offset = scenario.seed  # keep the placement under a new seed, unless `over` varies it
         if "places" in over and block.select in ("spread", *DRAWN) and block.on != LABORATORY:
             offset = draw(f"places/{place}", MOST)
-        committee.append(block.model_copy(update={"offset": offset}))
-    return scenario.model_copy(update={**changes, "committee": tuple(committee)})
+        committee.append(replace(block, offset=offset))
+    return replace(scenario, **{**changes, "committee": tuple(committee)})

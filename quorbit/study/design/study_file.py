@@ -4,6 +4,7 @@ import json
 import re
 from collections.abc import Mapping
 from contextlib import suppress
+from copy import replace
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -111,7 +112,7 @@ def read_study(file: Path) -> Study:
     except ValueError as error:
         raise ValueError(f"{file}: [study]: {error}") from None
     beside = file.parent / study.scenario
-    return msgspec.structs.replace(study, scenario=str(beside)) if beside.is_file() else study
+    return replace(study, scenario=str(beside)) if beside.is_file() else study
 
 
 def _explain_mistake(error: msgspec.ValidationError, table: Any) -> str:

@@ -2,11 +2,10 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from copy import replace
 from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any
-
-from msgspec.structs import replace
 
 from quorbit.network.tables.json_and_toml import parse_toml
 from quorbit.scenario import Scenario, ScenarioError, load_scenario

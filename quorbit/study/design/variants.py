@@ -4,9 +4,8 @@ import math
 import re
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from itertools import product
-from types import MappingProxyType
 from typing import Final, NamedTuple
 
 import msgspec
@@ -59,7 +58,7 @@ class Variant(NamedTuple):
         return tuple(Setting.read(f"{key}={value}", origin) for key, value in self.values)
 
 
-def variants_of(varied: Sequence[Varied], named: NamedVariants = MappingProxyType({})) -> list[Variant]:
+def variants_of(varied: Sequence[Varied], named: NamedVariants = frozendict()) -> list[Variant]:
     """Return all variants of a study, by forming every combination of the values that it varies.
 
     `varied` holds settings such as "key=a,b,c". `named` holds groups of hand-written variants, and each combination
@@ -93,7 +92,7 @@ def variants_of(varied: Sequence[Varied], named: NamedVariants = MappingProxyTyp
 
 
 def design_of(
-    variants: Sequence[Variant], labels: Mapping[str, str] = MappingProxyType({}), scenarios: Collection[Scenario] = ()
+    variants: Sequence[Variant], labels: Mapping[str, str] = frozendict(), scenarios: Collection[Scenario] = ()
 ) -> Design:
     """Build the `Design` that records which settings `variants` vary, and which values each variant uses.
 
@@ -113,7 +112,7 @@ def design_of(
             else (Factor.of_names(key, texts), texts)
         )
         if key not in labels and (table := _name_table(key, scenarios)):
-            factor = msgspec.structs.replace(_of_one_table(factor, table), drawn=_at_client_place(factor, scenarios))
+            factor = replace(_of_one_table(factor, table), drawn=_at_client_place(factor, scenarios))
         factors.append(factor)
         orders.append(order)
     indices = {

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from numbers import Real
 from pathlib import Path
-from types import MappingProxyType
 
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS
 from quorbit.node.protocol_registry import check_one_version, import_class
@@ -91,7 +90,7 @@ def name_function(function: ResultFunction) -> str:
 
 
 def load_functions(
-    metrics: Iterable[str], folder: Path | None, objects: Mapping[str, ResultFunction] = MappingProxyType({})
+    metrics: Iterable[str], folder: Path | None, objects: Mapping[str, ResultFunction] = frozendict()
 ) -> tuple[MetricFunction, ...]:
     """Load the functions among `metrics`. `objects` has those that were passed as such, whose state no hash covers."""
     keys = {split_direction(metric)[0] for metric in metrics}

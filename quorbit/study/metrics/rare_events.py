@@ -6,7 +6,7 @@ With few events, either is often a coincidence. The intervals here follow from t
 
 import math
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 import numpy as np

@@ -1,7 +1,7 @@
 """The success rate: which runs count as a success, and how shares of successful repetitions are compared."""
 
 import math
-from dataclasses import replace
+from copy import replace
 
 from quorbit.measure.statistics import wilson
 from quorbit.result.model import Result

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from typing import Final, NamedTuple
 
 from quorbit.scenario.labels import PERCENT, Label

@@ -1,9 +1,9 @@
 """The figure of a study: a panel for each kind of metric, the legend above them, and what its symbols mean below."""
 
 import math
+from copy import replace
 from typing import Final
 
-import msgspec
 from matplotlib.figure import Figure
 from matplotlib.layout_engine import ConstrainedLayoutEngine
 from matplotlib.lines import Line2D
@@ -68,7 +68,7 @@ def chart(
     if findings.sensitivity:
         return draw_tornado(findings, width_in, x_scale or findings.x_scale, runs, footnotes=footnotes)
     design = findings.design.for_figures()
-    findings = msgspec.structs.replace(findings, design=design)
+    findings = replace(findings, design=design)
     curves = findings.x is not None or design.axis.numeric
     shown = group_like_metrics(findings, curves=curves)
     heading = design.axis.label.text if not curves and _needs_heading(design.axis) else ""

@@ -1,7 +1,6 @@
 """Draws each run of a study as a dot. Only the study's page has them; a figure for a paper shows the means."""
 
 from collections.abc import Sequence
-from types import MappingProxyType
 from typing import Final
 
 from matplotlib.transforms import ScaledTranslation
@@ -12,7 +11,7 @@ lazy from quorbit.study.findings import Measure
 lazy from quorbit.study.metrics.units import DisplayUnit
 lazy from quorbit.study.output.notable_runs import RunsByVariant
 
-NO_RUNS: Final[RunsByVariant] = MappingProxyType({})
+NO_RUNS: Final[RunsByVariant] = frozendict()
 BESIDE_PT: Final = 4.5
 """Distance of the dots from their variant's marker and error bar, which would hide them."""
 

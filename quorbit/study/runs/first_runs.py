@@ -6,11 +6,11 @@ A scenario is stored as it ran, after the draw and with its files and code. So n
 import os
 import re
 from collections.abc import Callable, Sequence
+from copy import replace
 from hashlib import blake2b
 from pathlib import Path
 from typing import Final
 
-import msgspec
 lazy from pyarrow import Table
 
 from quorbit.node.handler_timeout import patience_s
@@ -91,4 +91,4 @@ def repeat_run(scenario: Scenario, row: Row, progress: Callable[[Progress], None
     """Repeat the run of `row`, once `check_repeatable` has passed. Raises KeyboardInterrupt if Ctrl-C stops it."""
     result = call_isolated_if_possible(lambda: simulate(scenario, progress=progress, patience_s=patience_s(os.environ)))
     # Some caveats depend on which keys the user wrote, and a stored scenario has them all.
-    return msgspec.structs.replace(result, caveats=row.caveats) if result.digest == row.digest else result
+    return replace(result, caveats=row.caveats) if result.digest == row.digest else result

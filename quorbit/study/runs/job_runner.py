@@ -4,10 +4,9 @@ import os
 from collections.abc import Callable, Iterable
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import nullcontext, suppress
+from copy import replace
 from pathlib import Path
 from typing import Final
-
-import msgspec
 
 from quorbit.launch import LaunchError
 from quorbit.measure.result_structs import flat_numbers
@@ -121,7 +120,7 @@ class _Runner:
             return row
         files = watch.finish(code, self._reported)
         self._reported.update(files.written)
-        row = msgspec.structs.replace(row, files=files, shares_modules=not is_isolating())
+        row = replace(row, files=files, shares_modules=not is_isolating())
         return with_warnings(row, _overwrite_warnings(code))
 
     def _simulate(self, job: Job) -> Row:
@@ -185,4 +184,4 @@ def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
     if result.engine.out_of_memory:
         return error_row(job, OUT_OF_MEMORY, outside=True)
     row = row_of(result, job.key, job.variant, job.repetition)
-    return with_functions(msgspec.structs.replace(row, numbers={**row.numbers, **probed}), result, job.functions)
+    return with_functions(replace(row, numbers={**row.numbers, **probed}), result, job.functions)

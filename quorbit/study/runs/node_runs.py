@@ -2,10 +2,8 @@
 
 import os
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 from typing import Final
-
-import msgspec
 
 from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.launch import LaunchError
@@ -83,4 +81,4 @@ def _with_lateness(result: Result) -> Result:
     """Keep a late run with a caveat. To leave it out would favour the variants that ask least of the machine."""
     remedy = "raise mqtt.time_scale, or use an idle machine"
     caveat = RunCaveat(kind=LATE, summary="includes runs with late messages", detail="", remedy=remedy)
-    return msgspec.structs.replace(result, caveats=[*(result.caveats or ()), caveat])
+    return replace(result, caveats=[*(result.caveats or ()), caveat])

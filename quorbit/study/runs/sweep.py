@@ -5,10 +5,9 @@ cache key, so an interrupted study resumes where it stopped.
 """
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from copy import replace
 from dataclasses import dataclass
 from pathlib import Path
-
-import msgspec
 
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.user_files.unseen_files import ALL_FILES
@@ -162,7 +161,7 @@ class Rows:
         """Return the stored results of `jobs`, skipping the jobs that have not finished."""
         # If several variants have identical runs, each gets a copy of the one result, labelled with its own name.
         return [
-            msgspec.structs.replace(self._rows[job.key], variant=job.variant, repetition=job.repetition)
+            replace(self._rows[job.key], variant=job.variant, repetition=job.repetition)
             for job in jobs
             if job.key in self._rows
         ]
@@ -207,7 +206,7 @@ def _run_in_turn(jobs: Sequence[Job], rows: Rows, execute: Execute) -> Iterator[
     for job in jobs:
         if job.key not in rows:
             scenario = at_time_scale(job.scenario, scales[job.variant]) if job.variant in scales else job.scenario
-            yield from execute([[msgspec.structs.replace(job, scenario=scenario)]], rows.file)
+            yield from execute([[replace(job, scenario=scenario)]], rows.file)
             rows.read_new_rows()
         for row in rows.of([job]):
             if row.time_scale is not None and not row.is_late:

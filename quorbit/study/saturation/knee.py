@@ -7,10 +7,9 @@ discards the failures of runs that were too short.
 
 import math
 from collections.abc import Generator
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from typing import Final
-
-import msgspec
 
 from quorbit.consensus.replica import Dag
 from quorbit.scenario import Fault, Scenario
@@ -114,7 +113,7 @@ def search_knee(scenario: Scenario) -> Search[Knee]:
             return replace(knee, with_full_blocks=full)
     # An overload can stop the commits, and a run that counts blocks would then go on until its limit.
     shortest_s = min(_FIRST_S, longest_s) if scenario.duration_blocks else scenario.duration_s
-    in_seconds = scenario.model_copy(update={"duration_blocks": None})
+    in_seconds = replace(scenario, duration_blocks=None)
     rate = max(offered_rate(scenario), LEAST_TRANSACTIONS / shortest_s)
     return (yield from close_in(in_seconds, Lengths(shortest_s, longest_s), rate, WIDE_STEP))
 
@@ -126,11 +125,11 @@ def _outlast_faults(scenario: Scenario) -> Scenario:
     """
     faults = tuple(_without_late_end(each, scenario.duration_s) for each in scenario.fault)
     if faults != scenario.fault:
-        scenario = scenario.model_copy(update={"fault": faults})
+        scenario = replace(scenario, fault=faults)
     needed_s = _PAST_FAULTS * min(last_fault_change_s(scenario), scenario.duration_s)
     if scenario.duration_blocks or needed_s <= scenario.duration_s:
         return scenario
-    return scenario.model_copy(update={"duration_s": needed_s})
+    return replace(scenario, duration_s=needed_s)
 
 
 def last_fault_change_s(scenario: Scenario) -> float:
@@ -141,7 +140,7 @@ def last_fault_change_s(scenario: Scenario) -> float:
 def _without_late_end(fault: Fault, duration_s: float) -> Fault:
     if fault.every_s is not None or fault.end_s is None or fault.end_s < duration_s:
         return fault
-    return fault.model_copy(update={"window_s": (fault.begin_s,)})
+    return replace(fault, window_s=(fault.begin_s,))
 
 
 def close_in(scenario: Scenario, lengths: Lengths, first_rate: float, growth: float = _SHORT_STEP) -> Search[Knee]:
@@ -181,7 +180,7 @@ def _try_load(scenario: Scenario, rate: float, lengths: Lengths) -> Search[Trial
 def _stretched(scenario: Scenario, duration_s: float, factor: float) -> tuple[Scenario, float]:
     """Return the scenario and the duration for a run that is `factor` times as long."""
     if scenario.duration_blocks:
-        scenario = scenario.model_copy(update={"duration_blocks": math.ceil(factor * scenario.duration_blocks)})
+        scenario = replace(scenario, duration_blocks=math.ceil(factor * scenario.duration_blocks))
     return scenario, _two_digits(factor * duration_s)
 
 
@@ -234,7 +233,7 @@ def _without_load_effect(row: Row, light: Row) -> Row:
     if not count or excess <= 3 * math.sqrt((light.unserved_share + 1 / count) / count):
         return row
     stranded_share = max(0.0, row.stranded_share - excess)
-    return msgspec.structs.replace(row, unserved_share=light.unserved_share, stranded_share=stranded_share)
+    return replace(row, unserved_share=light.unserved_share, stranded_share=stranded_share)
 
 
 def _fill_blocks_until_steady(scenario: Scenario) -> Search[tuple[Scenario, float]]:
@@ -242,13 +241,13 @@ def _fill_blocks_until_steady(scenario: Scenario) -> Search[tuple[Scenario, floa
     row = yield with_full_blocks(scenario)
     if blocks := scenario.duration_blocks:  # its lead-in makes it steady
         stretch = min(MOST_STRETCH, LEAST_TRANSACTIONS / (row.numbers.get("workload.final") or math.inf))
-        return scenario.model_copy(update={"duration_blocks": math.ceil(blocks * max(1, stretch))}), throughput_of(row)
+        return replace(scenario, duration_blocks=math.ceil(blocks * max(1, stretch))), throughput_of(row)
     longest_s = MOST_STRETCH * scenario.duration_s
     for _ in range(2):
         needed_s = _steady_s(row, scenario.duration_s, _startup_s(row, scenario.duration_s))
         if needed_s <= scenario.duration_s or scenario.duration_s >= longest_s:
             break
-        scenario = scenario.model_copy(update={"duration_s": min(longest_s, _two_digits(_MARGIN * needed_s))})
+        scenario = replace(scenario, duration_s=min(longest_s, _two_digits(_MARGIN * needed_s)))
         row = yield with_full_blocks(scenario)
     return scenario, throughput_of(row)
 

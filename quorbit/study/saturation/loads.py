@@ -1,6 +1,7 @@
 """Makes copies of a scenario with another load, or with some of its keys scaled."""
 
 from collections.abc import Collection
+from copy import replace
 from typing import Any, Final
 
 from quorbit.consensus.float_sums import sum_in_order
@@ -35,7 +36,7 @@ def with_load(scenario: Scenario, rate: float, duration_s: float) -> Scenario:
 
     Clients share the rate in their own proportions. They cannot be idle, so a rate of 0 keeps theirs.
     """
-    scenario = scenario.model_copy(update={"duration_s": duration_s})
+    scenario = replace(scenario, duration_s=duration_s)
     if scenario.client:
         return scale_keys(scenario, ["client.transactions_per_s"], rate / offered_rate(scenario) or 1.0)
     return _with_workload(scenario, transactions_per_s=rate, block_bytes=None)
@@ -54,8 +55,8 @@ def with_full_blocks(scenario: Scenario) -> Scenario:
 
 
 def _with_workload(scenario: Scenario, **keys: float | None) -> Scenario:
-    workload = scenario.workload.model_copy(update={**keys, "block_bytes_of": None})
-    return scenario.model_copy(update={"workload": workload})
+    workload = replace(scenario.workload, **{**keys, "block_bytes_of": None})
+    return replace(scenario, workload=workload)
 
 
 def scale_keys[SomeTable: Table](table: SomeTable, keys: Collection[str], factor: float, prefix: str = "") -> SomeTable:
@@ -70,4 +71,4 @@ def scale_keys[SomeTable: Table](table: SomeTable, keys: Collection[str], factor
 
     # A key that is updated counts as written, and would be reported if it has no effect.
     changed = {name: new for name, value in table if (new := scaled(prefix + name, value)) != value}
-    return table.model_copy(update=changed)
+    return replace(table, **changed)

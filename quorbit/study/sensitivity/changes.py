@@ -5,7 +5,7 @@ The alternatives become one more factor of an ordinary study. Trial runs then sh
 
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from quorbit.bounds.default_delta import with_default_delta
@@ -243,7 +243,7 @@ def _find_needs_s(row: Row, metric: Metric, share: float) -> Iterator[float]:
 
 
 def _with_durations(sweep: Sweep, durations_s: Mapping[str, float]) -> dict[str, Scenario]:
-    return {name: sweep.variants[name].model_copy(update={"duration_s": each}) for name, each in durations_s.items()}
+    return {name: replace(sweep.variants[name], duration_s=each) for name, each in durations_s.items()}
 
 
 def _is_steady(scenario: Scenario) -> bool:

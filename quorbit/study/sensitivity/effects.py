@@ -2,10 +2,8 @@
 
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from typing import Final, NamedTuple
-
-import msgspec
 
 from quorbit.measure.lead_in import counted_s
 from quorbit.report.number_format import counted
@@ -73,8 +71,8 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
     columns = dict(findings.columns)
     for name, column in findings.columns.items():
         if column.metric == findings.metric:
-            columns[name] = msgspec.structs.replace(column, **answer)
-    return msgspec.structs.replace(findings, **answer, columns=columns, changes=list(changes), sensitivity=found)
+            columns[name] = replace(column, **answer)
+    return replace(findings, **answer, columns=columns, changes=list(changes), sensitivity=found)
 
 
 def _without_variants(caveats: Sequence[Caveat], skipped: Collection[str]) -> Iterator[Caveat]:
@@ -82,7 +80,7 @@ def _without_variants(caveats: Sequence[Caveat], skipped: Collection[str]) -> It
     for caveat in caveats:
         names = [name for name in caveat.variants if name not in skipped]
         if names or not caveat.variants:
-            yield msgspec.structs.replace(caveat, variants=names)
+            yield replace(caveat, variants=names)
 
 
 def describe_refusal(change: Change) -> str:

@@ -2,11 +2,11 @@
 
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain, combinations
 from statistics import fmean
-from types import MappingProxyType
 from typing import Any, Final
 
 import numpy as np
@@ -62,7 +62,7 @@ class Comparison:
         metric: str,
         over: Sequence[str],
         design: Design | None = None,
-        substitutes: Mapping[str, str] = MappingProxyType({}),
+        substitutes: Mapping[str, str] = frozendict(),
     ) -> Comparison:
         """Compare a study's variants by `metric`, given one summary per run in `rows`.
 

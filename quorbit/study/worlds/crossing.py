@@ -1,9 +1,8 @@
 """Combines each variant of a study with each world."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from copy import replace
 from functools import partial
-
-from msgspec.structs import replace
 
 from quorbit.scenario import Scenario
 from quorbit.study.design.factors import Design

@@ -4,6 +4,7 @@ The replicas are in cities connected by fibre, in cities connected through satel
 """
 
 from collections.abc import Callable, Iterator, Mapping
+from copy import replace
 from functools import partial
 from itertools import count
 from typing import Final
@@ -67,14 +68,14 @@ def over_fibre(scenario: Scenario) -> Scenario:
     """Return the scenario with its stations connected by fibre, or by its table of round-trip times if it has one."""
     network = scenario.network
     terrestrial = "fibre" if network.terrestrial == "none" else network.terrestrial
-    stations = [each.model_copy(update={"fibre": True, "dish": None}) for each in scenario.ground_station]
+    stations = [replace(each, fibre=True, dish=None) for each in scenario.ground_station]
     keys = {
         "shell": (),
         "ground_station": tuple(stations),
         "fault": tuple(fault for fault in scenario.fault if not fault.of_dish),
-        "network": network.model_copy(update={"terrestrial": terrestrial, "hybrid": False}),
+        "network": replace(network, terrestrial=terrestrial, hybrid=False),
     }
-    on_fibre = _reattach_stations(scenario, TERRESTRIAL).model_copy(update=keys)
+    on_fibre = replace(_reattach_stations(scenario, TERRESTRIAL), **keys)
     return _reattach_users(_with_listed_followers(on_fibre, scenario), TERRESTRIAL, scenario)
 
 
@@ -85,14 +86,14 @@ def relayed(scenario: Scenario) -> Scenario:
     if scenario.real_chain is None and not any(station.fibre_only for station in hosts.values()):
         return _connect_users(_reattach_stations(scenario, GROUND), scenario)
     # These hosts would stay on their fibre, so each gets a dish in its place.
-    stations = [each.model_copy(update=_DISH) if each.name in hosts else each for each in scenario.ground_station]
+    stations = [replace(each, **_DISH) if each.name in hosts else each for each in scenario.ground_station]
     at_dish = {f"net/{name}": f"gs/{name}" for name in hosts}
-    clients = [each.model_copy(update={"at": at_dish.get(each.at, each.at)}) for each in scenario.client]
+    clients = [replace(each, at=at_dish.get(each.at, each.at)) for each in scenario.client]
     needs_fibre = bool(scenario.follower) or any(client.at.startswith("net/") for client in clients)
-    network = scenario.network.model_copy(update={"hybrid": scenario.network.hybrid and needs_fibre})
+    network = replace(scenario.network, hybrid=scenario.network.hybrid and needs_fibre)
     moved = _reattach_stations(scenario, GROUND)
     keys = {"ground_station": tuple(stations), "client": tuple(clients), "network": network}
-    return _with_moving_faults(_connect_users(moved.model_copy(update=keys), scenario), scenario)
+    return _with_moving_faults(_connect_users(replace(moved, **keys), scenario), scenario)
 
 
 def in_orbit(scenario: Scenario) -> Scenario:
@@ -109,8 +110,8 @@ def in_orbit(scenario: Scenario) -> Scenario:
         select = tuple(constellation.endpoints[taken[seat.replica]] for seat in own)
         shells = tuple(dict.fromkeys(endpoint.split("/")[1] for endpoint in select))
         place = {"on": shells, "select": select, "keep_order": True, "count": None, "offset": None}
-        committee.append(table.model_copy(update=place | values_of_hosts(scenario, [seat.host for seat in own])))
-    moved = scenario.model_copy(update={"committee": tuple(committee)})
+        committee.append(replace(table, **(place | values_of_hosts(scenario, [seat.host for seat in own]))))
+    moved = replace(scenario, committee=tuple(committee))
     return _with_moving_faults(_connect_users(moved, scenario), scenario)
 
 
@@ -143,7 +144,7 @@ def _nearest_satellites(scenario: Scenario) -> tuple[Constellation, list[GroundS
 def _with_moving_faults(world: Scenario, before: Scenario) -> Scenario:
     """Let faults follow the hosts of a city. In a real chain, the name of a station also means its host."""
     kinds = PLACE_TARGETS if before.real_chain else ("city",)
-    return world.model_copy(update={"fault": faults_on_hosts(before, world, seats_of(before), kinds)})
+    return replace(world, fault=faults_on_hosts(before, world, seats_of(before), kinds))
 
 
 def _is_station(endpoint: str) -> bool:
@@ -168,8 +169,8 @@ def _reattach_stations(scenario: Scenario, place: str) -> Scenario:
     committee = []
     for block in scenario.committee:
         select = block.select if isinstance(block.select, str) else tuple(_attach(each, place) for each in block.select)
-        committee.append(block.model_copy(update={"on": place, "select": select}))
-    return scenario.model_copy(update={"committee": tuple(committee)})
+        committee.append(replace(block, on=place, select=select))
+    return replace(scenario, committee=tuple(committee))
 
 
 # Clients and followers, which stay at their stations in every world
@@ -192,13 +193,13 @@ def _with_second_sites(scenario: Scenario) -> Scenario:
             if endpoint in following and _attach(endpoint, other) in hosts:
                 second = next(each for each in (f"{station.name} {n}" for n in count(2)) if each not in taken)
                 keys = _DISH if place == GROUND else {"fibre_only": True, "dish": None}
-                stations.append(station.model_copy(update=keys | {"name": second}))
+                stations.append(replace(station, **(keys | {"name": second})))
                 moves[endpoint] = _attach(f"gs/{second}", place)
                 taken.add(second)
     if not moves or scenario.consensus.epochs:
         return scenario
     sites = {"ground_station": tuple(stations), "follower": tuple(listed)}
-    apart = _with_listed_hosts(scenario, scenario).model_copy(update=sites)
+    apart = replace(_with_listed_hosts(scenario, scenario), **sites)
     return _move_users(apart, moves, _map_targets(scenario, moves))
 
 
@@ -235,7 +236,7 @@ def _with_listed_followers(world: Scenario, before: Scenario) -> Scenario:
             kept.append(table)
         elif select := tuple(each for each in table.select if _station_of(each) not in hosting):
             kept.append(Follower(on=table.on, select=select))
-    return world.model_copy(update={"follower": tuple(kept or listed)})  # if none is left, the run says why
+    return replace(world, follower=tuple(kept or listed))  # if none is left, the run says why
 
 
 def _list_users(world: Scenario) -> Iterator[str]:
@@ -253,8 +254,8 @@ def _connect_users(world: Scenario, before: Scenario) -> Scenario:
         return world
     on_fibre = {each.name for each in world.ground_station if not each.has_antenna}
     if new_dishes := on_fibre.intersection(map(_station_of, _list_users(world))):
-        stations = [each.model_copy(update=_DISH) if each.name in new_dishes else each for each in world.ground_station]
-        world = _with_listed_hosts(world, before).model_copy(update={"ground_station": tuple(stations)})
+        stations = [replace(each, **_DISH) if each.name in new_dishes else each for each in world.ground_station]
+        world = replace(_with_listed_hosts(world, before), ground_station=tuple(stations))
     return _reattach_users(world, GROUND, before)
 
 
@@ -264,8 +265,8 @@ def _with_listed_hosts(world: Scenario, before: Scenario) -> Scenario:
     for number, table in enumerate(world.committee):
         if isinstance(table.select, str):
             select = tuple(_endpoint_of(seat, table) for seat in seats if seat.table == number)
-            committee[number] = table.model_copy(update={"select": select, "keep_order": True, "offset": None})
-    return world.model_copy(update={"committee": tuple(committee)})
+            committee[number] = replace(table, select=select, keep_order=True, offset=None)
+    return replace(world, committee=tuple(committee))
 
 
 def _reattach_users(world: Scenario, place: str, before: Scenario) -> Scenario:
@@ -278,12 +279,12 @@ def _reattach_users(world: Scenario, place: str, before: Scenario) -> Scenario:
         Follower(on=place, select=table.select) if table.on in (GROUND, TERRESTRIAL) else table
         for table in moved.follower
     ]
-    return moved.model_copy(update={"follower": tuple(followers)})
+    return replace(moved, follower=tuple(followers))
 
 
 def _move_users(world: Scenario, moves: Mapping[str, str], targets: Mapping[str, list[str]]) -> Scenario:
     """Give new endpoints to clients, listed followers and faults' victims. `targets` replaces the faults' targets."""
-    clients = [client.model_copy(update={"at": moves.get(client.at, client.at)}) for client in world.client]
+    clients = [replace(client, at=moves.get(client.at, client.at)) for client in world.client]
     followers = list(world.follower)
     for number, table in enumerate(followers):
         if table.on in (GROUND, TERRESTRIAL):
@@ -294,5 +295,5 @@ def _move_users(world: Scenario, moves: Mapping[str, str], targets: Mapping[str,
         new = {"victims": tuple(moves.get(name, name) for name in old["victims"])}
         if not fault.of_dish:
             new["target"] = tuple(each for name in old["target"] for each in targets.get(name, [name]))
-        faults.append(fault.model_copy(update={key: names for key, names in new.items() if names != old[key]}))
-    return world.model_copy(update={"client": tuple(clients), "follower": tuple(followers), "fault": tuple(faults)})
+        faults.append(replace(fault, **{key: names for key, names in new.items() if names != old[key]}))
+    return replace(world, client=tuple(clients), follower=tuple(followers), fault=tuple(faults))

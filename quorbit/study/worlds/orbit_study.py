@@ -1,11 +1,10 @@
 """Plans `--worlds` for a chain without satellites: the ground against both models of Starlink."""
 
 from collections.abc import Iterator
+from copy import replace
 from math import inf
 from pathlib import Path
 from typing import Final, NamedTuple
-
-from msgspec.structs import replace
 
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.scenario import Scenario
@@ -66,7 +65,7 @@ def load_world(merged: MergedStudy, variant: Variant, world: StarlinkWorld) -> S
     settings = [f"constellation={world.constellation}", f"network.model={ground.network.model}", *links]
     scenario = merged.scenario_of(variant, settings)
     if stands_still(scenario):
-        return scenario.model_copy(update={"network": scenario.network.model_copy(update=dict.fromkeys(_MOTION, inf))})
+        return replace(scenario, network=replace(scenario.network, **dict.fromkeys(_MOTION, inf)))
     return scenario
 
 

@@ -2,11 +2,11 @@
 
 from collections import Counter
 from collections.abc import Sequence
+from copy import replace
 from dataclasses import dataclass
 from heapq import heapify, heapreplace
 from typing import NamedTuple
 
-import msgspec
 import numpy as np
 
 from quorbit.consensus.messages import Block, Message, UnsentProposal
@@ -100,7 +100,7 @@ def make_block(machine: Machine, parent: Block, timer: MiningTimer, now_ns: int)
     config, me = machine.setup.config, timer.miner
     payload = machine.mempool.payloads(me)(timer.found_ns, config.block_max_bytes, parent)
     message = mined(parent, me, timer.serial, payload)
-    signed = msgspec.structs.replace(message, signature=machine.notary.sign(me, message))
+    signed = replace(message, signature=machine.notary.sign(me, message))
     envelope = Envelope(me, signed, None, False, *config.cpu.sizing(config.committee.n))
     unknown_ns = np.full(config.committee.n - 1, UNDER_WAY, np.int64)
     return MinedBlock(message.block, timer.found_ns, now_ns, message, envelope, now_ns + config.cpu.sign_ns, unknown_ns)

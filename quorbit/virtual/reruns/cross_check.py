@@ -1,6 +1,6 @@
 """Makes the reruns that follow a single run, which users know as its cross-check."""
 
-from msgspec.structs import replace
+from copy import replace
 
 from quorbit.node.fresh_modules import SecondImportError
 from quorbit.node.user_files.file_use import RefusedWriteError

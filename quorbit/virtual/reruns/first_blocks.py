@@ -1,6 +1,7 @@
 """Repeats the first blocks of a run with something changed, to measure what that change does."""
 
 from collections.abc import Callable, Collection
+from copy import replace
 from math import ceil, inf
 from typing import Final, NamedTuple
 
@@ -71,13 +72,12 @@ def held_steady(scenario: Scenario, duration_s: float, lasting: Collection[int])
     """
     still = {"update_interval_s": inf, "reconfiguration_interval_s": inf}
     faults = (_steady(fault, duration_s, is_lasting=number in lasting) for number, fault in enumerate(scenario.fault))
-    return scenario.model_copy(
-        update={
-            "duration_s": duration_s,
-            "duration_blocks": None,
-            "network": scenario.network.model_copy(update=still),
-            "fault": tuple(faults),
-        }
+    return replace(
+        scenario,
+        duration_s=duration_s,
+        duration_blocks=None,
+        network=replace(scenario.network, **still),
+        fault=tuple(faults),
     )
 
 
@@ -85,7 +85,7 @@ def _steady(fault: Fault, duration_s: float, *, is_lasting: bool) -> Fault:
     """Move a fault to the start of the rerun, or behind its end. It keeps its number, which seeds its draws."""
     if fault.every_s is not None:
         return fault
-    return fault.model_copy(update={"window_s": (0.0,) if is_lasting else (2 * duration_s,)})
+    return replace(fault, window_s=(0.0,) if is_lasting else (2 * duration_s,))
 
 
 def find_long_faults(scenario: Scenario, run_s: float) -> list[int]:

@@ -1,10 +1,9 @@
 """Compares a run in real time with a simulation, whose network has the queues and shared uplinks that nodes lack."""
 
 from contextlib import redirect_stdout
+from copy import replace
 from io import StringIO
 from typing import Final
-
-from msgspec.structs import replace
 
 from quorbit.diagnosis.caveats import DIFFERS_FROM_SIMULATION, RunCaveat
 from quorbit.diagnosis.compared_times import CONFIRMATION, DONE, MEDIANS, TRANSACTION_LATENCY

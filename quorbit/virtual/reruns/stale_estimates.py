@@ -3,8 +3,9 @@
 No run loses the estimate from its own blocks for what they met, since a study would then average only the lucky runs.
 """
 
+from copy import replace
+
 import numpy as np
-from msgspec.structs import replace
 
 from quorbit.bounds.contact_gaps import find_cut_off_miners, list_probes_ns
 from quorbit.bounds.fork_estimates import why_no_estimate
