@@ -129,7 +129,7 @@ def main() -> int:
     parser.add_argument("--baseline", metavar="COMMIT", help="the commit to compare with [default: the last release]")
     parser.add_argument("--write", action="store_true", help="put the figures into benchmarks/README.md")
     given = parser.parse_args()
-    names = [name for word in given.jobs for name in GROUPS.get(word, [word])] or list(JOBS)
+    names = [*GROUPS.get(word, [word]) for word in given.jobs] or list(JOBS)
     if unknown := [name for name in names if name not in JOBS]:
         parser.error(f"{unknown[0]}: must be one of {', '.join(GROUPS | JOBS)}")
     measured, failed = [], []

@@ -33,7 +33,7 @@ def measured_ms(phase):
     """Return the median time from a block's miner to another host under Linux."""
     _, rows = measurements.stored("gossip")
     blocks = [row for row in rows if (row["pushed"], row["bytes"]) == (phase.pushed, phase.size_bytes)]
-    return median(after_ms for block in blocks for after_ms in block["after_ms"])
+    return median(*block["after_ms"] for block in blocks)
 
 
 def simulated_ms(phase, model, **gossip):

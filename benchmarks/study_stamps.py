@@ -86,5 +86,5 @@ def _figures_of(findings: Findings) -> list[str]:
 
 def _kinds_of_caveats(findings: Findings) -> list[tuple[str, list[bool]]]:
     """Return the kind of each caveat, and for each variant whether it has that caveat."""
-    caveats = (caveat for measure in findings.measures for caveat in measure.caveats)
+    caveats = (*measure.caveats for measure in findings.measures)
     return sorted((each.kind, [name in each.variants for name in findings.design.variants]) for each in caveats)

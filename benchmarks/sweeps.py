@@ -17,6 +17,6 @@ def measure() -> dict[str, float]:
     settings = {protocol: (f"consensus.protocol={protocol}", WITHOUT_QUEUES) for protocol in PROTOCOLS}
     sweep = Sweep.of({protocol: load_scenario("smoke", own) for protocol, own in settings.items()})
     began_s = time.process_time()
-    rows = [row for number in range(1, REPETITIONS + 1) for row in run_jobs(sweep.jobs(number))]
+    rows = [*run_jobs(sweep.jobs(number)) for number in range(1, REPETITIONS + 1)]
     beyond_s = time.process_time() - began_s - sum(row.cpu_s for row in rows)
     return {"study-run": beyond_s / len(rows) * 1e3}

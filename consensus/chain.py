@@ -100,7 +100,7 @@ def _choose_evictions(table: Mapping[BlockId, _Missing]) -> list[BlockId]:
     Blocks that were mentioned only by peers with many entries in the table are dropped first.
     """
     # Ids that attackers invent in bulk go before a block that an honest replica needs, even if attackers collude.
-    load = Counter(replica for each in table.values() for replica in each.named_by)
+    load = Counter(*each.named_by for each in table.values())
     # An entry's score is the lowest load among the peers that referred to it. High scores go first, then old entries.
     lightest = {name: min(load[replica] for replica in each.named_by) for name, each in table.items()}
     return sorted(lightest, key=lightest.__getitem__, reverse=True)[: len(table) // EVICTION_DIVISOR]

@@ -343,7 +343,7 @@ class Outage:
 
 def boundaries_ns(outages: Sequence[Outage], until_ns: int) -> list[int]:
     """Return the times in (0, `until_ns`] at which outages begin or end, ascending."""
-    times_ns = {time_ns for outage in outages for time_ns in outage.boundaries_ns}
+    times_ns = {*outage.boundaries_ns for outage in outages}
     return sorted(time_ns for time_ns in times_ns if 0 < time_ns <= until_ns)
 
 
@@ -494,8 +494,8 @@ class MatrixDelays(DelayMap):
         receivers = self._shape[1]
         gone = frozenset().union(*(outage.endpoints for outage in outages))
         out = np.array([endpoint in gone for endpoint in self.endpoints], dtype=np.bool_)
-        links = {link for outage in outages for link in outage.links}
-        cut_ends = sorted({end for link in links for end in link})
+        links = {*outage.links for outage in outages}
+        cut_ends = sorted({*link for link in links})
         # A member's fate is 1 if it is down. Otherwise it is its endpoint's own number if that has lost a link, or 0.
         own = {end: number for number, end in enumerate(cut_ends, start=2)}
         ends = np.array([own.get(endpoint, 0) for endpoint in self.endpoints], dtype=np.int64)

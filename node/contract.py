@@ -101,7 +101,7 @@ class Contract:
         self._name = name
         self._grammar = EffectValidator(wire_messages(protocol.messages, membership), n)
         self._attacks = attacks or {}
-        classes = {attack for own in self._attacks.values() for attack in own.values()}
+        classes = {*own.values() for own in self._attacks.values()}
         modules = {protocol.__module__}
         for attack in classes:
             modules.update(base.__module__ for base in attack.__mro__ if not is_ours(base.__module__))

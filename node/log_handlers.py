@@ -47,7 +47,7 @@ def muting_handlers() -> Iterator[None]:
     """
     earlier, thread, loaded = _list_handlers(), get_ident(), set(sys.modules)
     with logging_once(), ExitStack() as afterwards:
-        for handler in {each for handlers in earlier.values() for each in handlers}:
+        for handler in {*handlers for handlers in earlier.values()}:
             _add_filter(afterwards, handler, lambda record: record.thread != thread)
             if "close" not in vars(handler):  # `basicConfig(force=True)` and `dictConfig` close all handlers
                 vars(handler)["close"] = handler.flush

@@ -27,7 +27,7 @@ def _alternatives(annotation: Any) -> tuple[type[Message], ...]:
     if isinstance(annotation, TypeAliasType):
         return _alternatives(annotation.__value__)
     if isinstance(annotation, UnionType):
-        return tuple(kind for each in get_args(annotation) for kind in _alternatives(each))
+        return tuple(*_alternatives(each) for each in get_args(annotation))
     return _alternatives(annotation.__origin__) if get_origin(annotation) else (annotation,)
 
 

@@ -272,7 +272,7 @@ def _kept_entries(folder: Path | None) -> list[EntryPoint]:
     """Return the entry points saved with a run in `folder`; none if their file is missing or damaged."""
     kept = distributions(path=[str(folder)]) if folder is not None and is_kept(folder) else ()
     try:
-        return [entry for each in kept for entry in each.entry_points.select(group=ENTRY_POINT_GROUP)]
+        return [*each.entry_points.select(group=ENTRY_POINT_GROUP) for each in kept]
     except OSError, ValueError, TypeError:
         return []
 

@@ -134,7 +134,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def faulty(self) -> frozenset[int]:
         """The replicas that are Byzantine at some time. Metrics and checks ignore their commits and other reports."""
-        return frozenset(replica for adversary in self.adversaries for replica in adversary.replicas)
+        return frozenset(*adversary.replicas for adversary in self.adversaries)
 
     @property
     def scheduled(self) -> Adversary | None:

@@ -81,7 +81,7 @@ FOR_PROGRAMS: Final = {
     "node": _Listing("node", "Run replicas as a process on an MQTT broker."),
 }
 """Commands that only programs call. `quorbit --help` leaves them out."""
-_LISTINGS: Final = {name: each for group in (*GROUPS.values(), FOR_PROGRAMS) for name, each in group.items()}
+_LISTINGS: Final = {**group for group in (*GROUPS.values(), FOR_PROGRAMS)}
 FILES: Final = {name: each.module for name, each in _LISTINGS.items()}
 BROKEN_PIPE: Final = 141
 """The exit code of a process that SIGPIPE ended, which is what `quorbit schema | head` expects."""

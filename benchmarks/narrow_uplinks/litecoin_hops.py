@@ -50,7 +50,7 @@ def compare():
     yield f"{'mempools lack':>13}{'arrivals':>10}" + "".join(f"{head:>21}" for head in heads)
     for phase in PHASES:
         blocks = [row for row in rows if row["missing"] == phase.missing]
-        real_ms = [after_ms for block in blocks for after_ms in block["after_ms"]]
+        real_ms = [*block["after_ms"] for block in blocks]
         model_ms = simulated_after_ms(phase.missing, blocks)
         figures = [np.percentile(times_ms, percent) for percent in (50, 90) for times_ms in (real_ms, model_ms)]
         yield f"{100 * phase.missing:>11.0f} %{len(real_ms):>10}" + "".join(f"{each:>21,.0f}" for each in figures)

@@ -157,7 +157,7 @@ def times_of_run(suite, tables, start_s):
     counted = [each for _, each in sorted(by_block.items())][0 if suite.new_for_blocks else len(by_block) // 4 :]
     if is_pbft:
         return [median_low(each) for each in counted if len(each) == suite.hosts]
-    return [took_ms for each in counted for took_ms in each]
+    return [*each for each in counted]
 
 
 def modelled(suite):

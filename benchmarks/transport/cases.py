@@ -76,12 +76,12 @@ def warming(size_bytes, count):
 
 def merged(*streams):
     """Put periodic messages on one connection."""
-    return sorted((step for stream in streams for step in stream), key=lambda step: step.seconds)
+    return sorted((*stream for stream in streams), key=lambda step: step.seconds)
 
 
 def life(size_bytes, pauses_s):
     """Send on a new connection, then on a warm one, then after each of the pauses."""
-    idle = [step for pause_s in pauses_s for step in paused(size_bytes, pause_s, 3)]
+    idle = [*paused(size_bytes, pause_s, 3) for pause_s in pauses_s]
     return [Step("fresh", size_bytes, 0), *warming(size_bytes, 4), *paused(size_bytes, 0, 5), *idle]
 
 

@@ -67,7 +67,7 @@ class SignaturePool:
         self._kinds = [kind for kind in structs_within(*messages) if issubclass(kind, Certificate)]
         self._gathered = {kind: _certificate_type(kind) for kind in messages if hasattr(kind, "certified")}
         """For each message type with a `certified` method, the type of certificate that a quorum of them forms."""
-        self._quoted = {part for kind in messages for part in structs_within(*fields(kind).values())}
+        self._quoted = {*structs_within(*fields(kind).values()) for kind in messages}
         self._signatures: BoundedDict[bytes, None] = BoundedDict(16 * CACHE_SIZE)
         self._claims: BoundedDict[Message, list[tuple[Certificate, tuple[Any, ...]]]] = BoundedDict(CACHE_SIZE)
         """For each statement, the certificates (without signers) that a signature on it counts towards, each with the

@@ -305,7 +305,7 @@ class Gasper(ChainReplica):
         """Return the votes that add the most validators to the chain of `parent`."""
         state = parent.state_in(slot // self.parameters.slots_per_epoch)
         gains: list[tuple[int, SignedVotes]] = []
-        for votes in _merge(each for earlier, pooled in self._pool.items() if earlier < slot for each in pooled):
+        for votes in _merge(*pooled for earlier, pooled in self._pool.items() if earlier < slot):
             record = state.record_for(votes.vote)
             if record is not None and (new := self._validators(votes) & ~record.included):
                 gains.append((new.bit_count(), votes))

@@ -74,7 +74,7 @@ def _entries(body: Sequence[ast.stmt], prefix: str = "") -> Iterator[Entry]:
 
 def members(kind: type, described: Collection[object] = ()) -> dict[str, Entry]:
     """Return the constructor and public members of a class, except those that it only inherits from the `described`."""
-    covered = {base for each in kind.__mro__[1:] if each in described for base in each.__mro__}
+    covered = {*each.__mro__ for each in kind.__mro__[1:] if each in described}
     found: dict[str, Entry] = {}
     for base in reversed(kind.__mro__):
         if base not in covered and base.__module__.startswith("quorbit"):
@@ -83,7 +83,7 @@ def members(kind: type, described: Collection[object] = ()) -> dict[str, Entry]:
                 is_public = entry.name == "__init__" or not entry.name.startswith(("_", "model_"))
                 if is_public and (entry.meaning or entry.name not in found):
                     found[entry.name] = entry
-    inherited = {name for base in covered if base.__module__.startswith("quorbit") for name in members(base)}
+    inherited = {*members(base) for base in covered if base.__module__.startswith("quorbit")}
     return {name: each for name, each in found.items() if each.meaning or name not in inherited}
 
 

@@ -19,7 +19,7 @@ If you doubt its value, use `--vary`.
 
 def list_roles() -> list[tuple[str, Role | None]]:
     """Return each scenario key and each parameter of a built-in protocol, with its role."""
-    parameters = (each for name in BUILT_IN for each in list_parameters(load_protocol(name).Parameters))
+    parameters = (*list_parameters(load_protocol(name).Parameters) for name in BUILT_IN)
     found = [*declared_roles(Scenario), *((f"consensus.parameters.{each.name}", each.role) for each in parameters)]
     return list(dict.fromkeys(found))
 

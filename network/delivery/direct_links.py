@@ -47,7 +47,7 @@ class DirectLinks(Wiring):
 
     @cached_property
     def present(self) -> Sequence[Link]:
-        return [link for node in self.senders for link in self.neighbours(node)]
+        return [*self.neighbours(node) for node in self.senders]
 
     def within_ns(self, member: int) -> int:
         return 0

@@ -234,7 +234,7 @@ class NetworkFault(FaultKind, ABC):
             named: BoolArray = np.zeros(count, dtype=np.bool_)
             for strike in strikes:
                 named[list(strike.members)] = True
-            return cls.passages(named, [pair for strike in strikes for pair in strike.pairs])
+            return cls.passages(named, [*strike.pairs for strike in strikes])
 
         if len(spec.strikes) == 1:
             (only,) = spec.strikes
@@ -529,7 +529,7 @@ class _Crossed(AffectedPairs):
 
     def __init__(self, count: NDArray[np.uint8], strikes: Sequence[Strike] = ()) -> None:
         self.count = count
-        self.relays = {relay for strike in strikes for relay in strike.relays}
+        self.relays = {*strike.relays for strike in strikes}
         self.links = {pair for strike in strikes for link in strike.links for pair in (link, link[::-1])}
 
     def __getitem__(self, source: int) -> BoolArray:

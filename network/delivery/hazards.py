@@ -75,7 +75,7 @@ class Hazards:
         self._delays = delays
         self._blackholes = blackholes
         self._link_changes_ns = set(link_changes_ns)
-        edges_ns = (edge_ns for fault in blackholes for edge_ns in fault.edges_ns)
+        edges_ns = (*fault.edges_ns for fault in blackholes)
         self._begins_ns = sorted({0, *self._link_changes_ns, *edges_ns})
         """The beginnings of the periods in which neither links nor blackholes change."""
         self._found: Cache[tuple[int, int], Ends] = Cache(limit=_CACHED)
@@ -110,7 +110,7 @@ class Hazards:
 
     def _in_blackholes(self, at_ns: int) -> Ends:
         nodes, found = self._nodes, set[tuple[int, int]]()
-        for place in (place for fault in self._blackholes for place in fault.places(at_ns)):
+        for place in (*fault.places(at_ns) for fault in self._blackholes):
             if isinstance(place, str):
                 graph = self._delays.mesh(at_ns).graph
                 for head in nodes.get(place, ()):

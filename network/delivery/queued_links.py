@@ -344,7 +344,7 @@ class Fabric:
             copy.trail, copy.begin_ns = flight.still_coming(now_ns, now_ns + rest_ns), now_ns
             self._clock.at(now_ns + rest_ns, self._complete, copy)
         if self.blackholes and node in branches.links and self.swallows(node, now_ns, flight.message):
-            beyond = [member for onward in branches.links[node] for member in branches.below(onward)]
+            beyond = [*branches.below(onward) for onward in branches.links[node]]
             self._drop(flight, Drop.FAULT_LOSS, beyond)
         else:
             self._branch(flight, node, now_ns)

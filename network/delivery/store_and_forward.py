@@ -59,7 +59,7 @@ class _Outages:
     """
 
     def __init__(self, rules: StoreAndForwardRules, faults: Sequence[tuple[FaultSpec, NetworkFault]]) -> None:
-        edges = {time for outage in rules.outages for time in outage.boundaries_ns}
+        edges = {*outage.boundaries_ns for outage in rules.outages}
         others: set[int] = set()
         for spec, fault in faults:
             times = (time for strike in spec.strikes for time in (strike.begin_ns, strike.end_ns) if time is not None)

@@ -180,7 +180,7 @@ class Wiring(ABC):
             nodes = [first.head]
             for each in nodes:
                 nodes += (link.head for link in tree.links.get(each, ()))
-            groups.append([target for each in nodes for target in tree.members.get(each, ())])
+            groups.append([*tree.members.get(each, ()) for each in nodes])
         return [np.array(sorted(group), np.int64) for group in groups]
 
     def catch_up(self) -> None:

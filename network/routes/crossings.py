@@ -19,12 +19,12 @@ def count_crossings(
     """
     ways, names, senders = source.mesh(at_ns).ways, source.node_names, source.senders
     tail, head, nodes = ways.graph.tail, ways.graph.head, np.arange(ways.graph.nodes)
-    ends = {*relays, *(end for link in links for end in link)}
+    ends = {*relays, *(*link for link in links)}
     numbers: dict[str, list[int]] = {}
     for node, name in enumerate(names):
         if name in ends:
             numbers.setdefault(name, []).append(node)
-    is_relay = np.isin(nodes, [node for name in relays for node in numbers.get(name, ())])
+    is_relay = np.isin(nodes, [*numbers.get(name, ()) for name in relays])
     pairs = [(a, b) for one, other in links for a in numbers.get(one, ()) for b in numbers.get(other, ())]
     keys = [key for a, b in pairs for key in (a * len(nodes) + b, b * len(nodes) + a)]
     on_link = np.isin(tail * len(nodes) + head, keys)

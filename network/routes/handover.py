@@ -174,7 +174,7 @@ class Handover:
             return known_ns
         kinds = (self.acquisition_ns, self.carries_ns), (self.gsl_acquisition_ns, self.gsl_carries_ns)
         waiting = [carries_ns(chosen_ns) for wait_ns, carries_ns in kinds if wait_ns and chosen_ns > self._start_ns]
-        times_ns = {time_ns for each in waiting for time_ns in each[each > self._start_ns].tolist()}
+        times_ns = {*each[each > self._start_ns].tolist() for each in waiting}
         return self._acquisitions_ns.put(chosen_ns, sorted(times_ns))
 
     def carries_ns(self, chosen_ns: int) -> IntArray:
@@ -417,6 +417,6 @@ class Handover:
     def _cut(self, at_ns: int) -> IntArray:
         """Return the inter-satellite links that are in an outage at `at_ns`, as rows of two satellite indices."""
         find = self._topology.constellation.endpoints.find
-        links = [link for outage in self._outages if outage.active(at_ns) for link in outage.links]
+        links = [*outage.links for outage in self._outages if outage.active(at_ns)]
         cut = [ends for one, other in links if None not in (ends := (find(one), find(other)))]
         return unique_pairs(np.array(cut, dtype=np.int64).reshape(-1, 2))

@@ -88,7 +88,7 @@ class ListedContacts(DelayMap):
 
     @cached_property
     def _changes_ns(self) -> list[int]:
-        outages_ns = [time_ns for outage in self.outages for time_ns in outage.boundaries_ns]
+        outages_ns = [*outage.boundaries_ns for outage in self.outages]
         return sorted({*np.unique(self._spans_ns).tolist(), *outages_ns})
 
     def changes_ns(self, until_ns: int) -> list[int]:

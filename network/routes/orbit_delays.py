@@ -114,7 +114,7 @@ class OrbitDelays(DelayMap):
         self.outages = tuple(outages)
         has_clients = len(self.endpoints) > self._receiving
         self._by_pair = self.keeps_routes_by_pair(self._receiving, has_outages=bool(outages), is_busy=has_clients)
-        boundaries_ns = tuple(sorted({time for outage in outages for time in outage.boundaries_ns}))
+        boundaries_ns = tuple(sorted({*outage.boundaries_ns for outage in outages}))
         choices = ReconfigurationSchedule(reconfiguration_interval_ns, reconfiguration_offset_ns, boundaries_ns)
         flown_ns = round(topology.constellation.epoch.flown_s * SECOND_NS)
         choices = choices.joined_at(flown_ns) if joins_flight else choices.after(flown_ns)
@@ -150,7 +150,7 @@ class OrbitDelays(DelayMap):
     @cached_property
     def _lone_outage_starts_ns(self) -> set[int]:
         """The start times of the outages that do not coincide with the start or end of another outage."""
-        begins = Counter(time for outage in self.outages for time in outage.boundaries_ns)
+        begins = Counter(*outage.boundaries_ns for outage in self.outages)
         return {outage.begin_ns for outage in self.outages if outage.begin_ns > 0 and begins[outage.begin_ns] == 1}
 
     @property
@@ -371,7 +371,7 @@ class OrbitDelays(DelayMap):
     def _build_interval(self, begin_ns: int) -> OrbitInterval:
         """Build the graph of the chosen links that are set up and not in an outage, from `begin_ns` on."""
         active = [outage for outage in self.outages if outage.active(begin_ns)]
-        down = self._nodes.down(name for outage in active for name in outage.endpoints)
+        down = self._nodes.down(*outage.endpoints for outage in active)
         chosen_ns = self.handover.choices.last_ns(begin_ns)
         links = self.handover.links(chosen_ns)
         if begin_ns > chosen_ns:
@@ -390,7 +390,7 @@ class OrbitDelays(DelayMap):
             up[ground] &= np.tile(pairs_in(links.gsl, self._served_links(begin_ns)), 2)
         # Grouped by one end, because an outage between two planes names all pairs of their satellites.
         cut: dict[str, list[str]] = {}
-        for one, other in {link for outage in active for link in outage.links}:
+        for one, other in {*outage.links for outage in active}:
             cut.setdefault(one, []).append(other)
         for one, others in cut.items():
             at_one, at_other = self._nodes.down([one]), self._nodes.down(others)

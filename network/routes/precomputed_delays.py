@@ -144,7 +144,7 @@ class RollingTimetable(DelayMap):
     def changes_ns(self, until_ns: int) -> list[int]:
         """Return the known times up to `until_ns` at which the delays may change, ascending."""
         # A timetable's first time is no change, unless the one before it has that time too.
-        known_ns = {at_ns for timetable in self._timetables for at_ns in timetable.times_ns[1:].tolist()}
+        known_ns = {*timetable.times_ns[1:].tolist() for timetable in self._timetables}
         return sorted(at_ns for at_ns in known_ns | {self.until_ns} if at_ns <= until_ns)
 
     def at(self, now_ns: int) -> Snapshot:

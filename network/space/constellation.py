@@ -5,7 +5,7 @@ from copy import replace
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
-from itertools import chain, groupby, islice
+from itertools import groupby, islice
 from math import degrees
 from typing import Final
 
@@ -195,8 +195,8 @@ class Constellation(Propagator):
         self.index_in_plane: IntArray = np.concatenate([fleet.index for fleet in fleets])
         self.planes = tuple(fleet.planes for fleet in fleets)
         self.left_out = tuple(fleet.left_out for fleet in fleets)
-        self.warnings = tuple(said for fleet in fleets for said in fleet.warnings)
-        models = chain.from_iterable(fleet.models for fleet in fleets)
+        self.warnings = tuple(*fleet.warnings for fleet in fleets)
+        models = (*fleet.models for fleet in fleets)
         super().__init__(Epoch(start, flown_s), models, len(self.endpoints))
 
     @property

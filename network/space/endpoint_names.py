@@ -48,7 +48,7 @@ class Endpoints(Sequence[str]):
 
     def __init__(self, *parts: WalkerNames | Sequence[str]) -> None:
         self.parts: tuple[WalkerNames | Sequence[str], ...] = tuple(
-            chain.from_iterable(part.parts if isinstance(part, Endpoints) else (part,) for part in parts)
+            *(part.parts if isinstance(part, Endpoints) else (part,)) for part in parts
         )
         self._first = list(accumulate(map(len, self.parts), initial=0))
         self._shells: dict[str, tuple[int, WalkerNames]] = {}

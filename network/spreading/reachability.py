@@ -37,7 +37,7 @@ class Reachability:
         ]
         self._downtimes = np.array(rows, np.int64).reshape(-1, 3).T
         self.crashes_ns: list[int] = np.unique(self._downtimes[1]).tolist()
-        fault_edges_ns = (edge_ns for fault in self._faults for edge_ns in fault.edges_ns)
+        fault_edges_ns = (*fault.edges_ns for fault in self._faults)
         self.fault_edges_ns: list[int] = sorted({0, NEVER_NS, *self._downtimes[1:].ravel().tolist(), *fault_edges_ns})
         """The times at which a crash, or a fault that drops everything, begins or ends."""
         self.routes_change = delays is not None and not delays.keeps_routes

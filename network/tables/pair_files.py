@@ -44,9 +44,7 @@ def read_pair_rows(file: Path) -> PairRows:
     table = TableFile(file, trailing_comments=True)
     header = table.find(_COLUMNS)
     if header is None:
-        table.decide_numbers_by(
-            lambda: [NumberColumn([cell for _, row in table.rows() for cell in row], is_whole=True)]
-        )
+        table.decide_numbers_by(lambda: [NumberColumn([*row for _, row in table.rows()], is_whole=True)])
     rows = [(line, _names(table, cells)) for line, cells in (table.rows() if header is None else table.below(header))]
     if header is None:
         rows = [(line, list(filter(None, names))) for line, names in rows]

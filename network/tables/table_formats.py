@@ -169,7 +169,7 @@ def _join_pages(documents: Sequence[Any], table: ConvertedTable) -> list[Any]:
     if not all(isinstance(page, list) for page in pages):
         raise FormatError(1, "has several JSON documents, which can be joined only if each has a list of rows")
     table.outer_keys = list(dict.fromkeys(table.outer_keys))
-    rows = [row for page in pages for row in page]
+    rows = [*page for page in pages]
     # An empty page, such as {"results": []}, looks like a single row.
     return [row for row in rows if not (isinstance(row, dict) and any(row.get(key) == [] for key in table.outer_keys))]
 
@@ -332,7 +332,7 @@ def _keyed_rows(content: dict[str, _Object]) -> list[Row]:
     keys = {key.lower() for record in content.values() for key in record}
     corner = next((name for name in ("name", "id") if name not in keys), "")
     records = [(record.line, [(corner, key), *_flatten(record)]) for key, record in content.items()]
-    inner = {key for record in content.values() for key in record}
+    inner = {*record for record in content.values()}
     return _record_rows(records, first=[corner, *(key for key in content if key in inner)])
 
 

@@ -63,7 +63,7 @@ class Paths:
     def find_phases(self) -> None:
         """List the times at which paths change. Call this again when `delays` have been extended."""
         end_ns, faults = self.end_ns, self._faults
-        edges_ns = {*self.delays.link_changes_ns(end_ns), *(edge_ns for fault in faults for edge_ns in fault.edges_ns)}
+        edges_ns = {*self.delays.link_changes_ns(end_ns), *(*fault.edges_ns for fault in faults)}
         self._edges_ns = [0, *sorted(edge_ns for edge_ns in edges_ns if 0 < edge_ns <= end_ns), math.inf]
         self._phases: Cache[int, Phase] = Cache(limit=64)
         self._phase = Phase(0, 0, ())
@@ -77,7 +77,7 @@ class Paths:
             index = max(1, bisect_right(self._edges_ns, at_ns))
             if index not in self._phases:
                 begin_ns, until_ns = self._edges_ns[index - 1 : index + 1]
-                found = [each for fault in self._faults for each in fault.impairments(int(begin_ns))]
+                found = [*fault.impairments(int(begin_ns)) for fault in self._faults]
                 self._phases.put(index, Phase(begin_ns, until_ns, found))
             phase = self._phase = self._phases[index]
         return phase
@@ -122,7 +122,7 @@ class Paths:
 
     @cached_property
     def _impairments_at_start(self) -> Sequence[Impairment]:
-        return [each for fault in self._faults for each in fault.impairments(0)]
+        return [*fault.impairments(0) for fault in self._faults]
 
     def _snapshot_at(self, now_ns: int) -> Snapshot:
         """Return the delays at `now_ns`, and empty the cache of pairs if it is full or belongs to other delays."""

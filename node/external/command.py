@@ -48,7 +48,7 @@ class Command(msgspec.Struct, frozen=True):
         Each key is a path relative to the program's folder. A file outside that folder has its absolute path as key.
         """
         folder = Path(self.folder)
-        matched = [file for pattern in self.patterns for file in matching_files(pattern, folder)]
+        matched = [*matching_files(pattern, folder) for pattern in self.patterns]
         named = [Path(os.path.abspath(file)) for file in named_files(self.words, folder)]
         files = {*named, *(Path(os.path.abspath(file)) for file in matched)}
         root = Path(os.path.abspath(folder))

@@ -66,10 +66,10 @@ def list_named_paths(texts: Mapping[Path, bytes], working_directory: Path) -> se
 
 def list_templated_paths(texts: Mapping[Path, bytes], working_directory: Path) -> list[set[Path]]:
     """Return the files that fit each name with a placeholder in these source files."""
-    templates = {each for content in texts.values() for each in _QUOTED_TEMPLATE.findall(content)}
+    templates = {*_QUOTED_TEMPLATE.findall(content) for content in texts.values()}
     folders = {working_directory, *_list_folders(texts, working_directory)} if templates else ()
     patterns = [os.fsdecode(before + b"*" + after) for before, after in templates]
-    return [{file for folder in folders for file in folder.glob(pattern)} for pattern in patterns]
+    return [{*folder.glob(pattern) for folder in folders} for pattern in patterns]
 
 
 def _list_folders(texts: Mapping[Path, bytes], working_directory: Path) -> set[Path]:
@@ -172,7 +172,7 @@ def list_possible_outputs(texts: Mapping[Path, bytes], working_directory: Path, 
     """
     named = list_named_paths(texts, working_directory)
     folders = {working_directory, *(file.parent for file in texts), *named, *(path.parent for path in named)}
-    nearby = (each for folder in folders for each in _list_data_files(folder).items())
+    nearby = (*_list_data_files(folder).items() for folder in folders)
     changed = {Path(file) for file, found in nearby if found.st_mtime_ns > since_ns}
     whole = {path.name for path in named if changed and os.path.isfile(path)}
     rests = [_QUOTED_PATH.sub(partial(_drop_name, whole), content) for content in texts.values()] if changed else []

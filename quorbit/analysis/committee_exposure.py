@@ -27,7 +27,7 @@ def committee_exposure(
     """
     # Each voter has one vote.
     constellation, hosts = world.constellation, world.hosts
-    voting = sorted({host for _, voters in terms for host in voters})
+    voting = sorted({*voters for _, voters in terms})
     if constellation is None or until_ns <= 0 or not all(hosts[host].startswith("sat/") for host in voting):
         return None
     satellites = np.array([constellation.endpoints.index(hosts[host]) for host in voting], dtype=np.int64)
@@ -37,7 +37,7 @@ def committee_exposure(
 
     ends_ns = [begin_ns for begin_ns, _ in terms[1:]] + [until_ns]
     for (begin_ns, voters), end_ns in zip(terms, ends_ns, strict=True):
-        spans_ns = np.array([span for host in voters for span in eclipses[host]], dtype=np.int64).reshape(-1, 2)
+        spans_ns = np.array([*eclipses[host] for host in voters], dtype=np.int64).reshape(-1, 2)
         counts, durations_ns = _count_overlaps(spans_ns, begin_ns, end_ns)
         np.add.at(lasted_ns, counts, durations_ns)
     planes = [_count_blocking_planes([hosts[host] for host in voters], quorum) for _, voters in terms]

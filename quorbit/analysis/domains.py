@@ -6,7 +6,7 @@ add a kind of domain, write a function that returns `Domains`, and add the funct
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import chain, islice
+from itertools import islice
 from typing import Final
 
 import numpy as np
@@ -53,7 +53,7 @@ class Domains:
 
     def named(self, domains: Sequence[int]) -> list[str]:
         """Return the names, such as plane/s1/4, by which a fault can target the `domains` with these numbers."""
-        return [name for domain in domains for name in self.targets[domain]]
+        return [*self.targets[domain] for domain in domains]
 
     def of_nodes(self, delays: MeshSource) -> IntArray:
         """Return the domain number of each node of `delays`: the satellites first, then the ground stations."""
@@ -253,7 +253,7 @@ def _votes(world: World, committee: Committee, at_s: float) -> IntArray:
     # wait for a link.
     votes, at_ns = _stakes(committee), round(at_s * SECOND_NS)
     last_ns = max(at_ns, at_ns + world.network.connectivity_span_ns - 1)
-    for episode in chain.from_iterable(_stops(world)):
+    for episode in (*episodes for episodes in _stops(world)):
         if at_ns in episode.window and last_ns in episode.window:
             votes[list(episode.target.replicas)] = 0
     return votes
@@ -294,7 +294,9 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
     if int(_stakes(committee)[~lost].sum()) < committee.quorum:
         return None
     end_ns = round(scenario.run_s * SECOND_NS)
-    back_ns = {each.window.end_ns for each in chain.from_iterable(_stops(world)) if each.window.end_ns is not None}
+    back_ns = {
+        each.window.end_ns for each in (*episodes for episodes in _stops(world)) if each.window.end_ns is not None
+    }
     changes_ns = sorted(time_ns for time_ns in without.connectivity_changes_ns() | back_ns if at_ns < time_ns < end_ns)
     for time_ns in (at_ns, *changes_ns[:MAX_CHANGES_CHECKED]):
         time_s = time_ns / SECOND_NS

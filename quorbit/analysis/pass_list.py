@@ -52,7 +52,7 @@ def _with_links(
     by_link: dict[tuple[int, int], list[Pass]] = {}
     for each in passes:
         by_link.setdefault((each.station, each.satellite), []).append(each)
-    unused = {each for same in by_link.values() for each in same}
+    unused = {*same for same in by_link.values()}
     for window in served:
         begin_s, end_s = window.begin_ns / SECOND_NS, window.end_ns / SECOND_NS
         same = by_link.get((window.station, window.satellite), [])

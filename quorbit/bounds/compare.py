@@ -179,7 +179,7 @@ def _bounds_by_epoch(setup: Setup, chain: BlockMetrics, epochs: Mapping[int, Blo
         np.array(rows, dtype=np.int64),
         np.concatenate([part.bound_ns for part in parts]),
         np.concatenate([part.measured_ns for part in parts]),
-        [incident for part in parts for incident in part.incident],
+        [*part.incident for part in parts],
     )
 
 

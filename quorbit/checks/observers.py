@@ -166,7 +166,7 @@ def _signatures(setup: Setup, block_log: BlockLog, notary: Notary) -> Signatures
     if rule is None or len(setup.scenario.committee) < 2 or not is_one_chain:
         return None
     faults = zip(setup.scenario.fault, setup.world.episodes, strict=True)
-    muting = [episode for fault, episodes in faults if FAULTS[fault.kind].mutes for episode in episodes]
+    muting = [*episodes for fault, episodes in faults if FAULTS[fault.kind].mutes]
 
     def is_muted(replica: int, at_ns: int) -> bool:
         return any(at_ns in each.window and replica in each.target.replicas for each in muting)

@@ -77,7 +77,7 @@ class StrandedTransactions(Observer):
         membership, lanes = self._membership, self._lanes
         # If the chain is behind its schedule, transactions wait at the voters of the later epochs.
         epochs = membership.committees[epoch_of(block) : membership.scheduled_epoch(now_ns) + 1]
-        voters = self._honest & {host for committee in epochs for host in committee}
+        voters = self._honest & {*committee for committee in epochs}
         for host in sorted((self._honest & membership.terms.keys()) - voters - self._down):
             for lane, first, end in lanes.waiting(host, now_ns):
                 index = end_of(block.payload, lane)

@@ -49,7 +49,7 @@ def _values_by_option(parameters: Sequence[Any], words: Sequence[str]) -> dict[A
 
 def _check_items(name: str, values: Sequence[str]) -> None:
     """Refuse an option that takes a list with commas, unless its last value has all items."""
-    items = dict.fromkeys(item for value in values for item in split_metrics(value))
+    items = dict.fromkeys(*split_metrics(value) for value in values)
     if items.keys() - split_metrics(values[-1]):
         raise _repetition_error(name, f"for all values, use {command_line(name, ','.join(items))}")
 

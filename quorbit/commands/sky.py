@@ -4,7 +4,7 @@ import os
 from collections.abc import Sequence
 from copy import replace
 from dataclasses import asdict
-from itertools import chain, combinations
+from itertools import combinations
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -144,7 +144,7 @@ def sky(
     elif domains or data:
         if domains:
             _check_span(loaded, loaded.duration_s, delays=False)  # a cut is followed to the end of the run
-        again = ("quorbit", "run", scenario, *chain.from_iterable(("--set", setting) for setting in settings))
+        again = ("quorbit", "run", scenario, *(*("--set", setting) for setting in settings))
         show_domains(loaded, at_s[0] if at_s else 0.0, domains, data, again, as_json)
     elif spread_from:
         _show_arrivals(loaded, at_s or (0.0,), spread_from, as_json)

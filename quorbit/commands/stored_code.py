@@ -102,7 +102,7 @@ def _is_original(own: Path, stored: Path, run: Path) -> bool:
 
 def _is_own_command(command: Command, folders: list[Path]) -> bool:
     """Return True if a scenario in `folders` has this command line, which is code too."""
-    for file in (file for folder in folders for file in folder.glob("*.toml")):
+    for file in (*folder.glob("*.toml") for folder in folders):
         with suppress(OSError, ValueError, LookupError, TypeError):  # it may be any other file
             if tomllib.loads(file.read_text(encoding="utf-8-sig"))["consensus"]["command"] == list(command.words):
                 return True

@@ -108,8 +108,8 @@ def inactive_hosts(setup: Setup, episodes: Sequence[Episodes]) -> set[int]:
 
 
 def _struck(episodes: Sequence[Episodes], chosen: Sequence[bool]) -> set[int]:
-    counted = (each for some, counts in zip(episodes, chosen, strict=True) if counts for each in some)
-    return {host for each in counted for host in each.target.replicas}
+    counted = (*some for some, counts in zip(episodes, chosen, strict=True) if counts)
+    return {*each.target.replicas for each in counted}
 
 
 def sides_at(setup: Setup, at_ns: int, *, may_wait: bool) -> tuple[Sides, set[int]]:
@@ -244,8 +244,8 @@ def _routes_ahead(setup: Setup, episodes: Sequence[Episodes], since_ns: int, end
     if outages != outages_of(setup.scenario, world.episodes):
         delays = build_delay_map(setup.scenario, world.hosts, world.topology, outages)
     holes = [each.target for fault, each in total_blackholes(setup.scenario, episodes) if fault.avoid_after_s is None]
-    relays = {relay for hole in holes for relay in hole.endpoints}
-    links = {link for hole in holes for link in hole.links}
+    relays = {*hole.endpoints for hole in holes}
+    links = {*hole.links for hole in holes}
     satellites = 0 if world.constellation is None else len(world.constellation)
     samples = max(LEAST_SAMPLES, MOST_SAMPLES * FEW_SATELLITES // (FEW_SATELLITES + satellites))
     for at_ns in map(delays.acquired_ns, _samples_ns(delays, since_ns, end_ns + max(end_ns, LEAST_AHEAD_NS), samples)):

@@ -1,7 +1,7 @@
 """Finds out whether faults have split a gossip graph whose peers are never replaced."""
 
 from collections import Counter
-from itertools import chain, pairwise
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -61,7 +61,7 @@ def _first_split_pair(peers: Peers, separated: BoolArray) -> tuple[int, int] | N
 def _longest_faulty_phases_ns(setup: Setup, end_ns: int) -> list[int]:
     """Return the beginnings of the longest periods in which the same faults, and at least one, are active."""
     steps = Counter[int]({end_ns: 0})
-    for episode in chain.from_iterable(setup.world.episodes):
+    for episode in (*episodes for episodes in setup.world.episodes):
         window = episode.window
         steps[min(window.begin_ns, end_ns)] += 1
         steps[end_ns if window.end_ns is None else min(window.end_ns, end_ns)] -= 1

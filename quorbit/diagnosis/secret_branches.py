@@ -19,7 +19,7 @@ def lasting_proposers(setup: Setup, metrics: BlockMetrics) -> IntArray:
     lead, so the final blocks beside its branch are as good as reversed, unless it is down or cut off at the end.
     """
     attacks = (each for each in setup.config.adversaries if each.behaviour in (SelfishMining.name, PrivateAttack.name))
-    withholders = {miner for each in attacks for miner in each.replicas}
+    withholders = {*each.replicas for each in attacks}
     # The search for cuts can be slow, so it needs a lead that matters.
     if np.array_equal(_after_publishing(metrics, withholders), metrics.proposers):
         return metrics.proposers

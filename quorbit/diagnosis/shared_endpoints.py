@@ -22,7 +22,7 @@ def shared_endpoint_warnings(world: World) -> Iterator[str]:
     for number, endpoint in zip(world.groups, world.hosts, strict=False):  # followers have no group
         placed.setdefault(number, []).append(endpoint)
     for meeting in _find_meetings(tables, placed):
-        hosts = Counter(endpoint for number in meeting for endpoint in placed[number])
+        hosts = Counter(*placed[number] for number in meeting)
         if not _is_avoidable(world, meeting, hosts):
             continue
         names = in_short(meeting, _MOST_NAMED, lambda number: tables[number].name or f"committee[{number}]")

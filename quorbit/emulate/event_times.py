@@ -210,7 +210,7 @@ def event_ways(rows: Sequence[EventRow], delays: DelayMap) -> Iterator[EventWay]
         return row.event, row.first_member, row.member
 
     later = later_rows(rows)
-    delays_ns = _delays_ns([row for own in later.values() for row in own], delays)
+    delays_ns = _delays_ns([*own for own in later.values()], delays)
     for own in later.values():
         for (event, source, target), group in groupby(sorted(own, key=way), way):
             of_way = list(group)

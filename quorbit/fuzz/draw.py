@@ -649,7 +649,7 @@ def draw_parameters(rng: random.Random, protocol: type[Replica], delta_ms: float
 @cache
 def _known_parameters() -> frozenset[tuple[str, str]]:
     """Return (name, repr of the default value) for every parameter of the built-in protocols."""
-    fields = (field for name in BUILT_IN for field in msgspec.structs.fields(load_protocol(name).Parameters))
+    fields = (*msgspec.structs.fields(load_protocol(name).Parameters) for name in BUILT_IN)
     return frozenset((field.name, repr(field.default)) for field in fields)
 
 

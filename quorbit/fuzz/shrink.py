@@ -88,7 +88,7 @@ def _without_keys(tables: Tables) -> Iterator[Tables]:
 
 def _without_one_replica(tables: Tables) -> Iterator[Tables]:
     """Yield the scenario without its last replica that no fault involves, if any. Later ones are renumbered."""
-    named = {name for fault in tables["fault"] for key in _NAMES for name in fault.get(key, ())}
+    named = {*fault.get(key, ()) for fault in tables["fault"] for key in _NAMES}
     spare = [i for i in range(committee_size(tables)) if f"replica/{i}" not in named]
     if not spare:
         return
@@ -116,7 +116,7 @@ def _weaken_fault(fault: Tables) -> Iterator[Tables]:
             by_round = ("leaders", "partitions", "votes_reach")
             yield fault | {key: _without(fault[key], number) for key in by_round if key in fault}
         if len(groups) > 1:
-            everybody = sorted(node for group in groups for node in group)
+            everybody = sorted(*group for group in groups)
             yield {**fault, "partitions": _without(fault["partitions"], number, [everybody])}
     for number, groups in enumerate(fault.get("votes_reach", ())):
         if groups:

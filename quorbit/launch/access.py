@@ -65,9 +65,7 @@ def open_broker(
     reads = (f"{topics.root(run)}/#",)
     launcher = BrokerAccount.fresh("launcher", topics.written_by_launcher(run), reads)
     nodes = [
-        BrokerAccount.fresh(
-            f"node-{group[0]}", [topic for replica in group for topic in topics.written_by_node(run, replica)], reads
-        )
+        BrokerAccount.fresh(f"node-{group[0]}", [*topics.written_by_node(run, replica) for replica in group], reads)
         for group in groups
     ]
     port = free_port(host)

@@ -240,7 +240,7 @@ class Nats:
     def _user(self, account: BrokerAccount) -> dict[str, object]:
         def permission(filters: Sequence[str]) -> dict[str, list[str]]:
             # An empty list would allow everything.
-            return {"allow": [one for topic in filters for one in self.subjects(topic)]} if filters else {"deny": [">"]}
+            return {"allow": [*self.subjects(topic) for topic in filters]} if filters else {"deny": [">"]}
 
         permissions = {"publish": permission(account.may_write), "subscribe": permission(account.may_read)}
         return {"user": account.user, "password": account.password, "permissions": permissions}

@@ -364,7 +364,7 @@ class _Run:
             outages=list(channel.link.outages),
             grouping=self._grouping,
             warnings=self._warnings,
-            unplanned=[death for each in self._nodes.values() for death in each.unplanned],
+            unplanned=[*each.unplanned for each in self._nodes.values()],
             pauses=self.failures.pauses,
             failure=self.failures.reason,
             unsent=self._unsent,

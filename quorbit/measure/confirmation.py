@@ -146,7 +146,7 @@ def _wait_for_routes(waiting: Sequence[_Replies], network: NetworkModel) -> None
 def _in_outage(network: NetworkModel, at_ns: int) -> set[str]:
     """Return the endpoints of a network in orbit that are down. Searching for routes to them would take long."""
     outages = () if network.orbits is None else network.orbits.outages
-    return {name for outage in outages if outage.active(at_ns) for name in outage.endpoints}
+    return {*outage.endpoints for outage in outages if outage.active(at_ns)}
 
 
 def in_blocks(finished: Iterable[Finished], mask: BoolArray) -> list[Finished]:

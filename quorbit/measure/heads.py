@@ -97,7 +97,7 @@ def _included_share(main: list[Block], votes: HeadVotes, hosts: BoolArray, first
     """Return the share of the duties of `hosts` that the blocks of `main` have a vote for."""
     if len(main) < 2 or not any(votes.included.values()):
         return None
-    included = {vote for block in main for vote in votes.included.get(block.id, ())}
+    included = {*votes.included.get(block.id, ()) for block in main}
     replicas = [ReplicaId(host) for host in np.flatnonzero(hosts).tolist()]
     duties = done = 0
     for slot in range(first_slot, main[-2].view):

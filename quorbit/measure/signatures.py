@@ -171,7 +171,7 @@ class CollectedSignatures(Signatures):
         cast = [each for each in votes if each.view == view]
         counted = [each for each in cast if each.block in (block.parent, NO_BLOCK)]
         marks = np.where(self.vote_log.arrivals_ns(counted, [proposer])[0] <= until_ns, SIGNED, MISSED).astype(np.uint8)
-        voted = {signer for each in votes if each.view >= view for signer in each.signers}
+        voted = {*each.signers for each in votes if each.view >= view}
         silent = [each for each in range(len(marks)) if each in self._voters.honest and each not in voted]
         if silent:
             left_ns = np.maximum(self._quorum_ns(backing[view], silent), self._reached_ns(block.parent, silent))

@@ -77,7 +77,7 @@ class VoteLog(Observer):
         for column, receiver in enumerate(receivers):
             is_down = np.searchsorted(self.down_ns.get(receiver, []), times_ns[:, column], side="right") % 2 == 1
             times_ns[is_down, column] = NEVER_NS
-        signers = [signer for each in votes for signer in each.signers]
+        signers = [*each.signers for each in votes]
         first_ns = np.full((self._voters.committee.n, len(receivers)), NEVER_NS)
         np.minimum.at(first_ns, signers, times_ns.repeat([len(each.signers) for each in votes], axis=0))
         return first_ns.T

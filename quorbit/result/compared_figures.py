@@ -46,7 +46,7 @@ def list_figures(result: Result) -> list[Figure]:
     if not is_safe:
         return [_flag(SAFE, is_safe)]
     parts = (_progress, _main_figures, _tails, _clients, _host_groups, _minor_figures)
-    return [_flag(SAFE, is_safe), *(figure for part in parts for figure in part(result))]
+    return [_flag(SAFE, is_safe), *(*part(result) for part in parts)]
 
 
 def _flag(key: str, value: bool) -> Figure:

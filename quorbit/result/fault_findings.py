@@ -159,7 +159,7 @@ def _without_random_changes(
 
 
 def _faults_of(costs: Sequence[Cost]) -> set[int]:
-    return {number for cost in costs for number in cost.faults}
+    return {*cost.faults for cost in costs}
 
 
 def _stands_out(change: Change, draws: Sequence[Mapping[str, float]]) -> bool:

@@ -227,7 +227,7 @@ def _least_loss_rate(result: Result, since_ns: int, end_ns: int) -> float:
     packets, rules = result.network.messages, result.scenario.network.transport.rules
     if rules is not None:
         packets += result.network.sent_bytes // rules.segment_bytes
-    periods = (each for fault in find_faults(result, since_ns, end_ns) for each in list_periods(result, fault))
+    periods = (*list_periods(result, fault) for fault in find_faults(result, since_ns, end_ns))
     has_begun = any(max(0, since_ns) < each.begin_ns < end_ns for each in periods)
     blocks = result.consensus.committed_blocks if has_begun else 1
     return min(1.0, NEGLIGIBLE_LOSSES * blocks / max(1, packets))
@@ -255,7 +255,7 @@ def find_stalling_faults(result: Result, pause: Period, since_ns: int) -> list[F
     """Return the harmful faults from `since_ns` on that may explain a pause. Late ones are judged together."""
     faults, onset = find_harmful_faults(result, since_ns, pause.end_ns), find_onset(result, pause, since_ns)
     early = [each for each in faults if onset.clip(list_periods(result, each))]
-    late = [period for each in faults if each not in early for period in list_periods(result, each)]
+    late = [*list_periods(result, each) for each in faults if each not in early]
     return faults if may_explain(late, pause, onset) else early
 
 

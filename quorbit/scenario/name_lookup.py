@@ -241,7 +241,7 @@ class Places:
     def weighted(self) -> bool:
         """True if the scenario sets different weights (stake or hash power) for its replicas or ground stations."""
         own = [station.weight for station in self.draft.ground_station if station.weight is not None]
-        return len({*own, *(weight for block in self.draft.committee for weight in block.weights)}) > 1
+        return len({*own, *(*block.weights for block in self.draft.committee)}) > 1
 
     @cached_property
     def laboratory_members(self) -> int:

@@ -56,7 +56,7 @@ class StationTable:
             return
         given: dict[object, float] = {}
         if any(Flaw.NO_STAKE in row.flaws for row in self.rows):
-            hosts = (host for number in range(len(scenario.committee)) for host in station_hosts(scenario, number))
+            hosts = (*station_hosts(scenario, number) for number in range(len(scenario.committee)))
             given = {host.station.name: host.weight for host in hosts}
         stakes = [given.get(row.keys["name"], 0.0) if Flaw.NO_STAKE in row.flaws else row.stake for row in self.rows]
         if text := describe_flaws(self.rows, [stake or 0.0 for stake in stakes]):

@@ -17,7 +17,7 @@ def values_of(text: str, *, repeats: bool = False) -> list[str]:
 
     Raises ValueError for an invalid value, and for a repeated one unless `repeats` is True.
     """
-    values = [value for part in _split(text) for value in _expand_range(part)]
+    values = [*_expand_range(part) for part in _split(text)]
     if len(values) > MAX_VALUES:
         raise ValueError(f"has {len(values):,} values; at most {MAX_VALUES:,} are possible")
     if not repeats and (

@@ -136,7 +136,7 @@ class Experiment:
             jobs = [Job(run_key(each), self.name, number, each) for number, each in enumerate(scenarios, 1)]
         else:
             sweep = Sweep.of({self.name: load_scenario(file, study.settings)}, study.over)
-            jobs = [job for number in range(1, study.repeat + 1) for job in sweep.jobs(number)]
+            jobs = [*sweep.jobs(number) for number in range(1, study.repeat + 1)]
         if published.statistic is None:
             return jobs
         probe = Probe(published.statistic, published.window_s, pairs)
@@ -160,7 +160,7 @@ class Experiment:
         `rows` has one result per job of `list_jobs`, in the same order. The deviations are percentages, one per cell of
         the published table. The list is empty if only one number was published.
         """
-        values = np.array([value for row in rows for value in self.read_values(row)])
+        values = np.array([*self.read_values(row) for row in rows])
         if not self.published.cases:
             # As in every study, a positive metric has a geometric mean, unless it is a chain's output.
             is_arithmetic = self.published.statistic is not None or Metric(self.study.metric).is_output

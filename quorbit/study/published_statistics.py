@@ -97,7 +97,7 @@ class Probe(msgspec.Struct, frozen=True):
 
     def _round_trips_ms(self, world: World) -> dict[str, float]:
         """Sample each update of the delays in the window. A sample without a route counts as infinitely long."""
-        places = list(dict.fromkeys(place for pair in self.pairs for place in pair))
+        places = list(dict.fromkeys(*pair for pair in self.pairs))
         one, other = np.array([[places.index(place) for place in pair] for pair in self.pairs]).T
         plan, samples = world.delays_between(places), []
         for at_s in np.arange(*self.window_s, world.scenario.network.update_interval_s):

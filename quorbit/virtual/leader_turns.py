@@ -151,7 +151,7 @@ def _list_faults(setup: Setup) -> Iterator[tuple[str, set[int], int]]:
     """Yield each fault's kind, the replicas that it strikes, and when it first does. A dish's pauses are no fault."""
     for fault, episodes in zip(setup.scenario.fault, setup.world.episodes, strict=True):
         if episodes and not fault.of_dish:
-            struck = {replica for each in episodes for replica in each.target.replicas}
+            struck = {*each.target.replicas for each in episodes}
             yield fault.kind, struck, min(each.window.begin_ns for each in episodes)
 
 

@@ -110,7 +110,7 @@ def place_hosts(scenario: Scenario, constellation: Constellation | None) -> tupl
     committees = [list(range(len(candidates)))]
     if epochs is not None:
         committees = _schedule(scenario, epochs, constellation, candidates)
-    voting = [candidate for committee in committees for candidate in committee]
+    voting = [*committee for committee in committees]
     # A network without geometry keeps all its endpoints, because its tables of delays have a row for each.
     kept = list(dict.fromkeys([*voting, *(range(len(candidates)) if scenario.network.laboratory else ())]))
     number = {candidate: ReplicaId(host) for host, candidate in enumerate(kept)}

@@ -55,7 +55,7 @@ def _parts(target: str) -> tuple[str, str]:
 
 def _with_fibre_names(target: Target) -> Target:
     """Add net/NAME for each gs/NAME, so that a fault also acts in a delay map that has only the fibre."""
-    ends = {*target.endpoints, *(end for link in target.links for end in link)}
+    ends = {*target.endpoints, *(*link for link in target.links)}
     alias = {end: f"net/{end.removeprefix('gs/')}" for end in ends if end.startswith("gs/")}
     endpoints = {alias[end] for end in alias.keys() & target.endpoints}
     links = {(alias[one], alias[other]) for one, other in target.links if one in alias and other in alias}

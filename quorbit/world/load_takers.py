@@ -88,8 +88,8 @@ class LoadTakers:
         elif world.all_delays.detour_ns(at_ns) is None:  # otherwise all routes exist, and need not be computed
             passes &= world.all_delays.at(at_ns).reachable[:n, :n]
         if holes := [each.target for each in self._blackholes if at_ns in each.window]:
-            relays = {relay for hole in holes for relay in hole.endpoints}
-            links = {link for hole in holes for link in hole.links}
+            relays = {*hole.endpoints for hole in holes}
+            links = {*hole.links for hole in holes}
             passes &= count_crossings(world.network.mesh(), at_ns, n, relays, links)[:n, :n] == 0
         return passes
 
@@ -121,7 +121,7 @@ class LoadTakers:
     @cached_property
     def _outages(self) -> list[Episode]:
         faults = zip(self._setup.scenario.fault, self._setup.world.episodes, strict=True)
-        return [each for fault, episodes in faults if FAULTS[fault.kind].harms == "places" for each in episodes]
+        return [*episodes for fault, episodes in faults if FAULTS[fault.kind].harms == "places"]
 
     @cached_property
     def _blackholes(self) -> list[Episode]:

@@ -28,10 +28,7 @@ class Hearing:
         identity = [*replicas, twin]
         self.one = [[machine(speaker, replica) for replica in replicas] for speaker in nodes]
         """Receivers of a message from a node to one replica, by node and replica."""
-        self.all = [
-            tuple(heard for i in replicas if i != identity[speaker] for heard in self.one[speaker][i])
-            for speaker in nodes
-        ]
+        self.all = [tuple(*self.one[speaker][i] for i in replicas if i != identity[speaker]) for speaker in nodes]
         """Receivers of a node's broadcasts, without itself, by node."""
         self.own = [self.one[node][identity[node]] for node in nodes]
         """Receivers of a node's messages to itself, by node."""

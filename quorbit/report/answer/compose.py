@@ -120,7 +120,7 @@ def _with_faults(result: Result, first: Line, facts: list[Line]) -> list[Line]:
     """Put the faults' costs after the trouble that leads the answer, and the other faults last."""
     causes = list(takewhile(lambda each: each.claim.stance == "blames" or each.option, facts))
     lines = [*causes, *describe_costs(result), *facts[len(causes) :]]
-    named = {subject for each in (first, *lines) for subject in each.claim.subjects}
+    named = {*each.claim.subjects for each in (first, *lines)}
     return [*lines, *describe_other_faults(result, named)]
 
 

@@ -80,7 +80,7 @@ def describe_costs(result: Result) -> Iterator[Line]:
         faults = _name_faults(result, cost.faults, "and") + (" together" if cost.faults[1:] else "")
         claim = Claim(frozenset(cost.faults), "blames" if change.harm > 0 else "names", change.figure.key)
         yield Line(f"Without {faults}, {_describe_change(change)}.", claim=claim)
-    if others := sorted({number for cost in costs[MOST_COSTS:] for number in cost.faults}):
+    if others := sorted({*cost.faults for cost in costs[MOST_COSTS:]}):
         faults = _name_faults(result, others, "and")
         yield Line(f"The JSON's fault_costs has the smaller effects of {faults}.", claim=Claim(frozenset(others)))
 

@@ -52,7 +52,7 @@ TOO_SHORT_TIMEOUT: Final = Clause("the timeout is too short", frozenset({SHORT_T
 
 
 def blame(causes: Sequence[Clause], metric: str = "stalls") -> Claim:
-    return Claim(frozenset(subject for each in causes for subject in each.subjects), "blames", metric)
+    return Claim(frozenset(*each.subjects for each in causes), "blames", metric)
 
 
 def _numbers_of(result: Result, faults: Sequence[FaultReport]) -> frozenset[Subject]:

@@ -24,7 +24,7 @@ def ion_commands(plan: ContactPlan, start: datetime | None) -> tuple[list[str], 
     Times are in seconds from the start of the run. `start` is the date and time of that start, if known.
     """
     # Nodes are numbered from 1: first those that host replicas and clients, in order, then the relays.
-    used = sorted({node for contact in plan.contacts for node in contact[:2]})
+    used = sorted({*contact[:2] for contact in plan.contacts})
     numbers = {node: number for number, node in enumerate(dict.fromkeys((*plan.members, *used)), start=1)}
     lines = ["# Contact plan for ionadmin. Rates are in bytes per second, and ranges in light seconds."]
     if start is not None:

@@ -311,7 +311,7 @@ def add_footnotes(figure: Figure, notes: Sequence[str]) -> None:
 
 def wrap_footnotes(notes: Sequence[str], width_in: float) -> tuple[list[str], float]:
     """Break footnotes into lines for a figure of that width. Returns the lines, and their height in inches."""
-    lines = [line for note in notes for line in textwrap.wrap(note, int((width_in - 0.15) / NOTE_LETTER_IN))]
+    lines = [*textwrap.wrap(note, int((width_in - 0.15) / NOTE_LETTER_IN)) for note in notes]
     return lines, NOTE_LINE_IN * len(lines) + 0.05 * bool(lines)
 
 

@@ -224,9 +224,9 @@ def _draw_faults(axes: Axes, result: Result, plan: ContactPlan, rows: Rows, unit
     """Shade the rows of each fault's targets while the fault is active. Return the legend entries."""
     until_ns, row_of = result.engine.virtual_s * SECOND_NS, {plan.names[node]: row for node, row in rows.items()}
     bars = set()
-    for episode in (episode for episodes in result.sky.episodes for episode in episodes):
+    for episode in (*episodes for episodes in result.sky.episodes):
         target, (begin_ns, end_ns) = episode.target, (episode.window.begin_ns, episode.window.end_ns)
-        names = {*target.endpoints, *(end for link in target.links for end in link)}
+        names = {*target.endpoints, *(*link for link in target.links)}
         names |= {plan.names[plan.members[replica]] for replica in target.replicas}
         for row in {row_of[name] for name in names if name in row_of} or {BLOCKS_ROW}:
             bars.add((begin_ns / unit_ns, row, (until_ns if end_ns is None else end_ns) / unit_ns, row))

@@ -99,7 +99,7 @@ def describe_missing(runs: Sequence[LabelledRun], name: str) -> list[str]:
 def several_runs(runs: Sequence[LabelledRun], name: str, width_in: float, notes: Sequence[str] = ()) -> Figure:
     """Draw the figure `name` for runs of which at least one has a curve. `notes` hold for all of them."""
     drawn = [run for run in runs if run.curve is not None]
-    own = list(dict.fromkeys(note for run in drawn for note in run.notes))
+    own = list(dict.fromkeys(*run.notes for run in drawn))
     common = [note for note in own if all(note in run.notes for run in drawn)]
     marks = mark_footnotes(note for note in own if note not in common)
     figure, axes = new_figure(width_in, 2.5)

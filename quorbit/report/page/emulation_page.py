@@ -3,7 +3,7 @@
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import chain, zip_longest
+from itertools import zip_longest
 from pathlib import Path
 from typing import Final
 
@@ -167,7 +167,7 @@ def answer_from_last_lines(result: EmulationResult) -> str:
         return ""
     (between,) = words
     numbers = [_range(found) for found in zip(*map(_NUMBER.findall, lines), strict=True)]
-    text = "".join(chain.from_iterable(zip_longest(between, numbers, fillvalue="")))
+    text = "".join(*pair for pair in zip_longest(between, numbers, fillvalue=""))
     return text[:1].upper() + text[1:]
 
 

@@ -31,7 +31,7 @@ def explain_violation(replayer: RunReplayer, violation: Violation) -> list[Line]
     lines = _block_event_lines(replayer, violation) if violation.blocks else _last_event_lines(replayer, violation)
     end_s = replayer.result.engine.virtual_s if violation.at_s is None else violation.at_s
     begin_s = min((line.at_s for line in lines), default=end_s)
-    faults = [line for fault in replayer.result.faults for line in _fault_lines(fault, begin_s, end_s)]
+    faults = [*_fault_lines(fault, begin_s, end_s) for fault in replayer.result.faults]
     last = Line(
         end_s, tuple(violation.replicas), f"FAILED {violation_text(f'{violation.check}: {violation.sentence}')}"
     )

@@ -322,6 +322,6 @@ def _check_schedule_partitions(places: Places, fault: Fault, path: KeyPath) -> I
     for key, by_round in (("partitions", fault.partitions), ("votes_reach", fault.votes_reach)):
         for index, groups in enumerate(by_round or ()):
             as_partitions = key == "votes_reach" and not groups
-            if not as_partitions and sorted(node for group in groups for node in group) != nodes:
+            if not as_partitions and sorted(*group for group in groups) != nodes:
                 text = f"must have each of the nodes 0 to {places.replicas} in one group"
                 yield Mistake((*path, key, index), text, groups)

@@ -100,10 +100,10 @@ def read_bookings(path: Files) -> BookingRows:
         text = f"has times as {theirs}, and {name} as {first}; use the same in all files"
         raise TableError(other.file, other.line, text)
     return BookingRows(
-        tuple(row for part in parts for row in part.rows),
+        tuple(*part.rows for part in parts),
         parts[0].absolute,
-        (*(warning for part in parts for warning in part.warnings), *map(str, empty)),
-        {number: name for part in parts for number, name in part.station_names.items()},
+        (*(*part.warnings for part in parts), *map(str, empty)),
+        {**part.station_names for part in parts},
     )
 
 

@@ -55,7 +55,7 @@ class CodeFiles:
     def __init__(
         self, sources: Sequence[Source], unrecorded: Iterable[str] = (), program: CommandName | None = None
     ) -> None:
-        self._modules = {name: entry for source in sources for name, entry in source.files.items()}
+        self._modules = {**source.files for source in sources}
         self._texts = {file: strip_unused_text(content) for file, content in self._modules.values()}
         self._program = program
         self.loaded_ns = min((source.loaded_ns for source in sources), default=STARTED_NS)

@@ -149,7 +149,7 @@ def _parse_table(table: TableFile) -> tuple[list[ListedContact], bool]:
     if not contacts:
         raise TableError(table.file, header.line, "has no contacts under its header")
     windows.check_seconds(contacts)
-    spelled = first_spellings(dict.fromkeys(name for each in contacts for name in each[1:3]))
+    spelled = first_spellings(dict.fromkeys(*each[1:3] for each in contacts))
     if any(name != first for name, first in spelled.items()):
         contacts = [each._replace(source=spelled[each.source], target=spelled[each.target]) for each in contacts]
     lines = {(each.source, each.target): each.line for each in reversed(contacts)}

@@ -9,7 +9,6 @@ from array import array
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -229,7 +228,7 @@ def read_region_table(path: Path) -> tuple[Regions, tuple[str, ...]]:
 def _decide_numbers_of_regions(table: TableFile, header: Header, regions: Sequence[str]) -> None:
     keys = set(map(place_key, regions))
     places = [place for place, name in enumerate(header.names) if place_key(name) in keys]
-    latencies = NumberColumn(list(chain.from_iterable(table.cells_under(header, places))))
+    latencies = NumberColumn([*cells for cells in table.cells_under(header, places)])
     rates = table.cells_under(header, [header.places[name] for name in RATES])
     table.decide_numbers_by(lambda: [latencies, *map(NumberColumn, rates)])
 

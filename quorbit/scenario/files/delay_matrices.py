@@ -35,7 +35,7 @@ def parse_delay_matrix(table: TableFile, round_trips: bool) -> TabledDelays:
     unit = _find_unit(table, matrix)
     stated = _stated_kind(table, matrix, round_trips)
     round_trips = round_trips if stated is None else stated
-    table.decide_numbers_by(lambda: [NumberColumn([cell for _, cells in matrix.rows for cell in cells[1:]])])
+    table.decide_numbers_by(lambda: [NumberColumn([*cells[1:] for _, cells in matrix.rows])])
     lines = {cells[0]: line for line, cells in matrix.rows}
     missing = [label for label in matrix.columns if label not in lines]
     pairs = dict(_parse_cells(table, matrix, round_trips, unit))

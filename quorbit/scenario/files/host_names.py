@@ -4,7 +4,6 @@ import re
 from collections import Counter
 from collections.abc import Collection, Mapping
 from difflib import get_close_matches
-from itertools import chain
 from operator import itemgetter
 from typing import Final
 
@@ -48,7 +47,7 @@ def check_typos(table: TableFile, lines: Mapping[tuple[str, str], int]) -> None:
 
     Raises TableError instead if the other name would fill the only gap in the table.
     """
-    times = Counter(chain.from_iterable(lines))
+    times = Counter(*line for line in lines)
     alone = [place for place in times if times[place] == 1 and len(place) >= _TYPO_MIN_LENGTH]
     for place in alone if len(alone) <= _MAX_TYPOS else ():
         (pair,) = (pair for pair in lines if place in pair)
@@ -63,6 +62,6 @@ def check_typos(table: TableFile, lines: Mapping[tuple[str, str], int]) -> None:
 
 def _is_full(pairs: Collection[tuple[str, str]]) -> bool:
     """Return True if all hosts are paired with each other, either all once or all in both directions."""
-    hosts = len(set(chain.from_iterable(pairs)))
+    hosts = len({*pair for pair in pairs})
     times = Counter(frozenset(pair) for pair in pairs if pair[0] != pair[1])
     return hosts >= _LEAST_FULL_TABLE and len(times) == hosts * (hosts - 1) // 2 and len(set(times.values())) == 1

@@ -71,7 +71,7 @@ def _is_bare_list(table: TableFile, rows: Sequence[Row]) -> bool:
         return False  # a matrix of two numbered hosts
     if len(triples) != 3 or not all(_is_delay(table, cell) for cells in triples for cell in cells):
         return True
-    hosts = [cell for cells in triples for cell in cells[:2]]
+    hosts = [*cells[:2] for cells in triples]
     if not all(len(host) == 1 and int(host) <= _HOSTS_IN_THREE_PAIRS for host in hosts):
         return False
     # In a matrix, the diagonal has the least delay of each row.
@@ -96,7 +96,7 @@ def _strip_row_numbers(rows: list[Row]) -> list[Row]:
     numbers = [cells[0] for _, cells in below]
     if corner or not headings or not all(map(str.isdecimal, numbers)) or headings[0] in numbers:
         return rows
-    second = {cell for _, cells in below for cell in cells[1:2]}
+    second = {*cells[1:2] for _, cells in below}
     has_labels = 2 * len(second.intersection(headings[1:])) > len(below)
     is_counted = numbers in ([str(start + place) for place in range(len(headings))] for start in (0, 1))
     if has_labels or (is_counted and set(headings).isdisjoint(numbers)):

@@ -232,7 +232,7 @@ def _read_rows(table: TableFile, header: Header, cells: Sequence[tuple[int, _Cel
 def _mark_rows_at_zero(rows: Sequence[StationRow]) -> None:
     """Take 0, 0 for "unknown" among real positions. Among whole degrees, which are made up, it may be meant."""
     positions = [[row.keys[name] for name in COORDINATE_FORMATS] for row in rows]
-    others = [degrees for position in positions if position != [0, 0] for degrees in position]
+    others = [*position for position in positions if position != [0, 0]]
     are_real = 2 * sum(isinstance(degrees, float) and not degrees.is_integer() for degrees in others) > len(others)
     for row, position in zip(rows, positions, strict=True):
         if position == [0, 0]:

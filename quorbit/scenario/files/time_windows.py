@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
-from itertools import chain, islice, pairwise
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -271,7 +271,7 @@ class WindowReader(TimeReader):
     def __init__(self, table: TableFile, header: Header) -> None:
         self._header = header
         self._places = header.places[START.name], header.places[END.name]
-        super().__init__(table, lambda: chain.from_iterable(table.cells_under(header, self._places)))
+        super().__init__(table, lambda: (*cells for cells in table.cells_under(header, self._places)))
         self._parsed: dict[str, int] = {}
 
     def read(self, line: int, cells: Sequence[str]) -> tuple[int, int]:

@@ -102,7 +102,7 @@ def without_nodes(scenario: Scenario) -> Scenario:
 
 def excuse_among(variants: Mapping[str, Scenario]) -> dict[str, Scenario]:
     """Return a study's variants so that none warns of a key that acts in another."""
-    unused = {path for scenario in variants.values() for path in unused_keys(scenario)}
+    unused = {*unused_keys(scenario) for scenario in variants.values()}
     if not unused:
         return dict(variants)
     acting: set[KeyPath] = set()

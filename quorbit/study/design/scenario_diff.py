@@ -46,7 +46,7 @@ def _as_given(scenario: Scenario) -> dict[str, Any]:
 def _differences(values: Sequence[Any], split: type, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Sequence[Any]]]:
     first = values[0]
     if all(isinstance(value, Mapping) for value in values):
-        for key in dict.fromkeys(key for value in values for key in value):
+        for key in dict.fromkeys(*value for value in values):
             yield from _differences([value.get(key) for value in values], split, (*path, key))
     elif all(_is_list_of(split, value) and len(value) == len(first) for value in values):
         for place, entries in enumerate(zip(*values, strict=True)):

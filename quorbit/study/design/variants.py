@@ -81,8 +81,8 @@ def variants_of(varied: Sequence[Varied], named: NamedVariants = frozendict()) -
     found = [
         Variant(
             " ".join(part.name for part in parts) or "as written",
-            tuple(value for part in parts for value in part.values),
-            tuple(level for part in parts for level in part.levels),
+            tuple(*part.values for part in parts),
+            tuple(*part.levels for part in parts),
         )
         for parts in product(*factors)
     ]

@@ -135,7 +135,7 @@ def _add_legend(figure: Figure, entries: dict[str, Line2D], title: str, per_line
 
 def _explain_theory(findings: Findings) -> list[str]:
     """Return a footnote if a predicted rate lies outside the interval that was measured."""
-    points = (point for each in findings.shown.values() if Metric(each.metric).is_share for point in each.variants)
+    points = (*each.variants for each in findings.shown.values() if Metric(each.metric).is_share)
     known = ((point.start, point.predicted, point.end) for point in points if point.end and point.predicted)
     missed = findings.design.axis.numeric and any(not (low or 0) <= theory <= high for low, theory, high in known)
     return ["The theory assumes many small miners, and delays well below the block interval."] if missed else []

@@ -180,7 +180,7 @@ class Panel:
 
     def _places_of_family(self, unit: DisplayUnit) -> list[Place]:
         """Return the values that the axis must cover. Like metrics have one scale, even in separate panels."""
-        return [place for each in self._family() for place in _read_places(each, unit.size).values()]
+        return [*_read_places(each, unit.size).values() for each in self._family()]
 
     def _dots_of_family(self, unit: DisplayUnit) -> list[float]:
         dots = []
@@ -261,7 +261,7 @@ class Panel:
     def _set_metric_axis(self, measure: Measure, scale: AxisScale) -> dict[str, Place]:
         heading, unit = measure.display(measure.label)
         places = _read_places(measure, unit.size)
-        dots = [dot for name in self.runs for dot in values_of(self.runs, name, measure, unit)]
+        dots = [*values_of(self.runs, name, measure, unit) for name in self.runs]
         _scale_values(self.axes, "x", measure, list(places.values()), scale, dots)
         self.axes.set_xlabel(heading, loc="center")
         return places
@@ -299,7 +299,7 @@ def _join(series: _Series, ys: Mapping[str, float], xs: Mapping[str, Place]) -> 
     Such a chain's times are those from before it stopped, and would look like a gain.
     """
     measure = series.measure
-    stopped = {name for each in measure.caveats if each.kind == "stopped" for name in each.variants}
+    stopped = {*each.variants for each in measure.caveats if each.kind == "stopped"}
     stopped |= {point.name for point in measure.variants if point.unranked and measure.metric != SUCCESS}
     joined = (ys.keys() & xs.keys()) - stopped
     return tuple((xs[name][0], ys[name]) if name in joined else _GAP for name in series.variants)

@@ -4,7 +4,6 @@ import io
 from collections.abc import Callable, Mapping, Sequence
 from copy import replace
 from dataclasses import dataclass
-from itertools import chain
 from typing import Final, NamedTuple
 
 import msgspec
@@ -66,7 +65,7 @@ class Table:
 def make_tables(findings: Findings) -> list[Table]:
     """Build the tables of a study. For a saturation study, the table lists only each variant's maximum throughput."""
     if findings.sensitivity:
-        return [table for each in findings.sensitivity for table in _tabulate_sensitivity(findings, each)]
+        return [*_tabulate_sensitivity(findings, each) for each in findings.sensitivity]
     return [_tabulate_knees(findings)] if findings.capacities else _tabulate_variants(findings.with_shown_theory())
 
 
@@ -138,7 +137,7 @@ def _tabulate_variants(findings: Findings) -> list[Table]:
     factors = [design.main, *design.others] if not design.axis.numeric else [*design.others, design.main]
     rows = findings.level_order
     if design.axis.numeric:
-        names = [name for group in series for name in group]
+        names = [*group for group in series]
     else:
         names = sorted(
             design.variants, key=lambda name: (rows.index(design.variants[name][design.main]), design.variants[name])
@@ -241,7 +240,7 @@ def as_latex(findings: Findings) -> str:
     """Format the tables in LaTeX for the package booktabs, with their footnotes and the meaning of the intervals."""
     intervals = [findings.scope] if findings.scope.startswith(INTERVALS) else []
     tables, settings = zip(*(each.split_settings() for each in make_tables(findings)), strict=True)
-    notes = [*table_footnotes(findings, tables), *intervals, *dict.fromkeys(chain.from_iterable(settings))]
+    notes = [*table_footnotes(findings, tables), *intervals, *dict.fromkeys(*lines for lines in settings)]
     return _join_tables(tables, latex_table, notes)
 
 
@@ -250,7 +249,7 @@ def table_footnotes(findings: Findings, tables: Sequence[Table], *, unmarked: bo
 
     Without `unmarked`, the tables stand beside the verdict and the warnings, and what those say is left out.
     """
-    used = {mark for each in tables for row in each.rows for cell in row for mark in cell.marks.split()}
+    used = {*cell.marks.split() for each in tables for row in each.rows for cell in row}
     unused = set(findings.marks.values()) - used  # a table of knees leaves out the points that only the figure has
     notes = [note for note in findings.footnotes(unmarked=unmarked) if note.split()[0] not in unused]
     return [*notes, *findings.describe_means()] if unmarked else [*notes, *findings.remarks()]
@@ -275,7 +274,7 @@ def as_csv(findings: Findings) -> str:
     design, rows = findings.design, []
     for name, measure in findings.shown.items():
         points = measure.points
-        order = [one for group in design.groups() for one in group] if design.axis.numeric else list(points)
+        order = [*group for group in design.groups()] if design.axis.numeric else list(points)
         for variant in order:
             texts = (caveat.text for caveat in measure.caveats if variant in (caveat.variants or [variant]))
             caveats = " ".join(dict.fromkeys(texts))
@@ -283,7 +282,7 @@ def as_csv(findings: Findings) -> str:
             shown = {"shown": name} if findings.shown_columns else {}
             about = {"caveats": caveats, "metric": measure.metric, "better": measure.better}
             rows.append({**shown, **msgspec.to_builtins(points[variant]), **values, **about})
-    keys = list(dict.fromkeys(chain.from_iterable(rows)))
+    keys = list(dict.fromkeys(*row for row in rows))
     text = io.StringIO()
     write_csv(text, [keys, *([row.get(key) for key in keys] for row in rows)])
     return text.getvalue()

@@ -121,13 +121,13 @@ class _Tornado:
             for index, name in enumerate(effect.variants):
                 if name in means:
                     self._draw_bar(axes, effect, index, first_in + (index + 0.5) * BAR_IN, unit)
-        names = [name for effect in self.effects for name in effect.variants]
+        names = [*effect.variants for effect in self.effects]
         shown = [means[name] for name in names if name in means]
         if shown:
             wide = scale == "log" or (scale == "auto" and max(shown) > 3 * min(shown) > 0)
             logarithmic = set_axis_scale(axes, "x", shown, wide, format_tick) and min(shown) > 0
             low, high = max(axes.dataLim.x0, min(shown) / 2), min(axes.dataLim.x1, 2 * max(shown))
-            dots = [x for name in names for x in values_of(self.runs, name, self.findings, unit)]
+            dots = [*values_of(self.runs, name, self.findings, unit) for name in names]
             low, high = min([low, *(x for x in dots if x > 0 or not logarithmic)]), max([high, *dots])
             axes.set_xlim((low / 1.12, high * 1.12) if logarithmic else (0.88 * low, 1.1 * high or 1.0))
         axes.set(ylim=(self.rows_in, 0), yticks=[])

@@ -52,7 +52,7 @@ def digest_of(value: object) -> str:
 def user_code(scenario: Scenario) -> dict[str, str]:
     """Return a hash for each module of the user's protocol, attacks and application, as this process has loaded it."""
     _protocol_classes(scenario)  # this loads the protocol
-    files = (entry for source in own_sources(scenario) for entry in source.files.items())
+    files = (*source.files.items() for source in own_sources(scenario))
     return {module: blake2b(content, digest_size=16).hexdigest() for module, (_, content) in files}
 
 

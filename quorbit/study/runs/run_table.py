@@ -35,11 +35,11 @@ def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> p
     columns["start"] = [scenario.start for scenario in drawn]
     columns["first_leader"] = [scenario.consensus.first_leader for scenario in drawn]
     own = {job.key: job.own_values for job in jobs}
-    for key in dict.fromkeys(key for values in own.values() for key in values):
+    for key in dict.fromkeys(*values for values in own.values()):
         columns[key] = [own[row.key].get(key) for row in rows]
     for name, column in tabulate_factors(design, [row.variant for row in rows]).items():
         columns.setdefault(name, column)
-    names = sorted({name for row in rows for name in row.numbers} - columns.keys())
+    names = sorted({*row.numbers for row in rows} - columns.keys())
     return pa.table(columns | {name: [row.numbers.get(name) for row in rows] for name in names})
 
 
@@ -48,7 +48,7 @@ def tabulate_factors(design: Design, variants: Sequence[str]) -> dict[str, pa.Ar
     # Values keep their type, except that lists, tables and columns of mixed types become TOML text. A set of named
     # variants gives a column of their names.
     columns = {}
-    keys = dict.fromkeys(key for values in design.values.values() for key in values)
+    keys = dict.fromkeys(*values for values in design.values.values())
     for index, factor in enumerate(design.factors):
         if factor.key not in keys and (keys or factor.key != VARIANT):
             columns[factor.key] = pa.array([design.level(name, index).text for name in variants], pa.string())
@@ -63,7 +63,7 @@ def tabulate_factors(design: Design, variants: Sequence[str]) -> dict[str, pa.Ar
 
 def rows_in_table(table: pa.Table, design: Design) -> list[Row]:
     """Convert a table of runs, as from `read_run_table`, back to run summaries."""
-    varied = {key for values in design.values.values() for key in values}
+    varied = {*values for values in design.values.values()}
     metrics = [name for name in table.column_names if name not in varied and is_metric(name)]
     return [
         Row(

@@ -184,13 +184,13 @@ def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execu
     yield total - sum(map(len, missing()))
     distinct = [list({job.key: job for job in group}.values()) for group in missing() if group]
     if any(job.in_real_time for group in distinct for job in group):
-        steps = _run_in_turn([job for group in groups for job in group], rows, execute)
+        steps = _run_in_turn([*group for group in groups], rows, execute)
     else:
-        steps = execute([part for group in distinct for part in _by_window(group)], rows.file)
+        steps = execute([*_by_window(group) for group in distinct], rows.file)
     for _ in steps:
         rows.read_new_rows()
         yield total - sum(map(len, missing()))
-    for job in (job for group in groups for job in group):
+    for job in (*group for group in groups):
         for row in rows.of([job]):
             if row.digest or row.files.read or row.files.written:
                 used = row.files

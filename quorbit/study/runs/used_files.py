@@ -53,8 +53,8 @@ class EditFinder:
     """Compares the stamps of some runs with the files as they are now, each file once."""
 
     def __init__(self, runs: Collection[UsedFiles]) -> None:
-        inputs = {path for each in runs for path in each.read}
-        self._outputs = {path for each in runs for path in each.written} - inputs
+        inputs = {*each.read for each in runs}
+        self._outputs = {*each.written for each in runs} - inputs
         self._as_written = {(path, each.read[path]) for each in runs for path in each.written if path in each.read}
         self._stamp = cache(partial(stamp_input, outputs=self._outputs))
 

@@ -55,7 +55,7 @@ def count_repetitions(
     If no trial has a value, the scenario probably lacks the metric, and more repetitions would be wasted.
     """
     values: dict[str, list[float]] = {}
-    rows = run([job for number in range(1, TRIALS + 1) for job in jobs(number)])
+    rows = run([*jobs(number) for number in range(1, TRIALS + 1)])
     found = [row.value_of(metric) for row in rows]
     if all(value is None for value in found):
         return min(most, TRIALS), []

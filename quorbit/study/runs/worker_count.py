@@ -40,7 +40,7 @@ class PoolSizer:
 
     def __init__(self, groups: Sequence[Sequence[Job]], wanted: int | None) -> None:
         self._wanted = wanted
-        jobs = [job for group in groups for job in group]
+        jobs = [*group for group in groups]
         is_limited = pool_size(wanted) > 1 and os.environ.get(LIMITS_VARIABLE) != "off"
         self._estimates = {job.key: _memory_bytes(job.scenario) if is_limited else 0.0 for job in jobs}
         self._peaks: dict[str, float | None] = {job.variant: None for job in jobs if job.on_nodes}
@@ -51,7 +51,7 @@ class PoolSizer:
 
     def choose_first_runs(self, groups: Sequence[Sequence[Job]]) -> list[Job]:
         """Return the jobs to measure next, which fit side by side; none if no measurement could widen the pool."""
-        jobs = [job for group in groups for job in group]
+        jobs = [*group for group in groups]
         count = self.count(groups)
         if count >= min(pool_size(self._wanted), len(jobs)):
             return []

@@ -53,7 +53,7 @@ def _run_with_retries(groups: Sequence[Sequence[Job]], file: Path, count: int, m
     while groups:
         unfinished = yield from _run_in_pool(groups, file, count, modules)
         suspects, groups = unfinished[:count], unfinished[count:]
-        for job in (job for group in suspects for job in group):
+        for job in (*group for group in suspects):
             if (yield from _run_in_pool([[job]], file, 1, modules)):
                 append_rows(file, [error_row(job, PROCESS_DIED, outside=True)])
                 yield
@@ -124,7 +124,7 @@ class _Tasks:
 
 def _modules_for(groups: Sequence[Sequence[Job]]) -> list[str]:
     """List the modules that the fork server imports once, because otherwise every worker would."""
-    shells = [shell for group in groups for job in group for shell in job.scenario.shell]
+    shells = [*job.scenario.shell for group in groups for job in group]
     large = any(not isinstance(each, Walker) or each.planes * each.satellites_per_plane > _LARGE for each in shells)
     modules = ["scipy.sparse.csgraph"] if large else []
     if shells:

@@ -54,7 +54,7 @@ def cross_with_changes(
     kept = [index for index, factor in enumerate(old.factors) if len(factor.levels) > 1]
     scenarios, indices, values = dict[str, Scenario](), dict[str, list[int]](), dict[str, dict[str, str]]()
     levels, changes, notes = list[Level](), list[Change](), [Caveat("model", [], "", _ONE_AT_A_TIME, marked=False)]
-    if longer := sorted({each for settings in lengths.values() for each in settings}):
+    if longer := sorted({*settings for settings in lengths.values()}):
         text = f"Runs have {' or '.join(longer)} instead of counting blocks, so that handovers and dish pauses show."
         notes.append(Caveat("model", [], "", text, marked=False))
 

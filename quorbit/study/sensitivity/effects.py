@@ -106,7 +106,7 @@ class _Analyst:
     def __init__(self, comparison: Comparison, changes: Sequence[Change]) -> None:
         self.comparison, self.design, self.writer = comparison, comparison.design, Writer(comparison)
         self.refused = [change for change in changes if change.refused]
-        self.skipped = {name for change in changes for name in change.skipped}
+        self.skipped = {*change.skipped for change in changes}
         design, factors = self.design, self.design.factors
         self.compared = sorted(design.others, key=lambda at: (factors[at].numeric, factors[at].key != PROTOCOL))[:1]
         """The factor whose values are ranked under each change; none if there is only one scenario."""

@@ -81,7 +81,7 @@ def compare_keys(writer: Writer, notes: Sequence[Caveat] = (), without: int | No
 
 def compare_other_keys(comparison: Comparison, names: Collection[str], setting: str = "") -> Answer:
     """Compare one variant of each curve by the keys beside the main one."""
-    design, rows = comparison.design, [row for name in names for row in comparison.runs[name]]
+    design, rows = comparison.design, [*comparison.runs[name] for name in names]
     if not design.others:
         return Answer([], [])
     levels = {}

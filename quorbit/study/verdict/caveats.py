@@ -8,7 +8,7 @@ import math
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import chain, groupby
+from itertools import groupby
 from statistics import mean, median
 from typing import Final
 
@@ -117,10 +117,10 @@ def _find_partial_values(metric: Metric, runs: Runs, valid: Runs) -> Caveats:
         for name, each in progress.items():
             if each.of_due < MIN_RANKED_SHARE * best:
                 advantages[name] = f"finished only {_format_shares([each.share])} of the {among.things}"
-        explained = {name for caveat in found for name in caveat.variants}
+        explained = {*caveat.variants for caveat in found}
         found += _describe_incomplete({name: progress[name] for name in progress if name not in explained}, among)
     if metric.among:
-        explained = {name for caveat in found for name in caveat.variants}
+        explained = {*caveat.variants for caveat in found}
         found += _describe_undecided({name: rows for name, rows in valid.items() if name not in explained}, metric)
     return Caveats(found, advantages, finished)
 
@@ -245,7 +245,7 @@ def _describe_stopped(stopped: Mapping[str, float], metric: Metric) -> Iterator[
 def _describe_undecided(runs: Runs, metric: Metric) -> Iterator[Caveat]:
     paused = select_runs(runs, lambda row: row.outcome == UNDECIDED and bool(row.last_final_s))
     if names := [name for name, rows in paused.items() if rows]:
-        advice = advise_duration(chain.from_iterable(paused.values()), metric)
+        advice = advise_duration((*own for own in paused.values()), metric)
         text = f"Undecided: runs end in a long pause, and times cover only the blocks before it; {advice}."
         # Any run may end while the next leaders are down. A variant whose runs mostly do so has stalled.
         for has_stalled, some in groupby(names, key=lambda name: 2 * len(paused[name]) > len(runs[name])):
@@ -427,7 +427,7 @@ def _find_silent_replicas(runs: Runs, design: Design) -> Iterator[Caveat]:
     affected = select_runs(runs, lambda row: bool(row.never_committed))
     silent = {name: rows for name, rows in affected.items() if rows}
     if silent:
-        rows = list(chain.from_iterable(silent.values()))
+        rows = [*own for own in silent.values()]
         sets = {tuple(row.never_committed) for row in rows}
         who = named_replicas(sets.pop()) if len(sets) == 1 else f"up to {max(map(len, sets)):,} of the replicas"
         clause = f"{who} committed nothing in {len(rows)} of {sum(len(runs[name]) for name in silent)} runs"

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from copy import replace
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import chain, combinations
+from itertools import combinations
 from statistics import fmean
 from typing import Any, Final
 
@@ -85,7 +85,7 @@ class Comparison:
 
     @property
     def rows(self) -> list[Row]:
-        return [row for rows in self.runs.values() for row in rows]
+        return [*rows for rows in self.runs.values()]
 
     @property
     def repetitions(self) -> int:
@@ -105,7 +105,7 @@ class Comparison:
         metric = self.metric
         if metric.adds_up or metric.is_share or metric.is_success:
             return False
-        values = chain.from_iterable(self.values.values())
+        values = (*own for own in self.values.values())
         return all(value is None or value > 0 for value in values)
 
     @cached_property

@@ -26,7 +26,7 @@ def note_deltas(design: Design, rows: Sequence[Row]) -> list[Caveat]:
     for name in sorted(found, key=lambda name: max(found[name])):
         names_by_value.setdefault(_format_range(found[name]), []).append(name)
     if len(names_by_value) > MOST_NAMED:
-        names_by_value = {_format_range({value for some in found.values() for value in some}): list(found)}
+        names_by_value = {_format_range({*some for some in found.values()}): list(found)}
     values = (f"{value}{_name_variants(design, names)}" for value, names in names_by_value.items())
     return [Caveat(DELTAS, [], "Δ was raised", describe_longer_delta(", ".join(values)), marked=False)]
 

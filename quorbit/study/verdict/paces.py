@@ -74,7 +74,7 @@ def note_loads(scenarios: Mapping[str, Scenario], design: Design, rows: Sequence
         if scenarios[row.variant].workload.block_bytes and not row.mined and row.numbers.get(_CARRIED):
             loads.setdefault(row.variant, []).append(row.numbers[_CARRIED])
     found = []
-    for group in (group for factor in range(len(design.factors)) for group in design.groups(factor)):
+    for group in (*design.groups(factor) for factor in range(len(design.factors))):
         for one, other in permutations([name for name in group if name in loads], 2):
             ratio = fmean(loads[one]) / fmean(loads[other])
             own, its = scenarios[one], scenarios[other]

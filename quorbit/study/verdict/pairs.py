@@ -81,7 +81,7 @@ def find_pairs(comparison: Comparison, factors: Iterable[int], *, is_exact: bool
     design, pairs = comparison.design, []
     valued = [(factor, comparison.with_values(group)) for factor in factors for group in design.groups(factor)]
     groups = [(factor, names, find_soundest(comparison, names)) for factor, names in valued if len(names) > 1]
-    best_first = _rank_values(comparison, {name for _, _, sound in groups for name in sound})
+    best_first = _rank_values(comparison, {*sound for _, _, sound in groups})
     for factor, names, sound in groups:
         apart = comparison.find_differences(names, claims=len(groups))
         if claims > 1:

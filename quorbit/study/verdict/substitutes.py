@@ -98,7 +98,7 @@ def choose_substitutes(
 
 def _add_own_values(chosen: Substitution, rows: Sequence[Row]) -> None:
     """Show the last values of an algorithm without a chain. If no run of it finishes, judge the first of them."""
-    names = list(dict.fromkeys(name for row in rows for name in measured_names(row)))
+    names = list(dict.fromkeys(*measured_names(row) for row in rows))
     keys = [f"measured.{name}.last" for name in names[:_MOST_VALUES]]
     chosen.beside.extend(keys)
     if keys and all(row.outcome == UNFINISHED for row in rows):

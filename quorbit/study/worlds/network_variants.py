@@ -183,7 +183,7 @@ def _with_second_sites(scenario: Scenario) -> Scenario:
     """
     hosts = {_endpoint_of(seat, scenario.committee[seat.table]) for seat in seats_of(scenario)}
     listed = _list_followers(scenario)
-    following = {each for table in listed if table.on in (GROUND, TERRESTRIAL) for each in table.select} - hosts
+    following = {*table.select for table in listed if table.on in (GROUND, TERRESTRIAL)} - hosts
     stations, moves = list[GroundStationTable](), dict[str, str]()
     taken = {each.name for each in scenario.ground_station}
     for station in scenario.ground_station:
@@ -294,6 +294,6 @@ def _move_users(world: Scenario, moves: Mapping[str, str], targets: Mapping[str,
         old = {"target": fault.targets, "victims": fault.victim_names or ()}
         new = {"victims": tuple(moves.get(name, name) for name in old["victims"])}
         if not fault.of_dish:
-            new["target"] = tuple(each for name in old["target"] for each in targets.get(name, [name]))
+            new["target"] = tuple(*targets.get(name, [name]) for name in old["target"])
         faults.append(replace(fault, **{key: names for key, names in new.items() if names != old[key]}))
     return replace(world, client=tuple(clients), follower=tuple(followers), fault=tuple(faults))

@@ -65,7 +65,7 @@ def _moved_lead_in_a_row(scenario: Scenario) -> bool:
     protocol = load_scenario_protocol(scenario)
     parameters = protocol_parameters(scenario, protocol)
     facts, tables = protocol.facts_with(parameters), scenario.committee
-    is_by_stake = facts.by_stake and len({weight for table in tables for weight in table.weights}) > 1
+    is_by_stake = facts.by_stake and len({*table.weights for table in tables}) > 1
     in_turn = scenario.consensus.leaders == "in_turn" and leaders_rotate(protocol, parameters) and not is_by_stake
     needs_several = facts.has_leaders and not facts.forks and scenario_pace(scenario, protocol).finality_blocks > 1
     moved = [table.count or 0 for table in tables if (table.name or "").endswith(MOVED)]

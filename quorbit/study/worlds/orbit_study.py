@@ -100,7 +100,7 @@ def check_movable(scenario: Scenario, share: float | None, *, relay: bool = Fals
     if any(table.on != TERRESTRIAL for table in scenario.committee):
         raise ValueError('--worlds needs hosts with places, such as on = "terrestrial" and cities = { Tokyo = 4 }')
     fixed = ("link", "ground", *(PLACE_TARGETS if scenario.consensus.epochs else ()))
-    for target in (target for fault in scenario.active_faults for target in fault.targets):
+    for target in (*fault.targets for fault in scenario.active_faults):
         if target.partition("/")[0] in fixed:
             raise ValueError(f"--worlds cannot take the fault at {target} into orbit; name replicas instead")
     numbered = network.rules(GossipRules).peers_file or any(client.replica is not None for client in scenario.client)

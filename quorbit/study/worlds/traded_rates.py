@@ -58,7 +58,7 @@ def _find_trades(scenarios: Mapping[str, Scenario], design: Design, rows: Sequen
         return
     on_fibre = {name: _count_hosts_on_fibre(each) for name, each in scenarios.items()}
     measured = {row.variant: row.numbers for row in rows if row.numbers.get(PROPAGATION)}
-    for group in (group for factor in range(len(design.factors)) for group in design.groups(factor)):
+    for group in (*design.groups(factor) for factor in range(len(design.factors))):
         for before in (name for name in group if name in fibre_gbps and name in measured):
             numbers, slow_gbps = measured[before], fibre_gbps[before]
             sent_bits = 8 * _copies(scenarios[before]) * (mean_block_bytes(numbers) or 0.0)
