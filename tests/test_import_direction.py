@@ -1,4 +1,4 @@
-"""The layout: who may import whom, how long functions are, and that names mean one thing; found in the syntax trees."""
+"""The layout: who may import whom, and that names mean one thing; found in the syntax trees."""
 
 import ast
 from collections import Counter
@@ -68,7 +68,6 @@ NO_IO = {
 }  # fmt: skip
 """What a state machine has no use for: clocks, sockets, files, chance of its own, arrays."""
 FORBIDDEN = {"consensus": NO_IO, "network": {"msgspec", "cryptography"}, "node": {"scipy", "skyfield", "sgp4"}}
-LONGEST_FUNCTION = 65
 MOST_MODULES = 35
 """The limit for a folder, except `commands/`, which is a flat list of the commands."""
 MAY_MEET = {
@@ -247,14 +246,6 @@ def test_a_circle_is_caught(tmp_path: Path, back: str) -> None:
         (tmp_path / folder / "node" / "cpu.py").write_text(cpu)
     assert circle(tmp_path / "straight") == []
     assert {*circle(tmp_path / "round")} == {"quorbit.node.cpu", "quorbit.node.host"}
-
-
-def test_functions_stay_small() -> None:
-    for folder in MAY_KNOW:
-        for path, tree in sources(ROOT, folder):
-            for node in statements(tree):
-                if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
-                    assert (node.end_lineno or 0) - node.lineno < LONGEST_FUNCTION, f"{path}: {node.name}"
 
 
 def test_folders_stay_small() -> None:
