@@ -36,6 +36,7 @@ DOWNWARDS = (
     "example_topics",
     "example_menu",
     "stored_format",
+    "run_warnings",
     "atomic_files",
     "install_advice",
     "escaping",

@@ -294,9 +294,8 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
     if int(_stakes(committee)[~lost].sum()) < committee.quorum:
         return None
     end_ns = round(scenario.run_s * SECOND_NS)
-    back_ns = {
-        each.window.end_ns for each in (*episodes for episodes in _stops(world)) if each.window.end_ns is not None
-    }
+    stops = (*episodes for episodes in _stops(world))
+    back_ns = {each.window.end_ns for each in stops if each.window.end_ns is not None}
     changes_ns = sorted(time_ns for time_ns in without.connectivity_changes_ns() | back_ns if at_ns < time_ns < end_ns)
     for time_ns in (at_ns, *changes_ns[:MAX_CHANGES_CHECKED]):
         time_s = time_ns / SECOND_NS

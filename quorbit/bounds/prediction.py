@@ -169,7 +169,7 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
         protocol=facts.name,
         replicas=n,
         mean_delay_ms=None if mean_s is None else mean_s * 1e3,
-        warnings=world.warnings,
+        warnings=tuple(map(str, world.warnings)),
     )
     if scenario.consensus.epochs is not None:
         text = "this bound is for the first epoch's voters; a run reports the bound of each block's own committee"

@@ -11,13 +11,14 @@ from quorbit.consensus.pace import pace_keys
 from quorbit.consensus.replica import Replica
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import DAY_NS
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario import Scenario
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.load import with_derived
 from quorbit.scenario.merge.origin import LATENESS
 from quorbit.scenario.models import Consensus
 from quorbit.time_units import format_duration
-from quorbit.world.build import World, short_delta_warning
+from quorbit.world.build import World
 from quorbit.world.contact_waits import (
     always_linked,
     contacts_until,
@@ -27,6 +28,7 @@ from quorbit.world.contact_waits import (
     median_pass_s,
     wait_horizon_ns,
 )
+from quorbit.world.route_warnings import short_delta_warning
 from quorbit.world.run_settings import Setup, scenario_pace
 
 LATENESS_DIVISOR: Final = 100
@@ -80,41 +82,49 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
     return Setup(replace(world, scenario=scenario, warnings=warnings), protocol)
 
 
-def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
+def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[RunWarning]:
     """Yield a warning for each time setting that is too short for a network in which messages wait for links."""
     # Each must cover the longest time that a message waits. The run must also last at least one view timeout.
     consensus, duration_s = world.scenario.consensus, world.scenario.duration_s
     longest_s = longest_wait_s(world)
     if longest_s is None:
-        yield describe_disconnected_replicas(world)
+        yield RunWarning(Kind.MISSING_ROUTES, "replicas", describe_disconnected_replicas(world))
         return
     if longest_s == 1:  # the second that is added for the route: no message waits
         yield from short_delta_warning(world.scenario, world.delays)
         return
     if duration_s < longest_s:
-        yield (
+        yield RunWarning(
+            Kind.SHORT_RUN,
+            "duration_s",
             f"duration_s = {duration_s:g} is short for this network: a message may wait for"
-            f" {format_duration(longest_s)}, and a decision takes several"
+            f" {format_duration(longest_s)}, and a decision takes several",
         )
     elif timeout_ms is not None and duration_s * 1e3 < timeout_ms:
-        yield (
+        yield RunWarning(
+            Kind.SHORT_RUN,
+            "duration_s",
             f"duration_s = {duration_s:g} is short for this network: the first view lasts"
-            f" {format_duration(timeout_ms / 1e3)}, so that nothing becomes final if its leader fails"
+            f" {format_duration(timeout_ms / 1e3)}, so that nothing becomes final if its leader fails",
         )
     if "delta_ms" in consensus.model_fields_set and consensus.delta_ms < longest_s * 1e3:
-        yield (
+        yield RunWarning(
+            Kind.CONTACT_WAITS,
+            "consensus.delta_ms",
             f"consensus.delta_ms = {consensus.delta_ms:g} is too short for this network: a message may wait for"
-            f" {format_duration(longest_s)}; omit it to derive Δ from the contacts"
+            f" {format_duration(longest_s)}; omit it to derive Δ from the contacts",
         )
     if consensus.timeout_ms is not None and consensus.timeout_ms < longest_s * 1e3:
-        yield (
+        yield RunWarning(
+            Kind.CONTACT_WAITS,
+            "consensus.timeout_ms",
             f"consensus.timeout_ms = {consensus.timeout_ms:g} is too short for this network: a message may wait for"
             f" {format_duration(longest_s)}, and a round trip takes two;"
-            " omit it to derive it from the contacts"
+            " omit it to derive it from the contacts",
         )
 
 
-def _warn_of_lost_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[str]:
+def _warn_of_lost_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[RunWarning]:
     """Yield a warning if faults may delay messages beyond Δ, the maximum delay that the protocol assumes.
 
     `found` has the timing settings that were derived automatically, from the network without faults. There is no
@@ -124,21 +134,25 @@ def _warn_of_lost_contacts(scenario: Scenario, found: Mapping[str, float]) -> It
         each.kind for each in scenario.active_faults if bound_ignores(each.kind, each.behaviour, waits=True)
     )
     if kinds and "delta_ms" in found:
-        yield (
+        yield RunWarning(
+            Kind.CONTACT_WAITS,
+            "fault",
             f"the bound and Δ = {format_duration(found['delta_ms'] / 1e3)} are those of the intact network: under its"
             f" faults ({', '.join(kinds)}) messages may wait longer and views time out, whatever the protocol;"
-            " consensus.delta_ms and consensus.timeout_ms set longer times"
+            " consensus.delta_ms and consensus.timeout_ms set longer times",
         )
 
 
-def _warn_of_few_blocks(scenario: Scenario, consensus: Consensus, protocol: type[Replica]) -> Iterator[str]:
+def _warn_of_few_blocks(scenario: Scenario, consensus: Consensus, protocol: type[Replica]) -> Iterator[RunWarning]:
     """Yield a warning if a longest-chain run is probably too short for its first block to get enough confirmations."""
     pace = scenario_pace(replace(scenario, consensus=consensus), protocol)
     if protocol.facts.reverts and scenario.duration_s < pace.finality_blocks * pace.interval_s:
-        yield (
+        yield RunWarning(
+            Kind.SHORT_RUN,
+            "duration_s",
             f"duration_s = {scenario.duration_s:g} is short for this chain: it has a block every"
             f" {format_duration(pace.interval_s)} on average,"
-            f" and the first is final after {pace.finality_blocks} blocks"
+            f" and the first is final after {pace.finality_blocks} blocks",
         )
 
 

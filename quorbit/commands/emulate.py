@@ -30,6 +30,7 @@ from quorbit.commands.terminal import (
     report_write_errors,
     warn,
 )
+from quorbit.run_warnings import not_yet_printed
 from quorbit.time_units import format_duration
 lazy from quorbit.emulate.emulation import Emulation
 lazy from quorbit.emulate.emulation_result import FILES, EmulationResult
@@ -115,7 +116,7 @@ def _emulate_programs(
             print(error, file=sys.stderr)
             return MISTAKE
         _store(folder, result)
-    warn(warning for warning in result.warnings if warning not in emulation.warnings)
+    warn(not_yet_printed(result.warnings, emulation.warnings))
     return _print_result(result, folder, as_json)
 
 

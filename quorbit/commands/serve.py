@@ -15,6 +15,7 @@ from quorbit.commands.run_folder import RUNS, check_run_folder, run_folder
 from quorbit.commands.terminal import check_writable, print_line, report_user_errors, warn
 from quorbit.commands.unix_only import why_no_nodes
 from quorbit.install_advice import install_command
+from quorbit.run_warnings import Kind, not_yet_printed, with_fields, without
 lazy from quorbit.launch.access import broker_named
 lazy from quorbit.launch.clock_choice import with_chosen_clock
 lazy from quorbit.launch.launcher import NodesProgress, Options
@@ -89,8 +90,8 @@ def serve(
             return store(launch_with_progress(loaded, world, options, view, announcement.warned))
         finally:
             for result in kept:  # the error is printed after its partial result
-                printed = (*world.warnings, *announcement.warned, *filter(None, [result.engine.failure]))
-                warn(warning for warning in result.warnings if not warning.endswith(printed))
+                others = without(map(with_fields, result.warnings), Kind.FAILURE)
+                warn(not_yet_printed(others, [*world.warnings, *announcement.warned]))
                 store(result)
 
 

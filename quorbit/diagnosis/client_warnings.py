@@ -11,6 +11,7 @@ from quorbit.diagnosis.coverage_gaps import coverage_warning
 from quorbit.network.arrays import NEVER_NS
 from quorbit.node.transactions.client_mempools import ClientRecord, Lanes
 from quorbit.node.transactions.mempool import Pool
+from quorbit.run_warnings import Kind, RunWarning, Topic
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.world.fault_effects import FaultEffect
 from quorbit.world.fault_windows import Episodes
@@ -38,8 +39,8 @@ LOSSES: Final = {
 
 
 class ClientWarnings(NamedTuple):
-    warnings: list[str]
-    replaced: set[str]
+    warnings: list[RunWarning]
+    replaced: list[Topic]
     """The run's other warnings that these contain."""
 
 
@@ -49,7 +50,7 @@ def warn_of_clients(setup: Setup, pool: Pool, effects: Sequence[FaultEffect], un
     A client without a route gets one warning, which also has what the others say of its start and its coverage.
     """
     if not isinstance(pool, Lanes):
-        return ClientWarnings([], set())
+        return ClientWarnings([], [])
     warnings = list(_antenna_warning(setup))
     found, has_advised = list(_find_lost_clients(setup, pool, until_ns)), False
     for client, record, reason in found[:MOST_NAMED]:
@@ -65,11 +66,15 @@ def warn_of_clients(setup: Setup, pool: Pool, effects: Sequence[FaultEffect], un
             why += _crashed_suspect(setup, client, until_ns) if late else ""
         sent = len(record.submitted_ns)
         share = f"{sent - record.arrived:,} of {sent:,}"
-        warnings.append(f"{share} transactions of client[{client}] at {at} reached no replica: {why}")
+        sentence = f"{share} transactions of client[{client}] at {at} reached no replica: {why}"
+        warnings.append(RunWarning(Kind.LOST_TRANSACTIONS, f"client[{client}]", sentence))
     if len(found) > MOST_NAMED:
-        warnings.append(f"transactions of other clients reached no replica either: {len(found) - MOST_NAMED:,} more")
-    replaced = {setup.world.client_warnings.get(client, "") for client, _, reason in found if reason not in LOSSES}
-    replaced.update(coverage_warning(setup, until_ns) if has_advised else ())
+        sentence = f"transactions of other clients reached no replica either: {len(found) - MOST_NAMED:,} more"
+        warnings.append(RunWarning(Kind.LOST_TRANSACTIONS, "client", sentence))
+    unrouted = [client for client, _, reason in found if reason not in LOSSES]
+    replaced: list[Topic] = [(Kind.UNROUTED_CLIENT, f"client[{client}]") for client in unrouted]
+    if has_advised:
+        replaced.append(Kind.COVERAGE_GAP)
     return ClientWarnings(warnings, replaced)
 
 
@@ -83,7 +88,7 @@ def _find_lost_clients(setup: Setup, lanes: Lanes, until_ns: int) -> Iterator[tu
             yield client, record, max(failed, key=failed.__getitem__, default="late")
 
 
-def _antenna_warning(setup: Setup) -> Iterator[str]:
+def _antenna_warning(setup: Setup) -> Iterator[RunWarning]:
     """Yield a warning if a fibre client's site also acts as a satellite ground station, which may be unintended.
 
     This applies only to networks that combine fibre with store-and-forward satellite links.
@@ -94,9 +99,12 @@ def _antenna_warning(setup: Setup) -> Iterator[str]:
     on_fibre = {client.at for client in scenario.client}
     for station in scenario.ground_station:
         if f"net/{station.name}" in on_fibre and station.has_antenna:
-            yield (
+            yield RunWarning(
+                Kind.PLACEMENT,
+                station.name,
                 f"{station.name} has a client, and also links to satellites as a ground station; if it has no antenna,"
-                f" give it a [[ground_station]] with customer = true, and otherwise put the client at gs/{station.name}"
+                " give it a [[ground_station]] with customer = true,"
+                f" and otherwise put the client at gs/{station.name}",
             )
             return
 

@@ -2,11 +2,12 @@
 
 from collections.abc import Iterator, Sequence
 
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.world.missing_routes import advise_on_coverage, describe_uncovered_stations, missing_routes
 from quorbit.world.run_settings import Setup
 
 
-def coverage_warning(setup: Setup, until_ns: int, endpoints: Sequence[str] = ()) -> Iterator[str]:
+def coverage_warning(setup: Setup, until_ns: int, endpoints: Sequence[str] = ()) -> Iterator[RunWarning]:
     """Yield a warning about the first gap that cost a route, unless that on the routes at the start has its advice.
 
     If `endpoints` are given, only their gaps count.
@@ -21,5 +22,5 @@ def coverage_warning(setup: Setup, until_ns: int, endpoints: Sequence[str] = ())
     for at_ns in sorted({0, *(each for each in delays.choices_ns(until_ns) if each < until_ns)}):
         blind = describe_uncovered_stations(endpoints or delays.endpoints, topology, at_ns / 1e9)
         if blind and not delays.at(at_ns).reachable[:, : setup.hosts].all():
-            yield f"at {at_ns / 1e9:g} s, {blind}{advice}"
+            yield RunWarning(Kind.COVERAGE_GAP, "ground_station", f"at {at_ns / 1e9:g} s, {blind}{advice}")
             return

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 
 from quorbit.consensus.protocols.tendermint import REPEAT, TendermintParameters, Timeouts
 from quorbit.network.traffic_statistics import NetworkUsage
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario.fault_kinds import FAULTS, Crash
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import format_duration
@@ -15,7 +16,7 @@ lazy from quorbit.measure.metrics import BlockMetrics
 
 def resend_warning(
     setup: Setup, metrics: BlockMetrics, effects: Sequence[FaultEffect], carried: NetworkUsage
-) -> Iterator[str]:
+) -> Iterator[RunWarning]:
     """Yield a warning if a round lost messages, outlasted both a fault and the timer, and then ended.
 
     A round that lasts to the end of the run may lack a quorum, and has no recovery to explain.
@@ -34,10 +35,12 @@ def resend_warning(
         is_slow = end_ns - begin_ns > resend_ns and at_ns < end_ns - delta_ns
         is_restart = FAULTS[kind].stops_nodes
         if is_slow and (is_restart or _has_lost(carried, begin_ns, end_ns)):
-            yield (
+            yield RunWarning(
+                Kind.TIMEOUT,
+                "consensus.delta_ms",
                 f"a timer may decide the recovery from the {kind} fault: replicas resend lost votes only after a"
                 f" round's timeouts plus 4 × consensus.delta_ms, at first {format_duration(resend_ns / 1e9)};"
-                " CometBFT sends them as soon as a peer connects"
+                " CometBFT sends them as soon as a peer connects",
             )
             return
 

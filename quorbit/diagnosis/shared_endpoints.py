@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario.models import CommitteeTable
 from quorbit.scenario.name_lookup import LABORATORY, PLANE
 from quorbit.scenario.quantities import in_short
@@ -15,7 +16,7 @@ LEAST_PERCENT: Final = 10
 _MOST_NAMED: Final = 4
 
 
-def shared_endpoint_warnings(world: World) -> Iterator[str]:
+def shared_endpoint_warnings(world: World) -> Iterator[RunWarning]:
     """Warn of host groups with a `count` that share satellites or stations, although enough others are free."""
     tables = world.scenario.committee
     placed: dict[int, list[str]] = {}
@@ -27,9 +28,11 @@ def shared_endpoint_warnings(world: World) -> Iterator[str]:
             continue
         names = in_short(meeting, _MOST_NAMED, lambda number: tables[number].name or f"committee[{number}]")
         endpoints = f"{len(hosts):,} endpoint{'s' * (len(hosts) > 1)}"
-        yield (
+        yield RunWarning(
+            Kind.PLACEMENT,
+            "committee",
             f"host groups share endpoints ({names}): {hosts.total():,} replicas are on {endpoints}, and no distance"
-            f" separates those on {hosts.most_common(1)[0][0]}; a group without select avoids those before it"
+            f" separates those on {hosts.most_common(1)[0][0]}; a group without select avoids those before it",
         )
 
 

@@ -42,6 +42,7 @@ from quorbit.measure.throughput import count_backlog
 from quorbit.network.arrays import NEVER_NS
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import Pool
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario.quantities import in_short
 from quorbit.scenario.shared_parameters import waits_for_transactions
 from quorbit.world.missing_routes import (
@@ -295,7 +296,7 @@ def _timeouts_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, turns: int) ->
     return STALL_FACTOR * turns * int(np.diff([at_ns, *changes_ns]).max(initial=usual_ns))
 
 
-def lost_quorum_warning(setup: Setup, until_ns: int = NEVER_NS) -> Iterator[str]:
+def lost_quorum_warning(setup: Setup, until_ns: int = NEVER_NS) -> Iterator[RunWarning]:
     """Yield a warning for the first committee that permanent faults leave without a quorum by `until_ns`."""
     membership = setup.config.membership
     for epoch, voters in enumerate(_committees(setup)):
@@ -307,7 +308,11 @@ def lost_quorum_warning(setup: Setup, until_ns: int = NEVER_NS) -> Iterator[str]
             few = "only {} of {} votes are left, fewer than the quorum of {}".format(*votes)
             how = " or ".join([*(["crash"] if crashed else []), *(["are cut off"] if cut_off else [])])
             when = "" if setup.scenario.consensus.epochs is None else f"in epoch {epoch}, "
-            yield f"{when}too many replicas {how} permanently: {few}, and nothing becomes final after that"
+            yield RunWarning(
+                Kind.QUORUM,
+                "fault",
+                f"{when}too many replicas {how} permanently: {few}, and nothing becomes final after that",
+            )
             return
 
 

@@ -21,6 +21,7 @@ from quorbit.measure.result_structs import ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.delay_map import DelayMap
+from quorbit.run_warnings import Kind, RunWarning
 
 Happened = dict[tuple[str, str | float, int], int]
 """The time of the first occurrence of each (event, key, member)."""
@@ -181,7 +182,7 @@ def event_times(rows: Sequence[EventRow]) -> list[EventTimes]:
     return sorted(found, key=lambda each: 0.0 if each.after_ms is None else each.after_ms.p50)
 
 
-def unmatched_events(logged: Sequence[LoggedEvent], rows: Sequence[EventRow]) -> Iterator[str]:
+def unmatched_events(logged: Sequence[LoggedEvent], rows: Sequence[EventRow]) -> Iterator[RunWarning]:
     """Yield a warning for each kind of log event for which no latency could be measured.
 
     A latency is the time between two log entries with the same key, such as a block hash. If no key occurs twice, there
@@ -193,9 +194,11 @@ def unmatched_events(logged: Sequence[LoggedEvent], rows: Sequence[EventRow]) ->
     for event, example in {each.event: each for each in logged}.items():
         if event not in timed:
             smaller = " or a smaller one" if example.up_to else ""
-            yield (
+            yield RunWarning(
+                Kind.NOT_MEASURED,
+                event,
                 f'"{event}" has no times: during the run, no other event or member has the same key{smaller}; '
-                f"one of its keys is {_text(example.key)}"
+                f"one of its keys is {_text(example.key)}",
             )
 
 

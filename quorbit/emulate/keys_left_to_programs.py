@@ -7,6 +7,7 @@ for every key.
 from collections.abc import Mapping
 from typing import Final
 
+from quorbit.run_warnings import Kind, RunWarning, of_kind
 from quorbit.scenario import Scenario
 from quorbit.scenario.features import scenario_keys
 from quorbit.scenario.key_path import KeyPath
@@ -45,7 +46,7 @@ def stated_in_vain(scenario: Scenario) -> dict[KeyPath, str]:
     return found
 
 
-def unused_keys(scenario: Scenario) -> list[str]:
+def unused_keys(scenario: Scenario) -> list[RunWarning]:
     """Return one warning for each reason why stated keys are not used."""
     stated = set(stated_in_vain(scenario).values())
     by_reason: dict[str, list[str]] = {}
@@ -54,7 +55,8 @@ def unused_keys(scenario: Scenario) -> list[str]:
     for entry, reason in UNUSED.items():
         if entry in stated:
             by_reason.setdefault(reason, []).append(entry)
-    return [f"{_subject(entries)} not used: {reason}" for reason, entries in by_reason.items()]
+    sentences = [f"{_subject(entries)} not used: {reason}" for reason, entries in by_reason.items()]
+    return of_kind(Kind.UNUSED_KEY, "scenario", sentences)
 
 
 def _value_of_key(scenario: Scenario, path: KeyPath, key: str) -> object:

@@ -8,6 +8,7 @@ from quorbit.emulate.isolation import IsolationError
 from quorbit.emulate.log_events import LoggedEvent, LogPattern, RunStart, needs_clock, read_log_events
 from quorbit.emulate.log_text import last_line, without_colours
 from quorbit.emulate.timestamp_output import LogClock, LogGrowth
+from quorbit.run_warnings import Kind, RunWarning, of_kind
 from quorbit.scenario import Program
 
 _READ_AGAIN_BYTES: Final = 4_096
@@ -79,19 +80,20 @@ class ProgramLogs:
         """Return the last non-empty line that the program `name` printed on the emulated host `member`."""
         return last_line(self.file(member, name))
 
-    def events(self, ran: Sequence[tuple[int, str]], began: RunStart) -> tuple[list[LoggedEvent], list[str]]:
+    def events(self, ran: Sequence[tuple[int, str]], began: RunStart) -> tuple[list[LoggedEvent], list[RunWarning]]:
         """Search the programs' logs for events. Return the events, and warnings about the search patterns.
 
         `ran` lists the logs to read, as (host number, program name). `began` is the start time of the run.
         """
         told: list[tuple[LogPattern, LoggedEvent]] = []
-        doubts: list[str] = []
+        doubts: list[RunWarning] = []
         for name, program in self._programs.items():
             patterns = [LogPattern(event, began) for event in program.event]
             files = [(member, self.file(member, name)) for member, title in ran if title == name and patterns]
             for member, file in files:
                 if file.exists():
                     told += read_log_events(file, member, patterns, self._growth.get(file))
-            doubts += [f"{name}: {warning}" for pattern in patterns if files for warning in pattern.warnings()]
+            sentences = [f"{name}: {warning}" for pattern in patterns if files for warning in pattern.warnings()]
+            doubts += of_kind(Kind.NOT_MEASURED, name, sentences)
         # What a pattern found before it was stopped covers only some members and times.
         return [event for pattern, event in told if not pattern.stopped_at], doubts

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario.quantities import in_short
 
 MAX_LISTED: Final = 5
@@ -33,12 +34,16 @@ def name_node(replicas: Sequence[int]) -> str:
     return f"node {replicas[0]}" + (f" (replicas {in_short(replicas, 4)})" if replicas[1:] else "")
 
 
-def pause_warnings(pauses: Sequence[Pause], emulated_ns: Callable[[int], int]) -> Iterator[str]:
+def pause_warnings(pauses: Sequence[Pause], emulated_ns: Callable[[int], int]) -> Iterator[RunWarning]:
     for replicas, begin_ns, end_ns in pauses[:MAX_LISTED]:
         end = "the end" if end_ns is None else f"{emulated_ns(end_ns) / 1e9:.1f} s"
-        yield f"{name_node(replicas)} did not answer from {max(0, emulated_ns(begin_ns)) / 1e9:.1f} s to {end}"
+        yield RunWarning(
+            Kind.NODE,
+            name_node(replicas),
+            f"{name_node(replicas)} did not answer from {max(0, emulated_ns(begin_ns)) / 1e9:.1f} s to {end}",
+        )
     if len(pauses) > MAX_LISTED:
-        yield f"nodes were silent {len(pauses):,} times in all"
+        yield RunWarning(Kind.NODE, "nodes", f"nodes were silent {len(pauses):,} times in all")
 
 
 def describe_exit(code: int | None) -> str:
@@ -53,7 +58,7 @@ def describe_exit(code: int | None) -> str:
 
 def death_warnings(
     deaths: Sequence[Death], down: Sequence[Sequence[tuple[int, int | None]]], groups: Sequence[Sequence[int]]
-) -> Iterator[str]:
+) -> Iterator[RunWarning]:
     """Yield a warning for each of the first downtimes that `deaths` caused.
 
     `down` has all downtimes of each replica, and `groups` the replicas of each node.
@@ -66,6 +71,12 @@ def death_warnings(
     for (node, back_ns), (_, at_ns, code) in islice(first.items(), MAX_LISTED):
         when = f"{'after' if code is None else 'at'} {at_ns / 1e9:.1f} s"
         back = "did not come back" if back_ns is None else f"was back at {back_ns / 1e9:.1f} s"
-        yield f"{names[node]} {describe_exit(code)} {when}, not by the scenario, and {back}"
+        yield RunWarning(
+            Kind.NODE, names[node], f"{names[node]} {describe_exit(code)} {when}, not by the scenario, and {back}"
+        )
     if len(first) > MAX_LISTED:
-        yield f"nodes went down {len(first):,} times in all, not by the scenario; the table events has them"
+        yield RunWarning(
+            Kind.NODE,
+            "nodes",
+            f"nodes went down {len(first):,} times in all, not by the scenario; the table events has them",
+        )

@@ -43,6 +43,7 @@ from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
 from quorbit.node.user_files.file_use import RefusedWriteError
 from quorbit.result.model import Result
+from quorbit.run_warnings import RunWarning
 from quorbit.scenario import Scenario
 from quorbit.virtual.leader_search import find_leaders
 from quorbit.virtual.reruns.sample_monitor import SampleMonitor
@@ -81,7 +82,7 @@ class NodesProgress:
     nodes: Sequence[NodeStatus]
     blocks: Sequence[Sequence[bytes]] = ()
     """Each node's block records so far, if `Options.watched` is set. The lists keep growing."""
-    warnings: Sequence[str] = ()
+    warnings: Sequence[RunWarning] = ()
     """The warnings of a served chain so far. The result has them too."""
 
 
@@ -289,7 +290,7 @@ class _Run:
             show_output(node.number, await node.process.read_log(complete=True), self._options.tell, reported)
 
     @property
-    def _warnings(self) -> list[str]:
+    def _warnings(self) -> list[RunWarning]:
         return [] if self.served is None else list(self.served.warnings.values())
 
     def _inspect(self, replica: int, heartbeat: Heartbeat) -> None:

@@ -51,8 +51,10 @@ from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import Envelope
-from quorbit.result.build_result import EngineReport, build_result
+from quorbit.result.build_result import build_result
+from quorbit.result.engine_report import EngineReport
 from quorbit.result.model import Result
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario import Mqtt
 from quorbit.scenario.features import Feature
 from quorbit.time_units import three_digits
@@ -95,7 +97,7 @@ class Gathered:
     """Function that estimates the time scale that the run needs. It is called only for a run that was too late."""
     workers: Sequence[WorkerReport] = ()
     """The Dask workers on which nodes ran; empty for a run on one machine."""
-    warnings: Sequence[str] = ()
+    warnings: Sequence[RunWarning] = ()
     unplanned: Sequence[Death] = ()
     """The deaths of the launcher's nodes that the scenario did not cause, with their Unix times."""
     pauses: Sequence[Pause] = ()
@@ -288,17 +290,17 @@ def _cut(
     return replace(gathered, executed_ns=executed_ns), {i: cut_trace(each, end_ns) for i, each in traces.items()}
 
 
-def failure_warning(reached_ns: int, failure: str) -> str:
-    return f"the run ended at {format_seconds(reached_ns)} s, because {failure}"
+def failure_warning(reached_ns: int, failure: str) -> RunWarning:
+    return RunWarning(Kind.FAILURE, "nodes", f"the run ended at {format_seconds(reached_ns)} s, because {failure}")
 
 
-def _failure_warnings(gathered: Gathered, counters: NodeCounters, reached_ns: int) -> Iterator[str]:
+def _failure_warnings(gathered: Gathered, counters: NodeCounters, reached_ns: int) -> Iterator[RunWarning]:
     if gathered.failure is None:
         return
-    warning = failure_warning(round(reached_ns, -6), gathered.failure)
+    failure = gathered.failure
     if not gathered.served and (counters.work.busy_ns or any(counters.affected.values())):
-        warning += "; the totals of CPU work and of fault effects include later events"
-    yield warning
+        failure += "; the totals of CPU work and of fault effects include later events"
+    yield failure_warning(round(reached_ns, -6), failure)
 
 
 def _unplanned_deaths(
@@ -306,7 +308,7 @@ def _unplanned_deaths(
     traces: Mapping[ReplicaId, Sequence[TraceRecord]],
     emulated_ns: Callable[[int], int],
     duration_ns: int,
-) -> Iterator[str]:
+) -> Iterator[RunWarning]:
     """Return the warnings about nodes that died during the run, although the scenario did not crash them."""
     down = [list(downtimes(records)) for records in traces.values()]
     deaths = [death._replace(at_ns=emulated_ns(death.at_ns)) for death in gathered.unplanned]
@@ -316,22 +318,26 @@ def _unplanned_deaths(
     return death_warnings([death for death in deaths if 0 < death.at_ns < duration_ns], down, gathered.grouping.groups)
 
 
-def simulated_crashes(grouping: Grouping) -> Iterator[str]:
+def simulated_crashes(grouping: Grouping) -> Iterator[RunWarning]:
     """Yield a warning if some replicas' crashes were only simulated, instead of killing their processes."""
     if grouping.simulated:
-        yield (
+        yield RunWarning(
+            Kind.NODE,
+            "nodes",
             f"the crashes of {len(grouping.simulated)} replicas were simulated inside their processes, as in virtual "
-            f"time, and not by SIGKILL: --processes {sum(map(len, grouping.groups))} gives each a process to kill"
+            f"time, and not by SIGKILL: --processes {sum(map(len, grouping.groups))} gives each a process to kill",
         )
 
 
-def _slow_handlers(mqtt: Mqtt, counters: NodeCounters, blocks: int) -> Iterator[str]:
+def _slow_handlers(mqtt: Mqtt, counters: NodeCounters, blocks: int) -> Iterator[RunWarning]:
     """Yield a warning if the model's clock hid slow handlers, and too often for hiccups of the machine."""
     if mqtt.clock != "wall" and counters.slow_handlers >= max(MIN_SLOW_HANDLERS, blocks / 2):
         excess = three_digits(counters.slow_handlers_ns / counters.slow_handlers / 1e6)
-        yield (
+        yield RunWarning(
+            Kind.NOT_MEASURED,
+            "compute",
             f"{counters.slow_handlers:,} calls of the protocol's handlers took on average {excess} ms longer than "
-            "[compute] allows, and the reported times leave that out: measure it with --clock wall"
+            "[compute] allows, and the reported times leave that out: measure it with --clock wall",
         )
 
 
@@ -376,16 +382,18 @@ def _lateness(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Lateness:
 
 def _late_starts(
     traces: Mapping[ReplicaId, Sequence[TraceRecord]], windows_down: Sequence[Sequence[tuple[int, int | None]]]
-) -> Iterator[str]:
+) -> Iterator[RunWarning]:
     """Yield a warning for each restart of a node that came later than the scenario planned."""
     for replica, records in traces.items():
         restarts_ns = [record.now_ns for record in records if isinstance(record, RestartedRecord)]
         for begin_ns, end_ns in windows_down[replica]:
             after_ns = [at_ns for at_ns in restarts_ns if at_ns > begin_ns]
             if end_ns is not None and after_ns and min(after_ns) > end_ns:
-                yield (
+                yield RunWarning(
+                    Kind.NODE,
+                    f"node {replica}",
                     f"node {replica} was to be back at {end_ns / 1e9:g} s and was at {min(after_ns) / 1e9:.3f} s: "
-                    "a process takes time to start; a larger mqtt.time_scale gives it more"
+                    "a process takes time to start; a larger mqtt.time_scale gives it more",
                 )
 
 

@@ -28,6 +28,7 @@ from quorbit.node.applications.execution import ApplicationError
 from quorbit.node.process.frame_types import Heartbeat
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.rpc.settings import LOOPBACK, ClientRoute, RpcSettings
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario.application import expand_abci_placeholders
 from quorbit.scenario.quantities import seconds
 from quorbit.world.run_settings import Setup
@@ -98,7 +99,7 @@ class ServedRun:
         """The log file of each application that was started here, by its address, in the order of replicas."""
         self._restarted: set[int] = set()
         """The replicas whose application was restarted together with their node."""
-        self.warnings: dict[str, str] = {}
+        self.warnings: dict[str, RunWarning] = {}
         """A warning for each kind of answer of the application that has been ignored, and for each lost node."""
         self._executions, self._safe = RecentExecutions(setup.honest), True
         self._genesis = Genesis(
@@ -146,7 +147,8 @@ class ServedRun:
         """Note the warnings in a node's heartbeat. Return the chain's first safety violation, if it reveals that."""
         for kind, height in heartbeat.ignored.items():
             when = f"at height {height}" if height else "from InitChain"
-            self.warnings.setdefault(kind, f"the application returned {kind} {when}; Quorbit ignores all such answers")
+            sentence = f"the application returned {kind} {when}; Quorbit ignores all such answers"
+            self.warnings.setdefault(kind, RunWarning(Kind.APPLICATION, kind, sentence))
         for execution in heartbeat.executions if self._safe else ():
             if (violation := self._executions.difference(ReplicaId(replica), execution)) is not None:
                 self._safe = False
@@ -161,8 +163,8 @@ class ServedRun:
         """Warn that a node is lost for `reason`. `lost` has all replicas that the chain lacks now."""
         at_s = self._passed_ns(start_unix_ns) / 1e9
         state = "goes on without a node" if self.has_quorum_without(lost) else "has no quorum left"
-        warning = f"at {at_s:.1f} s, the chain {state}: {reason}" if at_s < self.setup.scenario.duration_s else reason
-        self.warnings[warning] = warning
+        sentence = f"at {at_s:.1f} s, the chain {state}: {reason}" if at_s < self.setup.scenario.duration_s else reason
+        self.warnings[sentence] = RunWarning(Kind.NODE, "nodes", sentence)
 
     def end(self, start_unix_ns: int) -> int | None:
         """Make the run end shortly from now, and return its new end time in ns since the start.

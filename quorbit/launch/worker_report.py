@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from quorbit.launch.clock_offset import ClockOffset
+from quorbit.run_warnings import Kind, RunWarning
 
 
 @dataclass(frozen=True)
@@ -30,18 +31,22 @@ class WorkerReport:
         }
 
 
-def worker_warnings(workers: Sequence[WorkerReport], budget_ns: float) -> Iterator[str]:
+def worker_warnings(workers: Sequence[WorkerReport], budget_ns: float) -> Iterator[RunWarning]:
     """Yield a warning for each Dask worker whose clock drifted, or is more uncertain than `budget_ns`."""
     # `budget_ns` is the limit on how late messages may be, in wall time.
     for each in workers:
         if each.clock.uncertainty_ns > budget_ns:
-            yield (
+            yield RunWarning(
+                Kind.NODE,
+                each.address,
                 f"the clock of worker {each.address} is known only to ±{each.clock.uncertainty_ns / 1e6:.1f} ms, and "
-                "so is the lateness of its messages: use a larger mqtt.time_scale, or a closer scheduler"
+                "so is the lateness of its messages: use a larger mqtt.time_scale, or a closer scheduler",
             )
         if each.clock_at_end is not None and not each.clock.agrees_with(each.clock_at_end):
-            yield (
+            yield RunWarning(
+                Kind.NODE,
+                each.address,
                 f"the clock offset of worker {each.address} changed by "
                 f"{(each.clock_at_end.offset_ns - each.clock.offset_ns) / 1e6:+.1f} ms during the run, which was not "
-                "corrected and may distort lateness: synchronise the machines with NTP"
+                "corrected and may distort lateness: synchronise the machines with NTP",
             )

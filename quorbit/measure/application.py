@@ -7,6 +7,7 @@ from typing import Annotated
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.result_structs import LESS, MORE, NEITHER, ReportPart
 from quorbit.node.trace_observers import Execution, Observer
+from quorbit.run_warnings import Kind, RunWarning
 
 
 class ApplicationMetrics(ReportPart, frozen=True, kw_only=True):
@@ -58,7 +59,11 @@ class ExecutionCounter(Observer):
         )
 
 
-NO_TRANSACTIONS = "the application got no transactions; a [[client]] submits some, or under quorbit serve you do"
+NO_TRANSACTIONS = RunWarning(
+    Kind.APPLICATION,
+    "application",
+    "the application got no transactions; a [[client]] submits some, or under quorbit serve you do",
+)
 REFUSALS = {
     "invalid": "the application's check refused them",
     "duplicate": "they repeat earlier transactions",
@@ -67,11 +72,13 @@ REFUSALS = {
 """The reasons for which a replica refuses a transaction's content, each with its explanation."""
 
 
-def refusal_warnings(dropped: Mapping[str, int], submitted: int) -> Iterator[str]:
+def refusal_warnings(dropped: Mapping[str, int], submitted: int) -> Iterator[RunWarning]:
     """Yield a warning if replicas refused at least 5 % of the `submitted` transactions for one reason.
 
     `dropped` maps each reason to its number of transactions. Each reason gets its own warning.
     """
     for reason, why in REFUSALS.items():
         if (count := dropped.get(reason, 0)) and 20 * count >= submitted:
-            yield f"{count:,} of {submitted:,} transactions entered no mempool: {why}"
+            yield RunWarning(
+                Kind.LOST_TRANSACTIONS, reason, f"{count:,} of {submitted:,} transactions entered no mempool: {why}"
+            )

@@ -8,6 +8,8 @@ from typing import Any, Final, NamedTuple, get_args
 
 import msgspec
 
+from quorbit.run_warnings import RunWarning
+
 
 class Unit(NamedTuple):
     """A type annotation that gives the unit of a result attribute, such as "ms"."""
@@ -122,6 +124,8 @@ def plain(value: object) -> Any:
         return value.to_dict()
     if isinstance(value, float) and not math.isfinite(value):
         return "inf" if value > 0 else "-inf" if value < 0 else None
+    if isinstance(value, RunWarning):
+        return str(value)
     if isinstance(value, Mapping):
         return {key: plain(entry) for key, entry in value.items()}
     if isinstance(value, (list, tuple)):

@@ -34,6 +34,7 @@ from quorbit.measure.statistics import Rate, proportion, reached_at
 from quorbit.measure.vote_log import ListeningVoteLog, SentVotes, VoteLog, Voters
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.node.trace_observers import Observer
+from quorbit.run_warnings import Kind, RunWarning
 
 SIGNED, MISSED, UNKNOWN = range(3)
 _OPEN_HEIGHTS: Final = 2
@@ -67,10 +68,14 @@ class Signatures(Observer, ABC):
         # Validators in one place miss the same blocks, so the interval takes only the blocks as independent.
         return proportion(int((marks == MISSED).sum()), int((marks != UNKNOWN).sum()), int(hosts.sum()))
 
-    def warnings(self, final_rows: IntArray) -> Iterator[str]:
+    def warnings(self, final_rows: IntArray) -> Iterator[RunWarning]:
         """Yield a warning if the protocol's rule has found the signers of none of several final blocks."""
         if len(final_rows) > _OPEN_HEIGHTS and not self.missed(final_rows, np.ones(self._voters.committee.n, bool)).of:
-            yield f"missed signatures are not counted: certificate_rule found no quorum of {self.vote_log.phase!r}"
+            yield RunWarning(
+                Kind.NOT_MEASURED,
+                "missed signatures",
+                f"missed signatures are not counted: certificate_rule found no quorum of {self.vote_log.phase!r}",
+            )
 
     def _successors(self, final_rows: IntArray) -> list[Block]:
         """Return the block after each final one. For the last, that is the latest proposal that builds on it."""

@@ -38,6 +38,7 @@ from quorbit.measure.result_structs import (
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import FloatArray
 from quorbit.node.transactions.mempool import FullBlocks, Pool
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.time_units import three_digits
 
 FULL = "mempool_full"
@@ -205,16 +206,18 @@ def count_backlog(metrics: BlockMetrics, pool: Pool, reached_ns: int) -> int:
     return arrived - pool.lost(reached_ns) - pool.drops[FULL] - final
 
 
-def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Iterator[str]:
+def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Iterator[RunWarning]:
     """Yield a warning if the backlog of transactions grows, with `cause` or else overload as the reason."""
     if found.stable is False:
         refused = found.dropped.get(FULL, 0)
         more = f", and full mempools refused {refused:,}" if refused else ""
         blame, because = ("", f", because {cause}") if cause else ("the protocol cannot keep up with the load: ", "")
         covered = f"transaction_latency_ms covers only the {100 * (found.final_share or 0):.3g} % that became final"
-        yield (
+        yield RunWarning(
+            Kind.BACKLOG,
+            "workload",
             f"{blame}the number of waiting transactions grows by {format_growth(found)},"
-            f" and has reached {found.backlog:,}{more}{because}; {covered if found.final else 'none became final'}"
+            f" and has reached {found.backlog:,}{more}{because}; {covered if found.final else 'none became final'}",
         )
 
 

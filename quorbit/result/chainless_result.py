@@ -10,6 +10,7 @@ from quorbit.measure.stalls import Stalls
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS
 from quorbit.result.outcome import FINISHED, PARTLY_FINISHED, UNFINISHED, UNSAFE, Outcome
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario.merge.default_length import has_default_length
 from quorbit.scenario.quantities import seconds
 from quorbit.scenario.unused.used_parts import UsedParts
@@ -19,7 +20,7 @@ lazy from quorbit.result.model import Result
 
 
 def without_chain(
-    result: Result, setup: Setup, finishes: FinishLog, begun: Sequence[FaultEffect], opening: Sequence[str]
+    result: Result, setup: Setup, finishes: FinishLog, begun: Sequence[FaultEffect], opening: Sequence[RunWarning]
 ) -> Result:
     """Complete a `result` that has its measurements, but no diagnosis.
 
@@ -57,14 +58,22 @@ def _decide_outcome(result: Result, finishes: FinishLog) -> Outcome:
     return Outcome(kind=PARTLY_FINISHED, at_s=at_s, replicas=awaited, detail=detail, remedy=remedy)
 
 
-def _load_warning(setup: Setup) -> Iterator[str]:
+def _load_warning(setup: Setup) -> Iterator[RunWarning]:
     runs_groups = any(issubclass(each, Within) for each in setup.protocol.messages)  # the load fills their blocks
     if UsedParts(setup.scenario).load and not runs_groups:
-        yield f"nothing is measured of the load, because {setup.facts.name} has no chain; remove [workload]"
+        yield RunWarning(
+            Kind.NOT_MEASURED,
+            "workload",
+            f"nothing is measured of the load, because {setup.facts.name} has no chain; remove [workload]",
+        )
 
 
-def _late_fault_warnings(result: Result, setup: Setup) -> Iterator[str]:
+def _late_fault_warnings(result: Result, setup: Setup) -> Iterator[RunWarning]:
     for number, (report, fault) in enumerate(zip(result.faults, setup.scenario.fault, strict=False)):
         is_late = report.target and report.window_s[0] >= result.engine.virtual_s
         if is_late and not report.effect.count and not fault.of_dish:
-            yield f"fault[{number}] changed nothing: the replicas had finished before it began; move its window_s"
+            yield RunWarning(
+                Kind.IDLE_FAULT,
+                f"fault[{number}]",
+                f"fault[{number}] changed nothing: the replicas had finished before it began; move its window_s",
+            )

@@ -11,7 +11,7 @@ from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.clock import VirtualClock
 from quorbit.node.transactions.mempool import Pool
-from quorbit.result.build_result import block_metrics
+from quorbit.result.measurements import block_metrics
 from quorbit.world.run_settings import Setup, view_ns_of
 lazy from quorbit.virtual.block_counter import BlockCounter
 

@@ -9,6 +9,7 @@ from typing import Final
 
 from quorbit.node.fresh_modules import SecondImportError
 from quorbit.node.user_files.file_use import RefusedWriteError, refusing_writes
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario.files.code_files import CodeFiles
 
 NO_RERUNS: Final = "no reruns were made"
@@ -63,13 +64,15 @@ def describe_write(path: str) -> str:
     return f"your code writes {short_path(path)}"
 
 
-def explain_skipped_reruns(purpose: str, error: RefusedWriteError | SecondImportError) -> str:
+def explain_skipped_reruns(purpose: str, error: RefusedWriteError | SecondImportError) -> RunWarning:
     """Say in one line that the reruns of a cross-check were not made, why, and how to get them."""
     skipped = f"{NO_RERUNS} to {purpose}"
     if isinstance(error, RefusedWriteError):
-        return f"{skipped}, because {describe_write(error.path)}; --cross-check makes them, and they write it too"
+        remedy = "--cross-check makes them, and they write it too"
+        return RunWarning(Kind.NO_RERUNS, error.path, f"{skipped}, because {describe_write(error.path)}; {remedy}")
     why = f"{error.module} cannot be imported a second time ({error.why}), so they would share its state"
-    return f"{skipped}, because {why}; make its top level skip what an earlier import has done"
+    remedy = "make its top level skip what an earlier import has done"
+    return RunWarning(Kind.NO_RERUNS, error.module, f"{skipped}, because {why}; {remedy}")
 
 
 def short_path(path: str) -> str:

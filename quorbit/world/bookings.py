@@ -14,6 +14,7 @@ from quorbit.network.space.endpoint_names import pad_satellite
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.tables.table_files import TableError
 from quorbit.network.tables.text_files import Files, describe_files, warning_on_lines
+from quorbit.run_warnings import Kind, RunWarning, of_kind
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.booking_files import BookingRow, booking_mistake, read_bookings
 from quorbit.scenario.files.time_windows import check_overlaps, format_timestamp, unix_ns
@@ -182,7 +183,7 @@ def _unknown_name(kind: str, name: str, stations: Sequence[str], constellation: 
     return f'"{name}" does not name one satellite; {remedy}'
 
 
-def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator[str]:
+def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator[RunWarning]:
     """Yield warnings about booked satellite passes that cannot be used in full.
 
     The causes are an unknown name, a satellite that is out of view, or a station without a free antenna.
@@ -193,7 +194,7 @@ def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator
     constellation, stations = orbits.topology.constellation, orbits.topology.stations
     bookings = bookings_of(scenario, constellation, [station.name for station in stations])
     assert bookings is not None, "the scenario has a file of bookings"
-    yield from bookings.warnings
+    yield from of_kind(Kind.DATA_FILE, "network.bookings", bookings.warnings)
     # Timeouts are derived from contacts up to about a day after the run. Later bookings hardly matter.
     until_ns = max(seconds(scenario.duration_s), DAY_NS) + DAY_NS
     schedule, step_ns = orbits.ground_schedule(until_ns), seconds(scenario.network.reconfiguration_interval_s)
@@ -205,12 +206,12 @@ def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator
             for kind, text in _losses(station, wanted_ns, in_view_ns[number], served_ns[number], step_ns):
                 problems.setdefault(kind, []).append((row, f"the {_describe(row)} {text}"))
     for same in problems.values():
-        yield _warning_on_rows([row for row, _ in same], same[0][1])
+        yield RunWarning(Kind.DATA_FILE, "network.bookings", _warning_on_rows([row for row, _ in same], same[0][1]))
     missed = len(problems.get("outside", ())) + len(problems.get("longer", ()))
     if 2 * missed > sum(0 < each.end_ns <= until_ns for each in bookings.windows) and (
         advice := epoch_advice(scenario)
     ):
-        yield f"most bookings do not match the passes{advice}"
+        yield RunWarning(Kind.DATA_FILE, "network.bookings", f"most bookings do not match the passes{advice}")
 
 
 def epoch_advice(scenario: Scenario) -> str:

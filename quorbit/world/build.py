@@ -1,52 +1,45 @@
 """Builds a scenario's `World`: its satellites and stations, the replicas' endpoints, and the delay map between them."""
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from copy import replace
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property, partial
 from itertools import chain
-from math import ceil
-from pathlib import Path
 from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorbit.consensus.byzantine import declaration_of
 from quorbit.consensus.membership import Membership
-from quorbit.network.arrays import NEVER_NS, SECOND_NS, UNREACHABLE, IntArray
+from quorbit.network.arrays import NEVER_NS, SECOND_NS, IntArray
 from quorbit.network.delay_map import Among, DelayMap, Outage, count_changed_routes
 from quorbit.network.model import NetworkModel
 from quorbit.network.routes.contacts import contacts_cut
 from quorbit.network.routes.handover import Handover
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.endpoint_names import pad_satellite
-from quorbit.network.space.isl import pairs_in, read_pairs
+from quorbit.network.space.isl import pairs_in
 from quorbit.network.space.links import Links, Topology
 from quorbit.network.spreading.dissemination import Flood
 from quorbit.network.tables.table_files import TableError
-from quorbit.node.protocol_registry import needs_import
+from quorbit.run_warnings import Kind, RunWarning, of_kind, without
 from quorbit.scenario import CommitteeTable, Fault, Scenario, ScenarioError
-from quorbit.scenario.checks.protocol import is_lottery, load_scenario_attacks, load_scenario_protocol
+from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
 from quorbit.scenario.cities import cities, suggest_city
-from quorbit.scenario.fault_kinds import FAULTS, is_loss_on_lasers
 from quorbit.scenario.files.contact_files import read_contacts
-from quorbit.scenario.load import load_warnings
 from quorbit.scenario.merge.derived_delta import derives_delta
 from quorbit.scenario.merge.run_length import joins_flight
 from quorbit.scenario.mistakes import Mistake
-from quorbit.scenario.models import LEADER
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.place_names import PlaceNames, city_key
 from quorbit.scenario.quantities import did_you_mean, unknown_name_message
-from quorbit.scenario.unused.keys import unused_key_warnings
 from quorbit.world.bookings import booking_warnings
 from quorbit.world.committee_schedule import Placement, place_hosts
 from quorbit.world.fault_draws import draw_mistakes, draw_warnings, with_drawn_targets
 from quorbit.world.fault_leaders import FaultLeaders, leader_warnings, with_named_leaders
-from quorbit.world.fault_targets import Directory, Target, victims_of
+from quorbit.world.fault_targets import Directory, Target
 from quorbit.world.fault_windows import (
     Episodes,
     episodes_for_routes,
@@ -55,11 +48,16 @@ from quorbit.world.fault_windows import (
     outages_of,
     unnoticed_warnings,
 )
-from quorbit.world.file_warnings import file_warnings, trace_warnings
+from quorbit.world.file_warnings import file_warnings, key_warnings, scenario_warnings, trace_warnings
+from quorbit.world.geometry_mistakes import (
+    absent_replica_mistakes,
+    drawn_fault_mistakes,
+    dropped_satellite_mistakes,
+    isl_mistakes,
+)
 from quorbit.world.gossip_peers import peer_mistakes
 from quorbit.world.laser_faults import Lasers, laser_mistakes, with_lossy_lasers
-from quorbit.world.link_limits import detour_warning, isl_limit_warning
-from quorbit.world.missing_routes import missing_routes
+from quorbit.world.link_limits import isl_limit_warning
 from quorbit.world.network_objects import (
     build_delay_map,
     lost_rate_warning,
@@ -70,6 +68,7 @@ from quorbit.world.network_objects import (
 )
 from quorbit.world.replica_placement import plane_warnings, weights_of
 from quorbit.world.resource_estimate import check_needs, check_run_needs
+from quorbit.world.route_warnings import delta_span, route_warnings, short_delta_warning
 
 MAX_SAMPLED_TIMES: Final = 20
 """Approximate limit on the number of times that are sampled to measure an outage's effect."""
@@ -78,6 +77,8 @@ _NON_NETWORK_KEYS: Final = frozenset(
     | {"consensus", "workload", "compute", "expect", "mqtt", "program"}
 )
 """Top-level keys that do not affect the network, so scenarios that differ only in them can share a world."""
+_INPUT_KINDS: Final = (Kind.SCENARIO_FILE, Kind.CLIENT_TRACE, Kind.UNUSED_KEY)
+"""The kinds of the warnings that can differ between such scenarios, whatever their Δ."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -92,9 +93,7 @@ class World:
     - `groups`: the number of each host's `[[committee]]` table. It ends before the hosts that only follow.
     - `episodes`: the periods in which each of the scenario's faults is active.
     - `leaders`: who leads when each fault on the leader begins, by the fault's number. A fault without one is idle.
-    - `isl_warning`, `delta_warning`: those of the `warnings` that blame a lack of ISLs and a short Δ, or "".
-      `client_warnings` has those on clients without a route, by their number. A run may replace all these by what it
-      observes.
+    - `warnings`: what is known before a run, which may replace some of them by what it observes.
     """
 
     scenario: Scenario
@@ -103,15 +102,12 @@ class World:
     delays: DelayMap
     all_delays: DelayMap
     committee_tables: tuple[CommitteeTable, ...]
-    warnings: tuple[str, ...]
     directory: Directory
     episodes: tuple[Episodes, ...]
     membership: Membership | None = None
     groups: tuple[int, ...] = ()
     leaders: FaultLeaders = field(default_factory=dict)
-    isl_warning: str = ""
-    delta_warning: str = ""
-    client_warnings: Mapping[int, str] = field(default_factory=dict)
+    warnings: tuple[RunWarning, ...] = ()
 
     @property
     def faults(self) -> tuple[Fault, ...]:
@@ -127,8 +123,7 @@ class World:
         """Return a copy of this network in which the faults on the leader hit the replicas in `leaders`."""
         scenario = self.scenario
         episodes = episodes_of(with_named_leaders(scenario, leaders), self.directory, self.constellation, to_run=False)
-        outdated = set(leader_warnings(scenario, self.leaders))
-        warnings = (*(each for each in self.warnings if each not in outdated), *leader_warnings(scenario, leaders))
+        warnings = (*without(self.warnings, Kind.UNKNOWN_LEADER), *leader_warnings(scenario, leaders))
         world = replace(self, leaders=leaders, episodes=episodes, warnings=warnings)
         if outages_of(scenario, episodes) == outages_of(scenario, self.episodes):
             return world
@@ -170,7 +165,8 @@ class World:
         text = f"this describes only the voters of epoch {epoch}, which is scheduled from {begin_s:g} to {end_s:g} s; "
         text += "the first time of --at selects the epoch" if at_s < end_s else "raise duration_s for later epochs"
         delays = self.delays_between(self.hosts[host] for host in membership.committees[epoch])
-        return replace(self.over(delays), warnings=(*self.warnings, text))
+        warning = RunWarning(Kind.PLACEMENT, "consensus.epochs", text)
+        return replace(self.over(delays), warnings=(*self.warnings, warning))
 
     @property
     def stations(self) -> tuple[str, ...]:
@@ -365,50 +361,144 @@ def build_world(
     """
     _check_before_building(scenario, to_run=to_run)
     has_satellites = bool(scenario.shell) and not scenario.network.laboratory
+
     begin("placing satellites" if has_satellites else "placing hosts")
-    constellation, topology = (None, None) if before is None else _reusable_parts(scenario, before)
+    layout = _lay_out(scenario, before, to_run=to_run)
+    drawn = _draw_faults(scenario, layout)
+    episodes, outages = _schedule_faults(drawn, layout, to_run=to_run)
+
+    begin("linking satellites" if has_satellites else "linking hosts")
+    placement = layout.placement
+    delays, all_delays = _delay_maps(drawn, placement.hosts, len(placement.tables), layout.topology, outages)
+    world = World(
+        scenario=drawn,
+        constellation=layout.constellation,
+        topology=layout.topology,
+        delays=delays,
+        all_delays=all_delays,
+        committee_tables=tuple(placement.tables),
+        directory=layout.directory,
+        episodes=episodes,
+        membership=placement.membership,
+        groups=_number_host_groups(drawn, placement),
+    )
+
+    begin("finding routes")
+    warnings = tuple(_find_warnings(world, written=scenario, to_run=to_run, of_routes=warn))
+    return replace(world, scenario=_with_start(drawn, layout.constellation), warnings=warnings)
+
+
+class _Layout(NamedTuple):
+    """Where the satellites and hosts are. Its mistakes wait here, so that one error can list those of faults too."""
+
+    constellation: Constellation | None
+    topology: Topology | None
+    """None without satellites. It may also be None if there are `link_mistakes`."""
+    placement: Placement
+    directory: Directory
+    link_mistakes: list[Mistake]
+    placement_mistakes: list[Mistake]
+
+
+def _lay_out(scenario: Scenario, before: World | None, *, to_run: bool) -> _Layout:
+    """Place the satellites, the hosts and the links. Raises ScenarioError for a mistake that allows no next step."""
+    constellation, topology = _reusable_parts(scenario, before)
     if constellation is None:
         constellation = constellation_of(scenario, scenario.flown_s)
-    mistakes = list(_isl_mistakes(scenario, constellation))
-    placement, wrong = _checked_placement(scenario, constellation, mistakes)
-    if placement.membership is not None:
+
+    link_mistakes = list(isl_mistakes(scenario, constellation))
+    may_select_by_links = scenario.consensus.epochs or any(table.near for table in scenario.committee)
+    if link_mistakes and may_select_by_links:
+        raise scenario.error(link_mistakes)
+
+    placement, placement_mistakes = place_hosts(scenario, constellation)
+    if absent := list(absent_replica_mistakes(scenario, len(placement.hosts))):
+        # A wrong placement may be why these replicas are absent, so it is reported in their place.
+        raise scenario.error([*link_mistakes, *(placement_mistakes or absent)])
+    if placement.membership is not None:  # only now is the number of hosts known
         check_needs(scenario, to_run=to_run, membership=placement.membership)
-    members, tables = placement.hosts, tuple(placement.tables)
+
     directory = _build_directory(scenario, placement, constellation)
-    if constellation is not None and topology is None and not mistakes:
+    if constellation is not None and topology is None and not link_mistakes:
         topology = Topology(constellation, stations_of(scenario), rules_of(scenario))
-    isls, lasers = partial(_isls_at_start, topology), Lasers(directory, topology)
-    mistakes += () if mistakes else (*draw_mistakes(scenario, directory, isls), *laser_mistakes(scenario, lasers))
-    written, scenario = scenario, with_lossy_lasers(with_drawn_targets(scenario, directory, isls), lasers)
-    mistakes += [*wrong, *_dropped_satellite_mistakes(scenario, constellation)]
-    mistakes += [*_drawn_fault_mistakes(written, scenario, directory), *peer_mistakes(scenario, len(members))]
+    return _Layout(constellation, topology, placement, directory, link_mistakes, placement_mistakes)
+
+
+def _draw_faults(written: Scenario, layout: _Layout) -> Scenario:
+    """Return the scenario with its faults' targets drawn. Raises ScenarioError with all mistakes, also the layout's."""
+    directory = layout.directory
+    isls = partial(_isls_at_start, layout.topology)
+    lasers = Lasers(directory, layout.topology)
+
+    mistakes = list(layout.link_mistakes)
+    if not mistakes:  # these two checks need the links
+        mistakes += draw_mistakes(written, directory, isls)
+        mistakes += laser_mistakes(written, lasers)
+
+    drawn = with_drawn_targets(written, directory, isls)
+    drawn = with_lossy_lasers(drawn, lasers)
+
+    mistakes += layout.placement_mistakes
+    mistakes += dropped_satellite_mistakes(drawn, layout.constellation)
+    mistakes += drawn_fault_mistakes(written, drawn, directory)
+    mistakes += peer_mistakes(drawn, len(layout.placement.hosts))
     if mistakes:
-        raise scenario.error(mistakes)
-    warnings = [*draw_warnings(written, scenario, directory, isls), *lost_rate_warning(scenario, members)]
-    warnings += leader_warnings(scenario, {})
-    named = with_named_leaders(scenario, {})
-    episodes = episodes_of(named, directory, constellation, to_run=to_run)
-    outages = outages_of(scenario, episodes_for_routes(named, directory, topology, episodes))
-    begin("linking satellites" if has_satellites else "linking hosts")
-    delays, all_delays = _delay_maps(scenario, members, len(tables), topology, outages)
-    begin("finding routes")
-    warnings += file_warnings(scenario, with_traces=to_run or warn)
-    warnings += (*constellation.warnings, *plane_warnings(scenario, constellation)) if constellation else ()
-    warnings += [*(topology.warnings if topology else ()), *unused_key_warnings(scenario, to_run=to_run)]
-    network = network_model_of(scenario, all_delays)
-    warnings += [*unnoticed_warnings(scenario, episodes), *(booking_warnings(scenario, network.orbits) if warn else ())]
-    routes = _RouteWarnings([])
-    if warn and members:
-        routes = _route_warnings(scenario, delays, network, topology, members, outages_of(scenario, episodes))
-    elif warn and topology is not None:
-        warnings += isl_limit_warning(scenario, topology, (), ())
-    if constellation is not None:
-        # Record the start time, which may come from the element sets, so that the run can be repeated.
-        scenario = replace(scenario, start=constellation.start)
-    numbers = {id(table): number for number, table in enumerate(scenario.committee)}
-    groups = tuple(numbers[id(table)] for table in (*tables, *placement.later_tables))
-    found = tables, (*warnings, *routes.warnings), directory, episodes, placement.membership, groups
-    return World(scenario, constellation, topology, delays, all_delays, *found, {}, *routes[1:])
+        raise drawn.error(mistakes)
+    return drawn
+
+
+def _schedule_faults(
+    scenario: Scenario, layout: _Layout, *, to_run: bool
+) -> tuple[tuple[Episodes, ...], Sequence[Outage]]:
+    """Return the periods in which each fault is active, and the outages that the routes must avoid."""
+    # Faults on the leader are idle until a trial run has found the leaders; see `World.with_leaders`.
+    leaderless = with_named_leaders(scenario, {})
+    episodes = episodes_of(leaderless, layout.directory, layout.constellation, to_run=to_run)
+    routed_episodes = episodes_for_routes(leaderless, layout.directory, layout.topology, episodes)
+    return episodes, outages_of(scenario, routed_episodes)
+
+
+def _number_host_groups(scenario: Scenario, placement: Placement) -> tuple[int, ...]:
+    """Return the number of the `[[committee]]` table of each host that ever votes."""
+    numbers = {id(table): number for number, table in enumerate(scenario.committee)}  # two tables may be equal
+    return tuple(numbers[id(table)] for table in (*placement.tables, *placement.later_tables))
+
+
+def _find_warnings(world: World, *, written: Scenario, to_run: bool, of_routes: bool) -> Iterator[RunWarning]:
+    """Yield a new world's warnings, in the order in which they are printed.
+
+    `written` is the scenario before its faults' targets were drawn. `of_routes` adds the warnings about routes and
+    bookings, which can take long to find.
+    """
+    scenario = world.scenario
+    yield from draw_warnings(written, scenario, world.directory, partial(_isls_at_start, world.topology))
+    yield from lost_rate_warning(scenario, world.hosts)
+    yield from leader_warnings(scenario, world.leaders)
+    yield from file_warnings(scenario, with_traces=to_run or of_routes)
+    if world.constellation is not None:
+        yield from of_kind(Kind.SATELLITES, "shell", world.constellation.warnings)
+        yield from plane_warnings(scenario, world.constellation)
+    if world.topology is not None:
+        yield from of_kind(Kind.SATELLITES, "shell.isl", world.topology.warnings)
+    yield from key_warnings(scenario, to_run=to_run)
+    network = world.network  # also without `of_routes`, because it refuses a model that lacks its transport
+    yield from unnoticed_warnings(scenario, world.episodes)
+    if not of_routes:
+        return
+
+    yield from booking_warnings(scenario, network.orbits)
+    if world.hosts:
+        outages = outages_of(scenario, world.episodes)
+        yield from route_warnings(
+            scenario, world.delays, network, topology=world.topology, hosts=world.hosts, outages=outages
+        )
+    elif world.topology is not None:  # `quorbit sky` also shows a constellation that has no replicas
+        yield from isl_limit_warning(scenario, world.topology, members=(), outages=())
+
+
+def _with_start(scenario: Scenario, constellation: Constellation | None) -> Scenario:
+    """Record the start time, which may come from the element sets, so that the run can be repeated."""
+    return scenario if constellation is None else replace(scenario, start=constellation.start)
 
 
 def _delay_maps(
@@ -419,73 +509,15 @@ def _delay_maps(
     # A flood goes over all links, also those that lead to clients.
     receivers = None if scenario.network.dissemination == Flood.name else len(hosts)
     all_delays = build_delay_map(scenario, endpoints, topology, outages, receivers)
-    return Among(all_delays, voters) if voters < len(all_delays.endpoints) else all_delays, all_delays
+    if voters >= len(all_delays.endpoints):
+        return all_delays, all_delays
+    return Among(all_delays, voters), all_delays
 
 
 def _isls_at_start(topology: Topology | None) -> IntArray:
     if topology is None:
         return np.empty((0, 2), dtype=np.int64)
     return topology.links_at(-topology.constellation.epoch.flown_s).isl
-
-
-def _checked_placement(
-    scenario: Scenario, constellation: Constellation | None, link_mistakes: list[Mistake]
-) -> tuple[Placement, list[Mistake]]:
-    """Choose the location of every host. Return that placement, and a list of the scenario mistakes found on the way.
-
-    If a mistake makes it impossible to continue, ScenarioError is raised instead. That error also reports
-    `link_mistakes`, the mistakes found earlier in the inter-satellite links.
-    """
-    if link_mistakes and (scenario.consensus.epochs or any(table.near for table in scenario.committee)):
-        raise scenario.error(link_mistakes)  # the selection of voters may need the links
-    placement, wrong = place_hosts(scenario, constellation)
-    if absent := list(_absent_replica_mistakes(scenario, len(placement.hosts))):
-        raise scenario.error([*link_mistakes, *(wrong or absent)])
-    return placement, wrong
-
-
-class _RouteWarnings(NamedTuple):
-    warnings: list[str]
-    on_isls: str = ""
-    on_delta: str = ""
-    on_clients: Mapping[int, str] = {}
-
-
-def _route_warnings(
-    scenario: Scenario,
-    delays: DelayMap,
-    network: NetworkModel,
-    topology: Topology | None,
-    members: Sequence[str],
-    outages: Sequence[Outage],
-) -> _RouteWarnings:
-    """Return warnings about routes that are missing at the start, take detours, or are too slow for the bound Δ.
-
-    `delays` has the delays between the replicas, and `network` also includes the clients.
-    """
-    if network.contacts is not None:  # messages that wait for contacts need no route at any time
-        return _RouteWarnings([])
-    # Flooding needs no routes, and computing all of them can take longer than the run.
-    detour_ns = delays.detour_ns()
-    missing = missing_routes(scenario, delays, topology) if detour_ns is None else None
-    warnings, on_isls, on_delta = list[str](), "", ""
-    if missing and topology:
-        warnings += isl_limit_warning(scenario, topology, members, outages, missing.warning)
-    if not warnings:
-        warnings += [missing.warning] if missing else []
-        warnings += detour_warning(scenario, network.orbits, members, outages)
-    if missing and missing.lacks_isls:
-        on_isls = warnings[0]
-    on_clients = dict(_unreachable_client_warnings(scenario, network.delays, len(members))) if detour_ns is None else {}
-    warnings += on_clients.values()
-    if detour_ns is None or scenario.consensus.delta_ms * 1e6 < _delta_span(scenario)[0] * detour_ns:
-        on_delta = next(short_delta_warning(scenario, delays), "")
-    return _RouteWarnings([*warnings, *filter(None, [on_delta])], on_isls, on_delta, on_clients)
-
-
-def _run_warnings(scenario: Scenario) -> tuple[str, ...]:
-    """Return the warnings that can differ between scenarios with the same network."""
-    return *load_warnings(scenario), *trace_warnings(scenario), *unused_key_warnings(scenario)
 
 
 def world_for(scenario: Scenario, world: World) -> World:
@@ -497,33 +529,59 @@ def world_for(scenario: Scenario, world: World) -> World:
     load_scenario_protocol(scenario)  # as `build_world` does; the world of a stored run was built without it
     load_scenario_attacks(scenario)
     built = world.scenario
-    start = built.start if scenario.start is None else scenario.start
-    dated = replace(scenario, start=start)
-    drawn = with_drawn_targets(dated, world.directory, lambda: _isls_at_start(world.topology))
-    wanted = with_lossy_lasers(drawn, Lasers(world.directory, world.topology))
-    told, to_tell = _run_warnings(built), _run_warnings(wanted)
-    if wanted == built and wanted._origin == built._origin and told == to_tell:
+    wanted = _as_if_built(scenario, world)
+    input_warnings = _input_warnings(wanted)
+    has_same_warnings = input_warnings == _input_warnings(built)
+    if wanted == built and wanted._origin == built._origin and has_same_warnings:
         return world
-    differ = [key for key in Scenario.model_fields if getattr(wanted, key) != getattr(built, key)]
-    # The episodes of recurring faults, such as eclipses, and the epochs depend on the run's duration.
-    follows = {"duration_s"} if any(fault.recurs for fault in built.fault) or built.consensus.epochs else set()
-    follows |= {"duration_blocks"} if joins_flight(wanted) != joins_flight(built) else set()
-    follows |= {"consensus"} if wanted.consensus.epochs != built.consensus.epochs else set()
-    if others := [key for key in differ if key not in _NON_NETWORK_KEYS - follows]:
+
+    _refuse_other_network(wanted, built)
+    check_run_needs(scenario, world.membership)
+
+    warnings = list(world.warnings)
+    if not has_same_warnings:
+        warnings = [*input_warnings, *without(warnings, *_INPUT_KINDS)]
+    if _terms_of_delta(wanted) != _terms_of_delta(built):
+        warnings = [*without(warnings, Kind.SHORT_DELTA), *short_delta_warning(wanted, world.delays)]
+    world = replace(world, scenario=wanted, warnings=tuple(warnings))
+    return world.with_leaders({}) if world.leaders else world  # another scenario may have other leaders
+
+
+def _as_if_built(scenario: Scenario, world: World) -> Scenario:
+    """Fill in what `build_world` would, if it gave `world`: the start time and the faults' drawn targets."""
+    start = world.scenario.start if scenario.start is None else scenario.start
+    dated = replace(scenario, start=start)
+    drawn = with_drawn_targets(dated, world.directory, partial(_isls_at_start, world.topology))
+    return with_lossy_lasers(drawn, Lasers(world.directory, world.topology))
+
+
+def _input_warnings(scenario: Scenario) -> list[RunWarning]:
+    """Return the warnings of the `_INPUT_KINDS`."""
+    return [*scenario_warnings(scenario), *trace_warnings(scenario), *key_warnings(scenario)]
+
+
+def _terms_of_delta(scenario: Scenario) -> tuple[object, ...]:
+    """Return all that the warning about a short Δ depends on, apart from the network."""
+    return scenario.consensus.delta_ms, derives_delta(scenario), delta_span(scenario)
+
+
+def _refuse_other_network(wanted: Scenario, built: Scenario) -> None:
+    """Raise ValueError if two scenarios differ in a key that shapes their world."""
+    free_keys = set(_NON_NETWORK_KEYS)
+    # The episodes of recurring faults, such as eclipses, and the epochs are planned for the run's duration.
+    if any(fault.recurs for fault in built.fault) or built.consensus.epochs:
+        free_keys.remove("duration_s")
+    if joins_flight(wanted) != joins_flight(built):
+        free_keys.remove("duration_blocks")
+    if wanted.consensus.epochs != built.consensus.epochs:
+        free_keys.remove("consensus")
+
+    shaping_keys = [key for key in Scenario.model_fields if key not in free_keys]
+    if differing := [key for key in shaping_keys if getattr(wanted, key) != getattr(built, key)]:
         raise ValueError(
-            f"this world was built for another scenario, which differs in {', '.join(others)}; "
+            f"this world was built for another scenario, which differs in {', '.join(differing)}; "
             "leave it out, or build one with build_world(scenario)"
         )
-    check_run_needs(scenario, world.membership)
-    warnings, on_delta = world.warnings, world.delta_warning
-    if told != to_tell:
-        warnings = (*to_tell, *(each for each in warnings if each not in told))
-    if len({(each.consensus.delta_ms, derives_delta(each), _delta_span(each)) for each in (wanted, built)}) > 1:
-        before = set(short_delta_warning(built, world.delays))
-        on_delta = next(short_delta_warning(wanted, world.delays), "")
-        warnings = (*(each for each in warnings if each not in before), *filter(None, [on_delta]))
-    world = replace(world, scenario=wanted, warnings=warnings, delta_warning=on_delta)
-    return world.with_leaders({}) if world.leaders else world  # another scenario may have other leaders
 
 
 def _check_network_file(scenario: Scenario) -> None:
@@ -535,11 +593,13 @@ def _check_network_file(scenario: Scenario) -> None:
         network.matrix_reader(network.file)
 
 
-def _reusable_parts(scenario: Scenario, before: World) -> tuple[Constellation | None, Topology | None]:
+def _reusable_parts(scenario: Scenario, before: World | None) -> tuple[Constellation | None, Topology | None]:
     """Return the (constellation, topology) of the earlier world `before`, for reuse in building `scenario`.
 
     A part is None if `scenario` needs a different one.
     """
+    if before is None:
+        return None, None
     built = before.scenario
     if (scenario.shell, scenario.start, scenario.flown_s) != (built.shell, built.start, built.flown_s):
         return None, None
@@ -566,19 +626,6 @@ def constellation_of(scenario: Scenario, flown_s: float = 0.0) -> Constellation 
         return Constellation([shell_of(table) for table in scenario.shell], scenario.start, flown_s)
     except (ValueError, OSError) as error:
         raise ScenarioError(str(error).splitlines()) from None
-
-
-def _isl_mistakes(scenario: Scenario, constellation: Constellation | None) -> Iterator[Mistake]:
-    """Yield the mistakes in files that list a shell's inter-satellite links."""
-    if constellation is None:
-        return
-    for number, table in enumerate(scenario.shell):
-        if not isinstance(table.isl, Path):
-            continue
-        try:
-            read_pairs(table.isl, constellation, number)
-        except (ValueError, OSError) as error:
-            yield from (Mistake(("shell", number, "isl"), line) for line in str(error).splitlines())
 
 
 def _build_directory(scenario: Scenario, placement: Placement, constellation: Constellation | None) -> Directory:
@@ -612,96 +659,3 @@ def _target_groups(scenario: Scenario, placement: Placement) -> dict[str, list[s
     for each in scenario.ground_station:
         groups.setdefault(f"city/{city_key(each.city_name)}", []).extend((f"gs/{each.name}", f"net/{each.name}"))
     return groups
-
-
-def _dropped_satellite_mistakes(scenario: Scenario, constellation: Constellation | None) -> Iterator[Mistake]:
-    """Yield a mistake for each client on a satellite that was dropped because its element set cannot be propagated."""
-    for number, client in enumerate(scenario.client):
-        if client.at.startswith("sat/") and constellation is not None and client.at not in constellation.endpoints:
-            text = "was left out: its element set is unusable at the start time"
-            yield Mistake(("client", number, "at"), text, client.at)
-
-
-def _unreachable_client_warnings(scenario: Scenario, all_delays: DelayMap, n: int) -> Iterator[tuple[int, str]]:
-    """Yield the number and a warning for each client that has no route to its target replica at the start."""
-    for number, client in enumerate(scenario.client):
-        replica = client.replica
-        delay_ns = all_delays.at(0).delay_ns[n + number]
-        if (delay_ns[slice(n) if replica is None else slice(replica, replica + 1)] == UNREACHABLE).all():
-            deed = "reaches no replica" if replica is None else f"does not reach replica {replica}"
-            yield number, f"client[{number}] at {client.at} {deed} at the start"
-
-
-def _absent_replica_mistakes(scenario: Scenario, hosts: int) -> Iterator[Mistake]:
-    """Yield a mistake for each fault or client that names a nonexistent replica, in a run with `hosts` hosts."""
-    # This cannot be checked earlier: only the geometry shows how many candidates ever vote, and how many followers
-    # share an endpoint with a replica.
-    named = [(("client", number, "to"), client.to) for number, client in enumerate(scenario.client)]
-    for number, fault in enumerate(scenario.fault):
-        for key, names in (("target", fault.targets), ("victims", fault.victim_names or ())):
-            named += ((("fault", number, key), name) for name in names)
-    for path, name in named:
-        if hosts and name.startswith("replica/") and int(name.removeprefix("replica/")) >= hosts:
-            yield Mistake(path, f"matches nothing; this run has replica/0 to replica/{hosts - 1}", name)
-
-
-def _drawn_fault_mistakes(written: Scenario, drawn: Scenario, directory: Directory) -> list[Mistake]:
-    """Return the mistakes of the `drawn` faults, where possible as `written`, whose targets the user knows."""
-    found = list(_fault_mistakes(drawn, directory))
-    return found and (list(_fault_mistakes(written, directory)) or found)
-
-
-def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistake]:
-    """Yield a mistake for each fault that cannot affect its target or victims."""
-    for number, fault in enumerate(scenario.fault):
-        if fault.idle or fault.of_dish:  # a dish may serve no host
-            continue
-        for victim in fault.victim_names or ():
-            if fault.behaviour is not None and not victims_of(fault.behaviour, directory.resolve([victim])):
-                text = f"names no {declaration_of(fault.behaviour).aims_at.removesuffix('s')}"
-                yield Mistake(("fault", number, "victims"), text, victim)
-        for target in (name for name in fault.targets if name != LEADER):
-            there, kind = directory.resolve([target]), FAULTS[fault.kind]
-            of_places = kind.harms in ("places", "relays") or is_loss_on_lasers(fault.kind, [target])
-            if of_places and not (there.endpoints or there.links):
-                text = "affects nothing: it has no replica and relays no traffic"
-            elif not of_places and not (there.replicas or there.pairs or (kind.on_clients and there.clients)):
-                text = f"affects no replica, and {fault.kind} needs one"
-            elif fault.during is not None and not any(place.startswith("sat/") for place in there.endpoints):
-                text = f"has no satellite, and only satellites can be in the {fault.during}"
-            else:
-                continue
-            yield Mistake(("fault", number, "target"), text, target)
-
-
-def _delta_span(scenario: Scenario) -> tuple[int, float]:
-    """Return what Δ must cover: a number of delays in a row, and a wait in ms.
-
-    That is a whole broadcast, except among miners. They use Δ only to fetch a block, which they ask one peer for.
-    """
-    name, network = scenario.consensus.protocol, scenario.network
-    if not needs_import(name, None) and is_lottery(name):  # opening a stored run must execute none of its code
-        return 1, 0.0
-    return network.delays_per_broadcast, network.broadcast_wait_ms
-
-
-def broadcast_ms(scenario: Scenario, delays: DelayMap) -> tuple[float, float]:
-    """Return the slowest route's delay at time 0, and a broadcast's time over such routes without transmission."""
-    slowest_ms = delays.at(0).slowest_ns / 1e6
-    return slowest_ms, scenario.network.delays_per_broadcast * slowest_ms + scenario.network.broadcast_wait_ms
-
-
-def short_delta_warning(scenario: Scenario, delays: DelayMap) -> Iterator[str]:
-    """Yield a warning if the protocol's delay bound Δ (`consensus.delta_ms`) is too short for a broadcast."""
-    if derives_delta(scenario):
-        return
-    (hops, waits_ms), delta_ms = _delta_span(scenario), scenario.consensus.delta_ms
-    slowest_ms, _ = broadcast_ms(scenario, delays)
-    needed_ms = hops * slowest_ms + waits_ms
-    if delta_ms < needed_ms:
-        why = f", and a broadcast may take {hops} such delays" if hops > 1 else ""
-        why += f" and wait {waits_ms:g} ms for gossip's sleep and flush" if waits_ms else ""
-        yield (
-            f"consensus.delta_ms = {delta_ms:g} is too short for this network: the slowest route takes"
-            f" {slowest_ms:.4g} ms{why}; use more than {ceil(needed_ms)}"
-        )

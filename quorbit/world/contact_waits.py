@@ -16,6 +16,7 @@ from quorbit.network.model import DAY_NS
 from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.network.routes.contacts import ContactPlan
 from quorbit.network.routes.slowest_delivery import longest_delivery_ns
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario.quantities import in_short, seconds
 from quorbit.time_units import format_duration
 lazy from quorbit.world.build import World
@@ -77,7 +78,7 @@ def _search_waits(world: World, begin: Callable[[str], None] = lambda _: None) -
         days, so_far = 2 * days, f"some replicas have no route in {span}; "
 
 
-def early_end_warning(world: World) -> Iterator[str]:
+def early_end_warning(world: World) -> Iterator[RunWarning]:
     """Yield a warning if a replica's last link in a contact plan file ends well before the run does."""
     plan, longest_ns = _search_waits(world)
     if not plan.complete or longest_ns is None:
@@ -91,9 +92,11 @@ def early_end_warning(world: World) -> Iterator[str]:
     )
     if early and len(last_ns) > 1:
         (end_ns, node), more = early[0], f", and {len(early) - 1:,} more replicas' too" if len(early) > 1 else ""
-        yield (
+        yield RunWarning(
+            Kind.CONTACT_WAITS,
+            plan.names[node],
             f"the contacts of {plan.names[node]} end after {format_duration(end_ns / SECOND_NS)}, before the run does"
-            f"{more}; later messages never arrive, so list more contacts or shorten duration_s"
+            f"{more}; later messages never arrive, so list more contacts or shorten duration_s",
         )
 
 
@@ -133,10 +136,14 @@ def median_pass_s(world: World) -> float:
     return median(passes_ns) / SECOND_NS if passes_ns else 0.0
 
 
-def snapshot_option_warning(world: World, option: str) -> Iterator[str]:
+def snapshot_option_warning(world: World, option: str) -> Iterator[RunWarning]:
     """In a store-and-forward network, yield a warning that the command-line `option` ignores future links.
 
     Such an option looks only at the links that exist at one moment, although messages could wait for later ones.
     """
     if world.network.contacts is not None:
-        yield f"{option} uses the links of one moment, and no later contacts; --between gives the longest wait"
+        yield RunWarning(
+            Kind.CONTACT_WAITS,
+            option,
+            f"{option} uses the links of one moment, and no later contacts; --between gives the longest wait",
+        )

@@ -13,6 +13,7 @@ from math import inf
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.faults import Blackhole
 from quorbit.node.random_streams import numpy_random
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.mistakes import Mistake
@@ -161,7 +162,7 @@ def draw_mistakes(scenario: Scenario, directory: Directory, isls: Callable[[], I
 
 def draw_warnings(
     written: Scenario, drawn: Scenario, directory: Directory, isls: Callable[[], IntArray]
-) -> Iterator[str]:
+) -> Iterator[RunWarning]:
     """Yield a warning for each fault that draws from less than it seems to, or that draws nobody without saying so."""
     yield from _grouping_warnings(written, directory)
     for number, (fault, result) in enumerate(zip(written.fault, drawn.fault, strict=False)):
@@ -170,15 +171,23 @@ def draw_warnings(
         there, what = len(_candidates(fault, directory, isls)), fault.among or "replicas"
         if not (count := _count(fault, there)):
             rounds = f"a share of {fault.share:g} of its {there:,} {what} rounds to 0"
-            yield f"fault[{number}] changes nothing: {rounds}; use count, or a share of at least 1/{2 * there:,}"
+            yield RunWarning(
+                Kind.IDLE_FAULT,
+                f"fault[{number}]",
+                f"fault[{number}] changes nothing: {rounds}; use count, or a share of at least 1/{2 * there:,}",
+            )
         elif fault.relay_loss is None:
-            yield f"fault[{number}] changes nothing: it drew {count:,} of {there:,} satellites, none with a replica"
+            yield RunWarning(
+                Kind.IDLE_FAULT,
+                f"fault[{number}]",
+                f"fault[{number}] changes nothing: it drew {count:,} of {there:,} satellites, none with a replica",
+            )
 
 
-def _grouping_warnings(scenario: Scenario, directory: Directory) -> Iterator[str]:
+def _grouping_warnings(scenario: Scenario, directory: Directory) -> Iterator[RunWarning]:
     for number, fault in enumerate(scenario.fault):
         if _draws(fault) and (_hits_places(fault) or fault.relay_loss) and (doubt := _doubt_on_draw(fault, directory)):
-            yield f"fault[{number}] draws {doubt}"
+            yield RunWarning(Kind.FAULT_DRAW, f"fault[{number}]", f"fault[{number}] draws {doubt}")
 
 
 def _hits_places(fault: Fault) -> bool:

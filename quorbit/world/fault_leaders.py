@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from copy import replace
 from typing import NamedTuple
 
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.models import LEADER
 
@@ -41,13 +42,19 @@ def _named(fault: Fault, leader: Leader | None) -> Fault:
     return replace(fault, target=tuple(dict.fromkeys(names)))
 
 
-def leader_warnings(scenario: Scenario, leaders: FaultLeaders) -> Iterator[str]:
+def leader_warnings(scenario: Scenario, leaders: FaultLeaders) -> Iterator[RunWarning]:
     """Yield a warning for each fault on the leader that is idle."""
     for number, fault in enumerate(scenario.fault):
         if fault.is_on_leader and number not in leaders:
-            yield f"fault[{number}] is left out here, because only a run shows which replica leads"
+            yield RunWarning(
+                Kind.UNKNOWN_LEADER,
+                f"fault[{number}]",
+                f"fault[{number}] is left out here, because only a run shows which replica leads",
+            )
         elif fault.is_on_leader and leaders[number].replica is None:
-            yield (
+            yield RunWarning(
+                Kind.UNKNOWN_LEADER,
+                f"fault[{number}]",
                 f"fault[{number}] changes nothing: no block is proposed between {fault.begin_s:g} s and the end of the"
-                " run, so the leader is not known"
+                " run, so the leader is not known",
             )

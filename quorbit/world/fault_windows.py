@@ -21,6 +21,7 @@ from quorbit.network.space.links import Topology
 from quorbit.network.space.random_crashes import Hazard, constant_hazard, radiation_hazards
 from quorbit.network.spreading.dissemination import Flood
 from quorbit.node.random_streams import python_random
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS, harm_of
 from quorbit.scenario.merge.run_length import joins_flight
@@ -241,7 +242,7 @@ def total_blackholes(scenario: Scenario, episodes: Sequence[Episodes]) -> Iterat
             yield from ((fault, each) for each in some)
 
 
-def unnoticed_warnings(scenario: Scenario, episodes: Sequence[Episodes]) -> Iterator[str]:
+def unnoticed_warnings(scenario: Scenario, episodes: Sequence[Episodes]) -> Iterator[RunWarning]:
     """Yield a warning for each blackhole that ends, or outlasts the run, before its `avoid_after_s` has passed."""
     end_ns = seconds(scenario.run_s)
     for fault, some in zip(scenario.fault, episodes, strict=True):
@@ -250,7 +251,11 @@ def unnoticed_warnings(scenario: Scenario, episodes: Sequence[Episodes]) -> Iter
             longest_ns = max((min(each.end_ns or end_ns, end_ns) - each.begin_ns for each in spans), default=0)
             if 0 < longest_ns <= seconds(fault.avoid_after_s):
                 lasts = f"the blackhole lasts only {longest_ns / SECOND_NS:g} s within the run"
-                yield f"fault.avoid_after_s = {fault.avoid_after_s:g} has no effect: {lasts}"
+                yield RunWarning(
+                    Kind.NO_EFFECT,
+                    "fault.avoid_after_s",
+                    f"fault.avoid_after_s = {fault.avoid_after_s:g} has no effect: {lasts}",
+                )
 
 
 def active_intervals(episodes: Episodes, end_ns: int) -> tuple[tuple[int, int], ...]:

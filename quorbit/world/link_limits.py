@@ -19,6 +19,7 @@ from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.isl import IslLimits, closest_approach_km, pairs_in
 from quorbit.network.space.links import LinkRules, Links, Topology
 from quorbit.network.space.plane_links import LASERS
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario import Scenario
 from quorbit.world.network_objects import build_delay_map
 
@@ -75,7 +76,7 @@ class _Network:
 
 def isl_limit_warning(
     scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage], missing: str = ""
-) -> Iterator[str]:
+) -> Iterator[RunWarning]:
     """Warn of the first limit on ISLs that disconnects some of the replicas at `members`.
 
     The warning begins with `missing`, which describes the missing routes. Without replicas, warn only if a limit
@@ -86,13 +87,13 @@ def isl_limit_warning(
         return
     for limited, freer, describe in _lifted_in_turn(network):
         if freer.connections > network.connections:
-            yield "; ".join(filter(None, (missing, *describe(limited, freer))))
+            yield RunWarning(Kind.LINK_LIMIT, "network", "; ".join(filter(None, (missing, *describe(limited, freer)))))
             return
 
 
 def detour_warning(
     scenario: Scenario, delays: OrbitDelays | None, members: Sequence[str], outages: Sequence[Outage]
-) -> Iterator[str]:
+) -> Iterator[RunWarning]:
     """Warn of limits on ISLs that lengthen the routes between `members`, who are among those of `delays`."""
     if delays is None or not _may_lack_links(delays.topology, delays.handover.first_lasers().pairs):
         return
@@ -105,12 +106,20 @@ def detour_warning(
     for limited, freer, describe in _lifted_in_turn(network):
         if (factor := limited.slowdown(freer)) >= HARMFUL_FACTOR:
             cause, remedy = describe(limited, freer)
-            yield f"{cause}, which makes the routes between replicas {factor:.1f} times as long; {remedy}"
+            yield RunWarning(
+                Kind.LINK_LIMIT,
+                "network",
+                f"{cause}, which makes the routes between replicas {factor:.1f} times as long; {remedy}",
+            )
             return
         if factor >= CONTRIBUTING_FACTOR:
             cause, remedy = describe(limited, freer)
             shares.append(f"{cause} ({remedy})")
-    yield f"limits on links make the routes between replicas {total:.1f} times as long: {', and '.join(shares)}"
+    yield RunWarning(
+        Kind.LINK_LIMIT,
+        "network",
+        f"limits on links make the routes between replicas {total:.1f} times as long: {', and '.join(shares)}",
+    )
 
 
 def _may_lack_links(topology: Topology, isl: IntArray) -> bool:

@@ -8,6 +8,7 @@ from quorbit.network.arrays import NO_PLANE, IntArray
 from quorbit.network.delivery.internet import Regions
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.endpoint_names import Endpoints
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario.host_values import avoids_others, own_values, select_indices, station_endpoints
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import CommitteeTable, Scenario
@@ -173,7 +174,7 @@ def _eligible(constellation: Constellation, block: CommitteeTable) -> IntArray:
     return in_planes if len(in_planes) >= (_asked_count(block) or 1) else satellites
 
 
-def plane_warnings(scenario: Scenario, constellation: Constellation) -> Iterator[str]:
+def plane_warnings(scenario: Scenario, constellation: Constellation) -> Iterator[RunWarning]:
     """Warn of each table that unexpectedly gets only the satellites in planes, or whose hosts lack lasers."""
     groups = {"committee": scenario.committee, "follower": tuple(map(as_committee_table, scenario.follower))}
     for key, blocks in groups.items():
@@ -182,7 +183,9 @@ def plane_warnings(scenario: Scenario, constellation: Constellation) -> Iterator
                 yield from _plane_warning(scenario, constellation, block, f"{key}[{number}]")
 
 
-def _plane_warning(scenario: Scenario, constellation: Constellation, block: CommitteeTable, name: str) -> Iterator[str]:
+def _plane_warning(
+    scenario: Scenario, constellation: Constellation, block: CommitteeTable, name: str
+) -> Iterator[RunWarning]:
     satellites = _satellites_of(constellation, block)
     outside = np.count_nonzero(constellation.plane_of[satellites] == NO_PLANE)
     in_planes = len(satellites) - outside
@@ -192,9 +195,11 @@ def _plane_warning(scenario: Scenario, constellation: Constellation, block: Comm
     for_lasers = f'{format_shell_names(shells)} isl = "nearest"'
     if len(_eligible(constellation, block)) == len(satellites):
         if shells:
-            yield (
+            yield RunWarning(
+                Kind.PLACEMENT,
+                name,
                 f"{name} also draws from outside the orbital planes, where {those} have one laser each;"
-                f" for all their lasers, give {for_lasers}"
+                f" for all their lasers, give {for_lasers}",
             )
     elif takes_all or outside > in_planes:  # in a mixed fleet, the few in planes are not typical
         count = f"count = {len(satellites)}" if takes_all else f"a count above {in_planes}"
@@ -203,7 +208,7 @@ def _plane_warning(scenario: Scenario, constellation: Constellation, block: Comm
             remedy += ' and select = "spread"'
         if shells:
             remedy += f", and for all their lasers, give {for_lasers}"
-        yield f"{name} leaves out {those}, those in no orbital plane; {remedy}"
+        yield RunWarning(Kind.PLACEMENT, name, f"{name} leaves out {those}, those in no orbital plane; {remedy}")
 
 
 def _shells_with_single_lasers(scenario: Scenario, constellation: Constellation, block: CommitteeTable) -> list[str]:

@@ -9,6 +9,7 @@ from quorbit import load_scenario, make_scenario, simulate
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.bounds.run_setup import setup_of
 from quorbit.report.answer.compose import answer
+from quorbit.run_warnings import Kind
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.merge.derived_delta import lengthened_delta_ms
@@ -124,7 +125,8 @@ def test_the_delta_of_a_huge_block_is_one_that_could_be_written():
 
 def test_only_a_written_delta_is_called_too_short():
     assert not build_world(scenario(SLOW)).warnings
-    assert "too short" in build_world(scenario(SLOW, "consensus.delta_ms=500")).delta_warning
+    (warning,) = build_world(scenario(SLOW, "consensus.delta_ms=500")).warnings
+    assert "too short" in warning
 
 
 @pytest.mark.parametrize(
@@ -219,4 +221,4 @@ def test_a_scenario_of_the_first_format_keeps_both_times_without_a_warning(trans
     tables = first_format_tables(scenario(transport))
     world = build_world(make_scenario(tables, [SLOW]))
     assert (delta_ms(world.scenario), give_up_s_of(world)) == (500, inf)
-    assert world.warnings == (world.delta_warning,)
+    assert [each.kind for each in world.warnings] == [Kind.SHORT_DELTA]

@@ -485,7 +485,8 @@ def test_the_delta_of_miners_must_only_cover_one_route_even_in_a_shared_world():
         consensus = {"protocol": protocol, "delta_ms": delta_ms}
         return scenario({"on": "laboratory", "count": 4}, shell=None, network=network, consensus=consensus)
 
-    assert build_world(gossiping("longest_chain", 49)).delta_warning.endswith("takes 50 ms; use more than 50")
+    (warning,) = build_world(gossiping("longest_chain", 49)).warnings
+    assert warning.endswith("takes 50 ms; use more than 50")
     mined, voted = (build_world(gossiping(protocol, 50)) for protocol in ("longest_chain", "pbft"))
     assert world_for(voted.scenario, mined).warnings == voted.warnings != ()
     assert world_for(mined.scenario, voted).warnings == mined.warnings == ()

@@ -11,7 +11,6 @@ from quorbit.checks.finishing import PROGRESS
 from quorbit.checks.invariants import Violation
 from quorbit.diagnosis.caveats import DIFFERS_FROM_SIMULATION, as_notes
 from quorbit.diagnosis.forked_groups import FORKED_GROUP
-from quorbit.diagnosis.setup_warnings import PROGRAMS_DID_NOT_RUN
 from quorbit.measure.stalls import Period, total_ns
 from quorbit.report.answer.chain_sentences import (
     describe_estimated_losses,
@@ -51,6 +50,7 @@ from quorbit.result.compared_figures import GOES_ON, STARTED, THROUGHPUT
 from quorbit.result.fault_findings import findings_of
 from quorbit.result.outcome import SPLIT, UNDECIDED, UNEVEN, UNSAFE
 from quorbit.result.stable_leader import replicas_with, sole_leader
+from quorbit.run_warnings import Kind, RunWarning, with_fields, without
 from quorbit.scenario.assumptions.replicas import describe_relaying
 from quorbit.scenario.merge.default_length import has_default_length
 from quorbit.scenario.merge.derived_delta import describe_longer_delta, lengthened_delta_ms
@@ -109,11 +109,11 @@ def answer(result: Result) -> Answer:
     return Answer(first, tuple(others))
 
 
-def other_warnings(result: Result) -> list[str]:
+def other_warnings(result: Result) -> list[RunWarning]:
     """Return the warnings that the answer does not already contain."""
-    notes = as_notes(result.caveats or ())
-    told = [note.warning for note in notes if note.kind in (FORKED_GROUP, DIFFERS_FROM_SIMULATION)]
-    return [each for each in result.warnings if each not in (*told, PROGRAMS_DID_NOT_RUN)]
+    of_caveats = [note.warning for note in as_notes(result.caveats or ())]
+    warnings = [with_fields(each, of_caveats) for each in result.warnings]
+    return without(warnings, (Kind.CAVEAT, FORKED_GROUP), (Kind.CAVEAT, DIFFERS_FROM_SIMULATION), Kind.PROGRAMS_NOT_RUN)
 
 
 def _with_faults(result: Result, first: Line, facts: list[Line]) -> list[Line]:

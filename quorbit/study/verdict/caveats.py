@@ -20,11 +20,12 @@ from quorbit.measure.lead_in import counted_s
 from quorbit.measure.result_structs import OutOf
 from quorbit.report.number_format import counted, named_replicas
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNFINISHED, WITHOUT_CHAIN
+from quorbit.run_warnings import Kind, with_fields, without
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import unknown_name_message
 from quorbit.study.design.factors import Design, drop_shared_words, list_levels
 from quorbit.study.design.names import as_line
-from quorbit.study.findings import FAILED, Caveat, RunWarning
+from quorbit.study.findings import FAILED, Caveat, GroupedWarning
 from quorbit.study.metrics.metric import Metric, is_function
 from quorbit.study.runs.row import Row, mean_block_bytes
 from quorbit.study.verdict.spared_leaders import find_spared_leaders
@@ -486,22 +487,30 @@ def _identify(row: Row) -> tuple[object, ...]:
 # Warnings of runs
 
 
-def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
+def group_warnings(rows: Iterable[Row]) -> list[GroupedWarning]:
     """Collect the warnings of all runs, and merge warnings whose texts differ only in numbers and endpoint names."""
     groups: dict[tuple[str, int], list[tuple[str, str]]] = {}
     for row in rows:
         seen: list[str] = []
-        in_footnotes = {each.warning for each in row.caveats if not each.detail or each.kind == SILENT_CONNECTIONS}
         # Similar warnings of one run are about different things, such as two faults.
-        for text in (text for text in row.warnings if text not in in_footnotes):
+        for text in _warnings_beyond_footnotes(row):
             skeleton = normalise_warning(text)
             groups.setdefault((skeleton, seen.count(skeleton)), []).append((row.variant, text))
             seen.append(skeleton)
     merged = []
     for found in groups.values():
         variants, texts = zip(*found, strict=True)
-        merged.append(RunWarning(texts[0], list(dict.fromkeys(variants)), len(found), identical=len(set(texts)) == 1))
+        merged.append(
+            GroupedWarning(texts[0], list(dict.fromkeys(variants)), len(found), identical=len(set(texts)) == 1)
+        )
     return merged
+
+
+def _warnings_beyond_footnotes(row: Row) -> list[str]:
+    """Return a run's warnings, without those of caveats whose footnote says the same."""
+    in_footnotes = [each.warning for each in row.caveats if not each.detail or each.kind == SILENT_CONNECTIONS]
+    warnings = [with_fields(text, in_footnotes) for text in row.warnings]
+    return [str(each) for each in without(warnings, Kind.CAVEAT)]
 
 
 def normalise_warning(text: str) -> str:

@@ -5,10 +5,11 @@ from copy import replace
 from quorbit.node.fresh_modules import SecondImportError
 from quorbit.node.user_files.file_use import RefusedWriteError
 from quorbit.result.model import Result
+from quorbit.run_warnings import Kind, is_about, with_fields
 from quorbit.virtual.reruns.fault_reruns import measure_fault_costs
 from quorbit.virtual.reruns.limit_search import search_limit
 from quorbit.virtual.reruns.real_time_comparison import with_simulated_time
-from quorbit.virtual.unasked_runs import NO_RERUNS, explain_skipped_reruns, reruns_asked
+from quorbit.virtual.unasked_runs import explain_skipped_reruns, reruns_asked
 
 
 def with_cross_check(result: Result, *, forced: bool) -> Result:
@@ -21,7 +22,8 @@ def with_cross_check(result: Result, *, forced: bool) -> Result:
         with reruns_asked(forced):
             return with_simulated_time(result) if in_real_time else _with_causes(result, forced=forced)
     except (RefusedWriteError, SecondImportError) as error:
-        if any(warning.startswith(NO_RERUNS) for warning in result.warnings):  # as after a run on stepped nodes
+        # A run on stepped nodes has already tried a rerun, and said so.
+        if any(is_about(with_fields(warning), Kind.NO_RERUNS) for warning in result.warnings):
             return result
         purpose = "compare the run with a simulation" if in_real_time else "find the limit or the cost of faults"
         return replace(result, warnings=[*result.warnings, explain_skipped_reruns(purpose, error)])

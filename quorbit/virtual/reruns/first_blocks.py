@@ -13,7 +13,7 @@ from quorbit.network.arrays import FloatArray
 from quorbit.node.isolated_calls import isolated
 from quorbit.node.log_handlers import muting_handlers
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
-from quorbit.result.build_result import EngineReport
+from quorbit.result.engine_report import EngineReport
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.files.code_files import CodeFiles
 from quorbit.scenario.models import Fault, Scenario

@@ -10,6 +10,7 @@ from quorbit.diagnosis.compared_times import CONFIRMATION, DONE, MEDIANS, TRANSA
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.result.build_result import build_result
 from quorbit.result.model import Result
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario import Scenario
 from quorbit.scenario.merge.default_network import with_queues
 from quorbit.scenario.shared_parameters import waits_for_transactions
@@ -49,7 +50,8 @@ def _simulate(scenario: Scenario) -> Result:
 
 
 def _without_comparison(result: Result, why: str) -> Result:
-    return replace(result, warnings=[*result.warnings, f"the run was not compared with its simulation, {why}"])
+    warning = RunWarning(Kind.NOT_MEASURED, "cross-check", f"the run was not compared with its simulation, {why}")
+    return replace(result, warnings=[*result.warnings, warning])
 
 
 def find_difference(real: Result, simulated: Result) -> RunCaveat | None:

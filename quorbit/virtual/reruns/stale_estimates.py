@@ -13,6 +13,7 @@ from quorbit.consensus.protocols.longest_chain import LongestChainParameters
 from quorbit.diagnosis.run_length import find_missed_gaps, span_of_gaps_s
 from quorbit.measure.stale_shares import ENOUGH_STALE
 from quorbit.result.model import Result
+from quorbit.run_warnings import Kind, RunWarning
 from quorbit.virtual.reruns.sample_blocks import NoEstimateError, count_planned, with_estimates, with_sampled_rates
 from quorbit.virtual.reruns.sample_monitor import SampleMonitor, SamplesStoppedError
 from quorbit.world.host_strata import has_rare_miners, rarest_share
@@ -97,8 +98,8 @@ def _with_refusal(result: Result, error: NoEstimateError, *, by_group: bool) -> 
     else:
         subject = "some miners differ and find few blocks, so the stale rate is only roughly estimated"
     needs_remedy = error.remedy and rate.count < ENOUGH_STALE
-    warning = f"{subject}: {error}; {error.remedy}" if needs_remedy else f"{subject}: {error}"
-    return replace(result, warnings=[*result.warnings, warning])
+    sentence = f"{subject}: {error}; {error.remedy}" if needs_remedy else f"{subject}: {error}"
+    return replace(result, warnings=[*result.warnings, RunWarning(Kind.NOT_MEASURED, "stale rate", sentence)])
 
 
 def _as_interrupted(result: Result, *, by_group: bool) -> Result:
