@@ -4,7 +4,6 @@ from collections.abc import Iterator, Mapping
 from copy import replace
 from typing import Final
 
-from quorbit.bounds.contact_timeouts import derive_timing
 from quorbit.bounds.default_delta import with_default_delta
 from quorbit.bounds.ignored_faults import bound_ignores
 from quorbit.consensus.pace import pace_keys
@@ -30,6 +29,7 @@ from quorbit.world.contact_waits import (
 )
 from quorbit.world.route_warnings import short_delta_warning
 from quorbit.world.run_settings import Setup, scenario_pace
+lazy from quorbit.bounds.contact_timeouts import derive_timing
 
 LATENESS_DIVISOR: Final = 100
 """In store-and-forward networks, the default lateness budget of real nodes is Δ divided by this number."""

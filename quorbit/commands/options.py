@@ -3,9 +3,9 @@
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
-from filecmp import cmp
 from pathlib import Path
 from typing import Annotated
+lazy from filecmp import cmp
 
 import typer
 

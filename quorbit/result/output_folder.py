@@ -12,7 +12,6 @@ At every step of that, each of the two results is complete in some folder:
 """
 
 import errno
-import filecmp
 import os
 import shutil
 import sys
@@ -22,6 +21,7 @@ from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path, PurePosixPath
 from typing import Final
+lazy import filecmp
 
 from quorbit.atomic_files import locked, staging_folder, try_lock, write_atomically
 from quorbit.migrations.folders import find_unlisted_files

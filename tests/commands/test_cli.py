@@ -289,12 +289,14 @@ def test_what_an_encoding_lacks_is_written_otherwise(capsys, encoding):
 
 
 @pytest.mark.validate
-def test_protocols_starts_quickly_because_it_imports_little():
-    script = """
+@pytest.mark.parametrize("words", ["protocols", "--help", *(f"{name} --help" for name in ("run", "sweep", "fuzz"))])
+def test_lists_and_help_start_quickly_because_they_import_little(words):
+    # A lazy name in a field of a dataclass or a struct is imported with the class, and no linter notices that.
+    script = f"""
 import sys
 from quorbit.cli import main
-assert main(["protocols"]) == 0
-heavy = {"numpy", "scipy", "skyfield", "sgp4", "pyarrow", "rich.table", "quorbit.scenario"} & sys.modules.keys()
+assert main({words.split()}) == 0
+heavy = {{"numpy", "scipy", "skyfield", "sgp4", "pyarrow", "rich.table", "quorbit.scenario"}} & sys.modules.keys()
 assert not heavy, heavy
 """
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, cwd=ROOT, check=False)

@@ -2,6 +2,7 @@
 
 import importlib.metadata
 import socket
+import subprocess
 import sys
 import threading
 from contextlib import closing
@@ -77,10 +78,17 @@ def test_options_that_cannot_work_are_refused(arguments, expected, capsys):
     assert expected in refusal(capsys, *arguments.split())
 
 
-def test_without_dask_the_extra_is_named(capsys, monkeypatch):
-    monkeypatch.setitem(sys.modules, "distributed", None)
-    monkeypatch.delitem(sys.modules, "quorbit.launch.cluster", raising=False)
-    assert install_command("distributed") in refusal(capsys, "--bus=mqtt", "--scheduler=tcp://127.0.0.1:1")
+@pytest.mark.validate
+@pytest.mark.parametrize("words", ["run smoke --bus=mqtt", "sweep smoke --repeat=2"])
+def test_without_dask_the_extra_is_named(words, tmp_path):
+    # In a process of its own, because a lazy import that another test has resolved cannot fail again.
+    program = (
+        "import sys; sys.modules['distributed'] = None; from quorbit.cli import main; sys.exit(main(sys.argv[1:]))"
+    )
+    command = [sys.executable, "-c", program, *words.split(), "--scheduler=tcp://127.0.0.1:1"]
+    done = subprocess.run(command, capture_output=True, text=True, cwd=tmp_path, check=False)
+    assert done.returncode == 2
+    assert install_command("distributed") in done.stderr
 
 
 def version_on_worker(name):

@@ -14,9 +14,9 @@ OF_OTHER_PROGRAMS = {
     "quorbit/starter/pyproject.toml": "0.1.0",
 }
 """Files in which the number of one of our releases is the version of something else."""
-NEWEST = re.search(r"^## (\d+\.\d+)\.\d+ ", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)[1]
-RELEASED = sorted({NEWEST, *(archive.parent.name.rpartition(".")[0] for archive in find("stored.zip"))})
-"""The first two numbers of each release. The changelog has only the newest, which may not have a folder yet."""
+DATED = re.findall(r"^## (\d+\.\d+)\.\d+ ", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)
+RELEASED = sorted({*DATED, *(archive.parent.name.rpartition(".")[0] for archive in find("stored.zip"))})
+"""The first two numbers of each release. The changelog has at most the newest, which may not have a folder yet."""
 _SERIES = "|".join(map(re.escape, RELEASED))
 RELEASE = re.compile(rf"(?<![\w.@=-])(?:{_SERIES})\.0(?!\.?\w)|\b(?:Quorbit|[Rr]eleases?) (?:{_SERIES})(?!\.?\w)")
 

@@ -30,11 +30,11 @@ from quorbit.network.tables.table_files import Row, TableError, TableFile
 from quorbit.network.tables.text_files import cached_by_file
 from quorbit.network.tables.written_numbers import NumberColumn
 from quorbit.scenario.files.delay_labels import Label, check_remarks, unit_of_titles, with_unit
-from quorbit.scenario.files.delay_matrices import parse_delay_matrix
 from quorbit.scenario.files.delay_rows import MAX_DELAY_MS, TabledDelays, parse_delay_rows
 from quorbit.scenario.files.station_files import RATES, rate_column
 from quorbit.scenario.files.time_windows import TIME_UNITS, TimeReader
 from quorbit.scenario.place_names import place_key
+lazy from quorbit.scenario.files.delay_matrices import parse_delay_matrix
 
 _TRACE_TIME: Final = Column("at_s", also=("time",), perhaps=("time",), units=SECONDS, needed=True)
 _TRACE_STAMP: Final = Column(

@@ -8,8 +8,8 @@ from quorbit.result.model import Result
 from quorbit.run_warnings import Kind, is_about, with_fields
 from quorbit.virtual.reruns.fault_reruns import measure_fault_costs
 from quorbit.virtual.reruns.limit_search import search_limit
-from quorbit.virtual.reruns.real_time_comparison import with_simulated_time
 from quorbit.virtual.unasked_runs import explain_skipped_reruns, reruns_asked
+lazy from quorbit.virtual.reruns.real_time_comparison import with_simulated_time
 
 
 def with_cross_check(result: Result, *, forced: bool) -> Result:

@@ -14,10 +14,10 @@ from quorbit.diagnosis.run_length import find_missed_gaps, span_of_gaps_s
 from quorbit.measure.stale_shares import ENOUGH_STALE
 from quorbit.result.model import Result
 from quorbit.run_warnings import Kind, RunWarning
-from quorbit.virtual.reruns.sample_blocks import NoEstimateError, count_planned, with_estimates, with_sampled_rates
 from quorbit.virtual.reruns.sample_monitor import SampleMonitor, SamplesStoppedError
 from quorbit.world.host_strata import has_rare_miners, rarest_share
 from quorbit.world.run_settings import Setup
+lazy from quorbit.virtual.reruns.sample_blocks import NoEstimateError, count_planned, with_estimates, with_sampled_rates
 
 
 def with_predicted_losses(result: Result, setup: Setup, monitor: SampleMonitor) -> Result:
