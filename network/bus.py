@@ -47,7 +47,7 @@ class Directions:
         if target is None:
             # Not cached: the arrays of all sources would be as large as the delay matrix.
             others = self._members[:-1].copy()
-            others[source:] += 1
+            others[source:] += 1  # skips `source`
             return others
         if target == source:
             raise ValueError(f"member {source} sent a message to itself over the bus")

@@ -60,14 +60,22 @@ class CalmTraffic:
             return False
         now_ns = self._clock.now_ns
         snapshot = self._delays.at(now_ns)
-        ns_per_byte = max(snapshot.rates_from[source].take(targets).tolist())
-        queue_ns = self.add(len(targets) * wire_bytes * ns_per_byte)
-        if queue_ns > self._table.least_buffer_ns or min(wire_bytes, self._mtu) * ns_per_byte > LONGEST_PACKET_NS:
+        slowest_ns_per_byte = max(snapshot.rates_from[source].take(targets).tolist())
+        # The copies load the links whether they are calm or not, so they are queued before any test.
+        queue_ns = self.add(len(targets) * wire_bytes * slowest_ns_per_byte)
+        may_overflow = queue_ns > self._table.least_buffer_ns
+        if may_overflow:
+            return False
+        packet_ns = min(wire_bytes, self._mtu) * slowest_ns_per_byte
+        if packet_ns > LONGEST_PACKET_NS:
             return False
         shortest_ns, median_ns, longest_ns = _spread_ns(snapshot.delays_from[source].take(targets))
-        if shortest_ns < 0 or queue_ns > CALM_SHARE * median_ns or _has_jitter(snapshot, source, targets):
+        lacks_route = shortest_ns < 0
+        waits_long = queue_ns > CALM_SHARE * median_ns
+        if lacks_route or waits_long or _has_jitter(snapshot, source, targets):
             return False
-        if self._hazards.between(now_ns, leaves_ns + trips * longest_ns + queue_ns):
+        arrived_by_ns = leaves_ns + trips * longest_ns + queue_ns
+        if self._hazards.between(now_ns, arrived_by_ns):  # a link may lose the message meanwhile
             return False
         self._table.count_routed(snapshot, source, targets, wire_bytes)
         return True

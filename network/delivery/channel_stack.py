@@ -76,17 +76,22 @@ def channels(
     """
     faults = {spec.number: spec.fault(len(delays.endpoints), make_rng) for spec in conditions.faults}
     if conditions.storage is not None:
+        # This one channel applies the loss and the faults itself.
         struck = [(spec, faults[spec.number]) for spec in conditions.faults]
-        rng = make_rng("loss") if conditions.loss else None
+        loss_rng = make_rng("loss") if conditions.loss else None
         jitter_rng = make_rng("jitter") if conditions.storage.jitter_ns else None
-        return ChannelStack(StoreAndForward(conditions.storage, struck, conditions.loss, rng, jitter_rng), faults)
+        storing = StoreAndForward(conditions.storage, struck, conditions.loss, loss_rng, jitter_rng)
+        return ChannelStack(storing, faults)
     if conditions.transport is not None:
-        uplinks = uplinks or Uplinks(len(delays.endpoints))
+        if uplinks is None:
+            uplinks = Uplinks(len(delays.endpoints))
         return _with_transport(conditions, conditions.transport, delays, faults, make_rng, uplinks)
     channel = _build_delay_channel(conditions, delays, make_rng)
     if conditions.loss:
         channel = Loss(channel, conditions.loss, make_rng("loss"))
-    return ChannelStack(FaultyChannel(channel, tuple(faults.values())) if faults else channel, faults)
+    if faults:
+        channel = FaultyChannel(channel, tuple(faults.values()))
+    return ChannelStack(channel, faults)
 
 
 def _build_delay_channel(conditions: ChannelConfig, delays: DelayMap, make_rng: RngFactory) -> Channel:
@@ -100,7 +105,9 @@ def _build_delay_channel(conditions: ChannelConfig, delays: DelayMap, make_rng: 
     channel: Channel = Propagation(delays)
     if delays.at(0).jitter is not None:
         channel = RouteJitter(channel, delays, make_rng("jitter"))
-    return Transmission(channel, delays) if conditions.transmission else channel
+    if conditions.transmission:
+        channel = Transmission(channel, delays)
+    return channel
 
 
 def _with_transport(
@@ -112,18 +119,38 @@ def _with_transport(
     uplinks: Uplinks,
 ) -> ChannelStack:
     """Build the channels for a run with a transport, whose connections apply link rates, losses and faults."""
-    rng, internet = make_rng("transport"), conditions.internet
+    rng = make_rng("transport")
     paths = Paths(delays, tuple(faults.values()), conditions.loss, config.end_ns)
     connections = Connections(config, paths, random.Random(rng.bytes(16)), uplinks)
-    if conditions.by_links:
+    if conditions.by_links:  # the forwarding drives the connections, so the channel has nothing to add
         return ChannelStack(Entrance(), faults, connections)
-    rates = RouteRates(delays, conditions.host_limits) if conditions.transmission else Rates(len(delays.endpoints))
-    if internet is not None:
-        rates = RegionRates(internet)
-        internet = replace(internet, small_below_bytes=sys.maxsize, small_message_ns=0)  # the latency alone
+    rates = _build_rates(conditions, delays)
+    # The connections add the time that the data takes, so the channel below them must not add it again.
+    latency = _build_delay_channel(_without_transmission(conditions), delays, make_rng)
+    links = SenderLinks(delays, config.rules.segment_bytes) if conditions.transmission else None
+    channel_class = RollingChannel if isinstance(delays, RollingTimetable) else TransportChannel
+    channel = channel_class(latency, rates, connections, rng, links)
+    return ChannelStack(channel, faults, connections)
+
+
+def _build_rates(conditions: ChannelConfig, delays: DelayMap) -> Rates:
+    """Build the rates at which connections send: those of the network, within the hosts' own limits."""
+    rates: Rates
+    if conditions.internet is not None:
+        rates = RegionRates(conditions.internet)
+    elif conditions.transmission:
+        rates = RouteRates(delays, conditions.host_limits)
+    else:
+        rates = Rates(len(delays.endpoints))  # unlimited
     if conditions.host_limits is not None:
         rates = HostRates(rates, conditions.host_limits)
-    latency = _build_delay_channel(replace(conditions, internet=internet, transmission=False), delays, make_rng)
-    links = SenderLinks(delays, config.rules.segment_bytes) if conditions.transmission else None
-    make = RollingChannel if isinstance(delays, RollingTimetable) else TransportChannel
-    return ChannelStack(make(latency, rates, connections, rng, links), faults, connections)
+    return rates
+
+
+def _without_transmission(conditions: ChannelConfig) -> ChannelConfig:
+    """Return the same configuration, in which a message's delay does not depend on its size."""
+    internet = conditions.internet
+    if internet is not None:
+        # The Internet model adds no transmission time to small messages, so all count as small.
+        internet = replace(internet, small_below_bytes=sys.maxsize, small_message_ns=0)
+    return replace(conditions, internet=internet, transmission=False)

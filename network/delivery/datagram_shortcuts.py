@@ -34,13 +34,15 @@ class DatagramShortcuts(HopByHop):
     def _enter[Cargo](self, copies: tuple[int, list[int], int, Cargo, Actions[Cargo]], now_ns: int) -> None:
         source, targets, size_bytes, parcel, actions = copies
         fabric = self._fabric
-        if not fabric.counters.missing(under_way=0):  # no connection says when a pair has fallen silent
+        # No connection says when a pair has fallen silent, so all pairs release their links when the network is empty.
+        copies_under_way = fabric.counters.missing(under_way=0)
+        if not copies_under_way:
             self._skipping.release_all()
         fabric.apply_postponed_change()
-        if not self._calm.offer(source, targets, size_bytes, now_ns):
+        is_calm = self._calm.offer(source, targets, size_bytes, now_ns)
+        if not is_calm:
             super()._enter(copies, now_ns)
             return
-        for target, due_ns in zip(
-            targets, self._idle_routes.carry_few(source, targets, size_bytes, now_ns), strict=True
-        ):
+        arrivals_ns = self._idle_routes.carry_few(source, targets, size_bytes, now_ns)
+        for target, due_ns in zip(targets, arrivals_ns, strict=True):
             fabric.bring(target, size_bytes, parcel, actions, due_ns)

@@ -88,9 +88,12 @@ class Direct(Forwarding):
     ) -> None:
         """Prepare to deliver each message at the arrival time that `channel` computes.
 
-        `count` records the traffic per link, and `meter` the traffic per endpoint. As an optimisation, a redundant
-        gossip announcement is only counted, not delivered, if it is due by `all_up_until_ns`. That is the end of a run
-        in which no replica is ever down. Below `idle_below_bytes`, not even its arrival time is computed.
+        `count` records the traffic per link, and `meter` the traffic per endpoint. The other two arguments save work
+        on gossip announcements that their receivers would ignore:
+
+        - `all_up_until_ns` is the end of the run, if no replica is ever down. Such an announcement that is due by then
+          is only counted, and not delivered.
+        - If it is smaller than `idle_below_bytes`, not even its arrival time is computed.
         """
         # A positive `idle_below_bytes` is valid only if no replica is ever down, no message is lost, messages below
         # that size delay no others, and `count` is None.
@@ -113,7 +116,7 @@ class Direct(Forwarding):
         self._channel.parcel = parcel
         due_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         self.copies += len(targets)
-        if self._channel.unsent:
+        if self._channel.unsent:  # only `_count_few` leaves out the copies that never left the sender
             self._count_few(source, targets.tolist(), due_ns.tolist(), size_bytes, now_ns)
         else:
             if self._meter is not None:
@@ -131,9 +134,10 @@ class Direct(Forwarding):
         """Schedule the delivery of every copy that was not dropped."""
         order = due_ns.argsort(kind="stable")
         times_ns = due_ns[order].tolist()
-        if times_ns and times_ns[0] < 0:
+        if times_ns and times_ns[0] < 0:  # `Drop` codes are negative, so they come first
             dropped = bisect_left(times_ns, 0)
-            order, times_ns = order[dropped:], times_ns[dropped:]
+            order = order[dropped:]
+            times_ns = times_ns[dropped:]
         self._clock.schedule(times_ns, [actions[target] for target in targets[order].tolist()], parcel)
 
     def carry_few[Cargo](
@@ -141,7 +145,8 @@ class Direct(Forwarding):
     ) -> list[int]:
         """Do what `carry` does for a few targets, without numpy, and return a list."""
         self._channel.parcel = parcel
-        due_ns, schedule = self._send_few(source, targets, size_bytes, now_ns), self._clock.schedule_one
+        due_ns = self._send_few(source, targets, size_bytes, now_ns)
+        schedule = self._clock.schedule_one
         for target, at_ns in zip(targets, due_ns, strict=True):
             if at_ns >= 0:
                 schedule(at_ns, actions[target], parcel)
@@ -155,12 +160,16 @@ class Direct(Forwarding):
         return due_ns
 
     def _count_few(self, source: int, targets: Sequence[int], due_ns: list[int], size_bytes: int, now_ns: int) -> None:
-        meter, unsent, sent = self._meter, self._channel.unsent, len(targets)
-        if unsent:  # such a copy loads no link, but its drop counts
+        """Record the copies of the channel's latest message as traffic, per endpoint and per link."""
+        meter = self._meter
+        unsent = self._channel.unsent
+        copies = len(targets)
+        if unsent:  # a copy that never leaves the sender loads no link, but its drop counts
             kept = [index for index, target in enumerate(targets) if target not in unsent or due_ns[index] < 0]
-            targets, due_ns = [targets[index] for index in kept], [due_ns[index] for index in kept]
+            targets = [targets[index] for index in kept]
+            due_ns = [due_ns[index] for index in kept]
         if meter is not None:
-            meter.send(source, size_bytes * (sent - len(unsent)), now_ns)
+            meter.send(source, size_bytes * (copies - len(unsent)), now_ns)
             came = meter.came
             for target, at_ns in zip(targets, due_ns, strict=True):
                 if at_ns >= 0:
@@ -205,28 +214,34 @@ class Direct(Forwarding):
         - `first_ns[target]` is when the target gets its first copy. Later copies have no effect.
         """
         self._channel.parcel = None  # it only names a message
-        clock, until_ns = self._clock, self._all_up_until_ns
+        clock = self._clock
         if size_bytes >= self._idle_below_bytes:
-            idle, due_ns = 0, self._send_few(source, targets, size_bytes, now_ns)
+            skipped = 0
+            may_skip_until_ns = self._all_up_until_ns
+            due_ns = self._send_few(source, targets, size_bytes, now_ns)
         else:
+            # Such small copies are never lost and delay no others, so those to deaf targets need no arrival time.
             self.copies += len(targets)
             if self._meter is not None:
                 self._meter.send(source, size_bytes * len(targets), now_ns)
                 self._meter.come(targets, size_bytes)
             listening = [target for target in targets if not deaf[target]]
-            idle, targets, until_ns = len(targets) - len(listening), listening, NEVER_NS
+            skipped = len(targets) - len(listening)
+            targets = listening
+            may_skip_until_ns = NEVER_NS
             due_ns = self._due_ns_of_few(source, targets, size_bytes, now_ns) if targets else []
         for target, at_ns in zip(targets, due_ns, strict=True):
-            if at_ns < 0:
+            if at_ns < 0:  # dropped
                 continue
-            if at_ns <= until_ns:
-                if deaf[target] or (first_ns is not None and at_ns >= first_ns[target]):
-                    idle += 1
+            if at_ns <= may_skip_until_ns:
+                has_no_effect = deaf[target] or (first_ns is not None and at_ns >= first_ns[target])
+                if has_no_effect:
+                    skipped += 1
                     continue
                 if first_ns is not None:
                     first_ns[target] = at_ns
             clock.schedule_one(at_ns, actions[target], parcel)
-        clock.delivered += idle
+        clock.delivered += skipped
 
 
 class HopByHop(Forwarding):

@@ -85,7 +85,9 @@ class InTimeOrder(Forwarding):
             self._inner.announce(source, targets, size_bytes, parcel, actions, now_ns, deaf, first_ns)
 
     def _must_wait(self, source: int, now_ns: int) -> bool:
-        if max(0, now_ns - self._clock.now_ns) >= self._least_lead_ns:
+        """Return True if a message is far ahead of the clock, or would overtake a held message of its sender."""
+        lead_ns = max(0, now_ns - self._clock.now_ns)
+        if lead_ns >= self._least_lead_ns:
             return True
         held_ns = self._held_ns[source]
         return bool(held_ns) and held_ns[0] <= now_ns
@@ -108,7 +110,7 @@ class InTimeOrder(Forwarding):
         source, targets, size_bytes, parcel, actions = held
         self.held_copies -= len(targets)
         heappop(self._held_ns[source])
-        if isinstance(targets, list):
+        if isinstance(targets, list):  # only `carry` holds an array
             codes = self._inner.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
         else:
             due_ns = self._inner.carry(source, targets, size_bytes, parcel, actions, now_ns)
@@ -116,5 +118,5 @@ class InTimeOrder(Forwarding):
             if self._on_sent is not None:
                 self._on_sent(parcel, due_ns)
         for code in codes:
-            if UNDER_WAY < code < 0:
+            if UNDER_WAY < code < 0:  # a `Drop` code
                 self._lost(parcel, Drop(code).name.lower(), now_ns)
