@@ -104,8 +104,9 @@ class Compact(Forwarding):
         """Return the bytes omitted from the copies of `parcel` to `targets`. Later requests are not subtracted."""
         if self.rules[source] is None:
             return 0
-        copies = sum(self.rules[target] is not None for target in targets)
-        return copies * self.sizes(parcel, size_bytes)[1]
+        compact_copies = sum(self.rules[target] is not None for target in targets)
+        _, left_out_bytes = self.sizes(parcel, size_bytes)
+        return compact_copies * left_out_bytes
 
     def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
@@ -122,10 +123,13 @@ class Compact(Forwarding):
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
         """Do what `carry` does for a few targets, and return a list."""
-        if not self.sizes(parcel, size_bytes)[1]:
+        _, left_out_bytes = self.sizes(parcel, size_bytes)
+        if not left_out_bytes:
             return self._forwarding.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
         if self.rules[source] is None:
-            copy = source, 0, self.note_sender(source, parcel, now_ns), parcel, actions
+            # This sender uses only full blocks, so all targets get the same copy.
+            block = self.note_sender(source, parcel, now_ns)
+            copy = source, 0, block, parcel, actions
             return self._forwarding.carry_few(source, targets, size_bytes, copy, self._take_complete, now_ns)
         return [self.carry_one(source, target, size_bytes, parcel, actions, now_ns) for target in targets]
 
@@ -136,31 +140,38 @@ class Compact(Forwarding):
         compact_bytes, left_out_bytes = self.sizes(parcel, size_bytes)
         if not left_out_bytes or self.rules[target] is None:
             return self._forwarding.carry_one(source, target, size_bytes, parcel, actions, now_ns)
-        copy = source, left_out_bytes, self.note_sender(source, parcel, now_ns), parcel, actions
+        block = self.note_sender(source, parcel, now_ns)
+        copy = source, left_out_bytes, block, parcel, actions
         if self.rules[source] is None:
+            # The block goes in full. Its arrival is still noted, so that a later compact copy causes no request.
             return self._forwarding.carry_one(source, target, size_bytes, copy, self._take_complete, now_ns)
         due_ns = self._forwarding.carry_one(source, target, compact_bytes, copy, self._take_header, now_ns)
+        # The block may be complete only later, after a request for missing transactions.
         return UNDER_WAY if due_ns >= 0 else due_ns
 
     def _on_header[Cargo](self, me: int, copy: CompactMessage[Cargo], now_ns: int) -> None:
+        """Deliver a compact block that has reached `me`, or first ask its sender for the missing transactions."""
         source, _, block, _, _ = copy
         rules = self.rules[me]
         assert rules is not None, "only who has rules is sent compact messages"
-        if block.have[me] or self._draw(block, me, _WHETHER) >= rules.misses or not self._up(me):
+        lacks_nothing = block.have[me] or self._draw(block, me, _WHETHER) >= rules.misses
+        if lacks_nothing or not self._up(me):
             self._on_complete(me, copy, now_ns)
         else:
             question = me, copy
             self._forwarding.carry_one(me, source, rules.request_bytes, question, self._take_request, now_ns)
 
     def _on_request[Cargo](self, me: int, question: tuple[int, CompactMessage[Cargo]], now_ns: int) -> None:
+        """Send the transactions that the asker lacks of a block, which completes that block."""
         asker, copy = question
         if not self._up(me):
             return
         _, left_out_bytes, block, _, _ = copy
         rules = self.rules[asker]
         assert rules is not None, "only who has rules lacks anything"
-        share = rules.missing[int(self._draw(block, asker, _HOW_MUCH) * len(rules.missing))]
-        self._forwarding.carry_one(me, asker, round(left_out_bytes * share), copy, self._take_complete, now_ns)
+        drawn = int(self._draw(block, asker, _HOW_MUCH) * len(rules.missing))
+        lacked_bytes = round(left_out_bytes * rules.missing[drawn])
+        self._forwarding.carry_one(me, asker, lacked_bytes, copy, self._take_complete, now_ns)
 
     def _on_complete[Cargo](self, me: int, copy: CompactMessage[Cargo], now_ns: int) -> None:
         _, _, block, parcel, actions = copy
@@ -196,15 +207,14 @@ class Compact(Forwarding):
 
     @cached_property
     def _shares(self) -> FloatArray:
-        """A flat lookup table for drawing at random what fraction of a block's transaction bytes a receiver lacks."""
-        # The array concatenates the distinct `CompactRules.missing` lists, for fast sampling.
+        """All lists of `_kinds` in one array, so that the shares of many receivers can be drawn at once."""
         return np.concatenate([np.asarray(missing, np.float64) for missing in self._kinds])
 
     @cached_property
     def _shares_of(self) -> IntArray:
-        """For each replica, the (offset, length) of its part of the lookup table `_shares`.
+        """For each replica, the (offset, length) of its `CompactRules.missing` within `_shares`.
 
-        That part lists the fractions of a block's transaction bytes that the replica may lack.
+        With the lists [0.1] and [0.2, 0.5], `_shares` is [0.1, 0.2, 0.5], and a replica with the second has (1, 2).
         """
         counts = [len(missing) for missing in self._kinds]
         begins = np.cumsum([0, *counts]).tolist()
@@ -213,4 +223,6 @@ class Compact(Forwarding):
 
     @cached_property
     def _kinds(self) -> list[Sequence[float]]:
-        return list({id(rules.missing): rules.missing for rules in self.rules if rules is not None}.values())
+        """The replicas' `CompactRules.missing`. A list that several replicas share appears once."""
+        by_id = {id(rules.missing): rules.missing for rules in self.rules if rules is not None}
+        return list(by_id.values())

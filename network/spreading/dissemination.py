@@ -174,6 +174,7 @@ class Multicast(Dissemination):
         return entered(enters_ns)
 
     def _enter(self, copies: tuple[int, IntArray, int, object], now_ns: int) -> None:
+        """Send a message down its tree. If the source's uplink is limited, each branch's copy first waits for that."""
         source, targets, size_bytes, parcel = copies
         if self._uplinks is None or not self._uplinks.limits(source):
             self._depart(source, targets, size_bytes, parcel, now_ns)
@@ -195,7 +196,7 @@ class Multicast(Dissemination):
 class FloodedMessage:
     """The state of one flooded message: the nodes that it has reached, and the replicas that still await it."""
 
-    __slots__ = ("enters_ns", "now_ns", "parcel", "seen", "size_bytes", "source")
+    __slots__ = ("enters_ns", "parcel", "seen", "sent_ns", "size_bytes", "source")
 
     def __init__(
         self,
@@ -214,7 +215,7 @@ class FloodedMessage:
         self.enters_ns = dict(zip(members.tolist(), enters_ns.tolist(), strict=True))
         self.size_bytes = size_bytes
         self.parcel = parcel
-        self.now_ns = now_ns
+        self.sent_ns = now_ns
 
 
 class Flood(Dissemination):
@@ -240,13 +241,13 @@ class Flood(Dissemination):
         self._validation_ns = medium.validation_ns
         self._nodes = len(self._fabric.wiring.node_names)
         self._senders = self._fabric.wiring.senders
-        self._members = by_node(self._fabric.wiring.receivers)
-        self._beside = by_node(self._senders)
+        self._receiving_at = by_node(self._fabric.wiring.receivers)
+        self._sending_at = by_node(self._senders)
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
         """Start flooding a message. Return `UNDER_WAY` or a `Drop` code for each target."""
         enters_ns = self._channel.carry(source, targets, size_bytes, now_ns)
-        self._fabric.admit(targets, enters_ns)
+        self._fabric.admit(targets, enters_ns)  # only to count the copies that the channel has dropped
         wave = FloodedMessage(source, targets, enters_ns, size_bytes, parcel, self._nodes, now_ns)
         self._fabric.when(now_ns, self._begin, wave)
         return entered(enters_ns)
@@ -256,22 +257,28 @@ class Flood(Dissemination):
         return size_bytes * len(self._fabric.wiring.neighbours(self._senders[source]))
 
     def _begin(self, wave: FloodedMessage, now_ns: int) -> None:
+        """Start the flood at the node of its source."""
         node = self._senders[wave.source]
         wave.seen[node] = 1
+        # A copy without a route counts as dropped now, unless the channel has already dropped it.
         for member in self._fabric.wiring.out_of_reach(node):
-            if wave.enters_ns.pop(member, Drop.LOSS) >= 0:
+            was_awaited = wave.enters_ns.pop(member, Drop.LOSS) >= 0
+            if was_awaited:
                 self._fabric.counters.refuse(Drop.NO_ROUTE.name.lower(), 1)
-        self._pass_on(wave, node, NOWHERE, wave.source, now_ns)
+        self._pass_on(wave, node, came_from=NOWHERE, member=wave.source, now_ns=now_ns)
+        # Replicas at the source's own endpoint need no link.
         within_ns = self._fabric.wiring.within_ns(wave.source)
         if within_ns != UNREACHABLE:
-            for member in self._beside[node]:
+            for member in self._sending_at[node]:
                 self._hand_over(wave, member, now_ns + within_ns)
 
     def _arrive(self, copy: tuple[FloodedMessage, Link], now_ns: int) -> None:
         wave, link = copy
         node = link.head
-        if self._meter is not None and node in self._members:
-            self._meter.came[self._members[node][0]] += wave.size_bytes
+        # A duplicate is traffic too, so it is counted before it is discarded.
+        if self._meter is not None and node in self._receiving_at:
+            first_member = self._receiving_at[node][0]
+            self._meter.came[first_member] += wave.size_bytes
         if wave.seen[node]:
             return
         wave.seen[node] = 1
@@ -281,15 +288,23 @@ class Flood(Dissemination):
             self._accept(copy, now_ns)
 
     def _accept(self, copy: tuple[FloodedMessage, Link], now_ns: int) -> None:
+        """Relay a new message that a node has validated, and deliver it to the replicas there."""
         wave, link = copy
-        members = self._members.get(link.head, ())
-        if not (self._fabric.blackholes and self._fabric.swallows(link.head, now_ns)):
-            self._pass_on(wave, link.head, link.tail, members[0] if members else NOWHERE, now_ns)
+        node = link.head
+        members = self._receiving_at.get(node, ())
+        # A blackhole drops only what the node would relay. Its own replicas still get the message.
+        is_swallowed = self._fabric.swallows(node, now_ns) if self._fabric.blackholes else False
+        if not is_swallowed:
+            first_member = members[0] if members else NOWHERE
+            self._pass_on(wave, node, link.tail, first_member, now_ns)
         for member in members:
             self._hand_over(wave, member, now_ns)
 
     def _pass_on(self, wave: FloodedMessage, node: int, came_from: int, member: int, now_ns: int) -> None:
-        hop, arrive = self._fabric.hop, self._arrive
+        """Send a copy over each link of `node`, except back to the node `came_from`.
+
+        The copies use the uplink of the replica `member`, and count as its traffic. It is `NOWHERE` at a mere relay.
+        """
         links = [link for link in self._fabric.wiring.neighbours(node) if link.head != came_from]
         if self._uplinks is not None and member != NOWHERE and self._uplinks.limits(member):
             departures = [partial(self._depart, wave, link, member) for link in links]
@@ -297,6 +312,8 @@ class Flood(Dissemination):
             return
         if self._meter is not None and member != NOWHERE:
             self._meter.send(member, wave.size_bytes * len(links), now_ns)
+        hop = self._fabric.hop
+        arrive = self._arrive
         for link in links:
             hop(link, wave.size_bytes, (wave, link), arrive, now_ns)
 
@@ -313,9 +330,9 @@ class Flood(Dissemination):
         """Schedule the delivery of `wave` to `member`, unless its copy was dropped or is already scheduled."""
         enters_ns = wave.enters_ns.pop(member, Drop.LOSS)
         if enters_ns >= 0:
-            # Add any delay that a fault injects. Delivery is always a separate event, so that it never interrupts the
-            # sender's handler.
-            self._clock.at(now_ns + enters_ns - wave.now_ns, self._receivers[member], wave.parcel)
+            fault_delay_ns = enters_ns - wave.sent_ns
+            # Delivery is always a separate event, so that it never interrupts the sender's handler.
+            self._clock.at(now_ns + fault_delay_ns, self._receivers[member], wave.parcel)
 
 
 def by_node(nodes: Sequence[int]) -> dict[int, list[int]]:

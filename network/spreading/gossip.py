@@ -83,10 +83,12 @@ def regular_peers(count: int, degree: int, seed: int) -> Peers:
     If `count` and `degree` are both odd, no such graph exists, so `degree` is raised by one. If `degree` is `count - 1`
     or more, all replicas are peers of each other.
     """
-    degree += degree * count % 2
+    if count % 2 and degree % 2:
+        degree += 1
     if degree >= count - 1:
         return complete_graph(count)
-    rng, edges = random.Random(seed), None
+    rng = random.Random(seed)
+    edges = None
     while edges is None:
         edges = _regular_edges(count, degree, rng)
     peers: list[list[int]] = [[] for _ in range(count)]
@@ -144,6 +146,7 @@ class Rumour:
         self.have = [False] * members
         self.asked = [False] * members
         self.announced_by: dict[int, list[int]] = {}
+        """For each replica that awaits an answer, the peers that it can ask next, in the order of their announcing."""
         self.told_ns = [NEVER_NS] * members
         """Time at which each replica gets its first announcement of the message."""
 
@@ -220,7 +223,8 @@ class Gossip(Dissemination):
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
         """Start gossiping a message, and return `UNDER_WAY` for every target."""
-        self._pass_on(source, (self.begin(source, parcel, size_bytes), source), now_ns)
+        rumour = self.begin(source, parcel, size_bytes)
+        self._pass_on(source, (rumour, source), now_ns)
         return np.full(len(targets), UNDER_WAY, dtype=np.int64)
 
     def begin(self, source: int, parcel: object, size_bytes: int) -> Rumour:
@@ -257,26 +261,32 @@ class Gossip(Dissemination):
         rumour, sender = copy
         if self.refresh_peers is not None:
             self.refresh_peers()
-        rules, peers = self._rules, self.peers[me]
+        rules = self._rules
+        peers = self.peers[me]
+        not_pushed = peers
         if rules.push:
             others = [*peers]
             if sender in peers:
                 others.remove(sender)
             pushed = set(self._push(me, rumour, others, now_ns))
             if rules.lazy:
-                peers = [peer for peer in peers if peer not in pushed]
+                not_pushed = [peer for peer in peers if peer not in pushed]
         if rules.lazy:
-            peers = self._sample_peers(peers, rules.lazy)
-            beat_ns = -(-now_ns // rules.heartbeat_ns) * rules.heartbeat_ns if rules.heartbeat_ns else now_ns
-            if beat_ns > now_ns:
-                self._clock.at(beat_ns, self._announce_later, (me, rumour, peers))
+            told = self._sample_peers(not_pushed, rules.lazy)
+            announce_ns = now_ns
+            if rules.heartbeat_ns:
+                announce_ns += -now_ns % rules.heartbeat_ns  # rounds up to a multiple of the interval
+            if announce_ns > now_ns:
+                self._clock.at(announce_ns, self._announce_later, (me, rumour, told))
             else:
-                self._announce(me, rumour, peers, now_ns)
+                self._announce(me, rumour, told, now_ns)
         if rules.rounds > 1:
             self._clock.at(now_ns + rules.round_ns, self._push_again, (me, rumour, rules.rounds - 1))
 
     def _push(self, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> Sequence[int]:
-        chosen = self._last_pushed = self._sample_peers(peers, self._rules.push)
+        """Send the full message to a random sample of `peers`, and return that sample."""
+        chosen = self._sample_peers(peers, self._rules.push)
+        self._last_pushed = chosen
         if self._waits:
             self._send_after_waits(self._send_bodies, me, rumour, chosen, now_ns)
         elif chosen:
@@ -308,8 +318,14 @@ class Gossip(Dissemination):
     def _send_announcements(self, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> None:
         self.counters.announcements += len(peers)
         rules = self._rules
-        # With retries an announcement matters until the message is there; without them only the first one ever does.
-        deaf, first_ns = (rumour.have, None) if rules.retry_ns else (rumour.asked, rumour.told_ns)
+        if rules.retry_ns:
+            # Each announcement names a further peer to ask, so it matters until the message is there.
+            deaf = rumour.have
+            first_ns = None
+        else:
+            # A replica asks only once, so only its first announcement matters.
+            deaf = rumour.asked
+            first_ns = rumour.told_ns
         size_bytes = rules.announced_bytes(rumour.size_bytes)
         self._forwarding.announce(me, peers, size_bytes, (rumour, me), self._take_announcement, now_ns, deaf, first_ns)
 
@@ -321,34 +337,43 @@ class Gossip(Dissemination):
     def _send_after_waits(self, send: SendTo, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> None:
         """Schedule `send` to pass `rumour` from `me` to each of `peers`, each after its own random delay."""
         # The delays model a sender that sleeps and flushes its buffers at intervals.
-        sleep_ns, flush_ns, draw, have = self._rules.sleep_ns, self._rules.flush_ns, self._rng.random, rumour.have
+        sleep_ns = self._rules.sleep_ns
+        flush_ns = self._rules.flush_ns
+        draw = self._rng.random
+        have = rumour.have
+        skips_informed = sleep_ns > 0  # a sender that sleeps sends nothing to a peer that has the message
         waiting = [
             (now_ns + int(sleep_ns * draw() + flush_ns * draw()), peer)
             for peer in peers
-            if not (sleep_ns and have[peer])
+            if not (skips_informed and have[peer])
         ]
         if waiting:
             waiting.sort(reverse=True)
             # Only the earliest send is scheduled here; each send then schedules the next.
-            self._clock.at(waiting[-1][0], self._on_wait_over, (send, me, rumour, waiting))
+            earliest_ns, _ = waiting[-1]
+            self._clock.at(earliest_ns, self._on_wait_over, (send, me, rumour, waiting))
 
     def _on_wait_over(self, pending: tuple[SendTo, int, Rumour, list[tuple[int, int]]], now_ns: int) -> None:
         """Gossip a message to the peer whose random delay has just ended, and set a timer for the next peer.
 
-        `pending` is (send function, sending replica, message, peers that are still waiting).
+        `pending` is (send function, sending replica, message, waiting peers). Those are pairs of (end of the wait,
+        peer), with the earliest last.
         """
         send, me, rumour, waiting = pending
         # If the sender is down, none of the waiting peers gets the message.
         if not self._up(me):
             return
-        skips, have = self._rules.sleep_ns > 0, rumour.have
+        have = rumour.have
+        skips_informed = self._rules.sleep_ns > 0
         _, peer = waiting.pop()
-        if not (skips and have[peer]):
+        if not (skips_informed and have[peer]):
             send(me, rumour, (peer,), now_ns)
-        while skips and waiting and have[waiting[-1][1]]:
-            waiting.pop()
-        if waiting:
-            self._clock.at(waiting[-1][0], self._on_wait_over, pending)
+        while waiting:
+            next_ns, next_peer = waiting[-1]
+            if not (skips_informed and have[next_peer]):
+                self._clock.at(next_ns, self._on_wait_over, pending)
+                return
+            waiting.pop()  # it would be skipped, so it needs no timer
 
     # Incoming messages
 
@@ -371,11 +396,14 @@ class Gossip(Dissemination):
     def _on_handed(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
         rumour, _ = copy
         if rumour.have[me]:
+            # A handed copy is always delivered, but `_on_body` only counts a duplicate.
             self._clock.at(now_ns + self._validation_ns, self._receivers[me], rumour.parcel)
         self._on_body(me, copy, now_ns)
 
     def _accept(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
-        valid_ns = self._receivers[me](copy[0].parcel, now_ns)
+        """Deliver a new message to `me`, and relay it as soon as that replica has found it valid."""
+        rumour, _ = copy
+        valid_ns = self._receivers[me](rumour.parcel, now_ns)
         if valid_ns is None:
             return
         if valid_ns > now_ns:
@@ -388,6 +416,7 @@ class Gossip(Dissemination):
             self._pass_on(me, copy, now_ns)
 
     def _on_announcement(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
+        """Request an announced message. If a request is already open, remember the sender for a retry."""
         rumour, sender = copy
         if not rumour.asked[me]:
             if self._up(me):
@@ -398,13 +427,11 @@ class Gossip(Dissemination):
 
     def _ask(self, me: int, rumour: Rumour, whom: int, now_ns: int) -> None:
         self.counters.requests += 1
-        due_ns = self._forwarding.carry_one(
-            me, whom, self._rules.request_bytes, (rumour, me), self._take_request, now_ns
-        )
-        if self._rules.retry_ns:
-            self._clock.at(
-                now_ns + self._rules.retry_ns, self._ask_again, PendingRequest(me, whom, rumour, now_ns, due_ns)
-            )
+        rules = self._rules
+        due_ns = self._forwarding.carry_one(me, whom, rules.request_bytes, (rumour, me), self._take_request, now_ns)
+        if rules.retry_ns:
+            request = PendingRequest(me, whom, rumour, now_ns, due_ns)
+            self._clock.at(now_ns + rules.retry_ns, self._ask_again, request)
 
     def _is_being_answered(self, request: PendingRequest, now_ns: int) -> bool:
         if self._connections is None:
@@ -412,7 +439,9 @@ class Gossip(Dissemination):
         return self._connections.is_answering(request.asker, request.peer, request.sent_ns, now_ns)
 
     def _ask_again(self, request: PendingRequest, now_ns: int) -> None:
-        me, rumour = request.asker, request.rumour
+        """Handle a request's timeout: keep waiting for an answer that is flowing, or else ask the next peer."""
+        me = request.asker
+        rumour = request.rumour
         is_wanted = not rumour.have[me] and self._up(me)
         if is_wanted and self._is_being_answered(request, now_ns):
             self._clock.at(now_ns + self._rules.retry_ns, self._ask_again, request)

@@ -36,21 +36,34 @@ class PeerMesh:
         self.reachability = reachability
         self._replace_ns = replace_ns
         self._seed = seed
-        self._original = self._linked = adjacency(peers)
-        self._lost = self._closed = np.zeros_like(self._original)
+        self._original = adjacency(peers)
+        # These three mark pairs of hosts, as of the last call of `advance`.
+        self._linked = self._original
+        """The pairs that are peers."""
+        self._lost = np.zeros_like(self._original)
+        """The pairs that have been separated for at least `replace_ns`."""
+        self._closed = self._lost
+        """The pairs whose connection is given up: those that are lost, or of which a host is down."""
 
     def advance(self, now_ns: int) -> Iterator[PeerChange]:
-        """Return the changes since the last call, one by one: together, they may list millions of pairs."""
+        """Move the graph on to `now_ns`, and return what has changed for each host since the last call."""
         lost = self.reachability.separated_throughout(now_ns - self._replace_ns, now_ns)
         linked = self._linked if np.array_equal(lost, self._lost) else self._graph_without(lost)
         closed = lost | self.reachability.crashed(now_ns)
         reopened = self._closed & ~closed
         connected = linked & ~closed & (reopened | ~self._linked)
-        changed = ((linked != self._linked) | reopened).any(axis=1)
+        changed_hosts = ((linked != self._linked) | reopened).any(axis=1)
         self._lost, self._closed, self._linked = lost, closed, linked
+        # The changes are made one by one, because together they may list millions of pairs.
         return (
-            PeerChange(now_ns, host, _listed(linked[host]), _listed(connected[host]), _listed(reopened[host]))
-            for host in _listed(changed)
+            PeerChange(
+                at_ns=now_ns,
+                host=host,
+                peers=_listed(linked[host]),
+                connected=_listed(connected[host]),
+                reopened=_listed(reopened[host]),
+            )
+            for host in _listed(changed_hosts)
         )
 
     def next_change_ns(self, now_ns: int) -> int:
@@ -60,42 +73,55 @@ class PeerMesh:
             return NEVER_NS
         back_ns = reachability.next_edge_ns(now_ns)
         edges_ns = reachability.edges_ns(now_ns)
-        recent_ns = edges_ns[bisect_right(edges_ns, now_ns - self._replace_ns)]
-        return min(back_ns, recent_ns + self._replace_ns)
+        # A separated pair that is not lost yet was separated at one of the edges of the last `replace_ns`.
+        first_recent = bisect_right(edges_ns, now_ns - self._replace_ns)
+        lost_ns = edges_ns[first_recent] + self._replace_ns
+        return min(back_ns, lost_ns)
 
     def changes(self, begin_ns: int, end_ns: int) -> Iterator[PeerChange]:
         """Yield all changes of a period, for hosts that do not know the whole network."""
         edges_ns = self.reachability.all_edges_ns
-        for at_ns in sorted({begin_ns, *edges_ns, *(edge_ns + self._replace_ns for edge_ns in edges_ns)}):
+        # A pair can come back at an edge, and can be lost `replace_ns` after one.
+        losses_ns = (edge_ns + self._replace_ns for edge_ns in edges_ns)
+        for at_ns in sorted({begin_ns, *edges_ns, *losses_ns}):
             if begin_ns <= at_ns <= end_ns:
                 yield from self.advance(at_ns)
 
     def _graph_without(self, lost: BoolArray) -> BoolArray:
+        """Return the original graph without the `lost` pairs, and with substitutes for them if hosts take any."""
         linked = self._original & ~lost
         if self._seed is None:
             return linked
-        lacking = (self._original & lost).sum(axis=1)
+        lacking = (self._original & lost).sum(axis=1)  # the number of peers that each host has yet to replace
         seekers = _listed(lacking > 0)
         usable = ~lost & ~np.eye(len(lost), dtype=np.bool_)
         for host in seekers:
-            while lacking[host] > 0 and (free := usable[host] & ~linked[host]).any():
-                # Hosts with a free place go first, which keeps everyone's number of peers.
-                seeking = free & (lacking > 0)
-                peer = self._link(linked, host, seeking if seeking.any() else free)
+            while lacking[host] > 0:
+                candidates = usable[host] & ~linked[host]
+                if not candidates.any():
+                    break
+                # Hosts that lack a peer too go first, which keeps everyone's number of peers.
+                also_seeking = candidates & (lacking > 0)
+                if also_seeking.any():
+                    candidates = also_seeking
+                peer = self._link(linked, host, candidates)
                 lacking[[host, peer]] -= 1
         # A few peers can form an island by accident. The many peers of real nodes do not.
         island = components(linked)
         for host in seekers:
-            if (outside := usable[host] & (island != island[host])).any():
+            outside = usable[host] & (island != island[host])
+            if outside.any():
                 peer = self._link(linked, host, outside)
-                island[island == island[peer]] = island[host]
+                island[island == island[peer]] = island[host]  # the two islands are now one
         return linked
 
     def _link(self, linked: BoolArray, host: int, candidates: BoolArray) -> int:
         """Link `host` to the candidate that it prefers, and return that one."""
         assert self._seed is not None, "a fixed graph gets no links"
-        order = np.random.default_rng([self._seed, host]).permutation(len(candidates))
-        peer = int(order[candidates[order]][0])
+        # A host ranks all hosts in the same random order each time, so the graph does not depend on earlier calls.
+        ranking = np.random.default_rng([self._seed, host]).permutation(len(candidates))
+        ranked_candidates = ranking[candidates[ranking]]
+        peer = int(ranked_candidates[0])
         linked[host, peer] = linked[peer, host] = True
         return peer
 
@@ -108,8 +134,12 @@ def adjacency(peers: Peers) -> BoolArray:
 
 
 def components(linked: BoolArray) -> IntArray:
-    """Number the connected components of a symmetric matrix in the order of their first hosts, and label each host."""
-    labels, count = np.full(len(linked), NOWHERE, dtype=np.int64), 0
+    """Label each host with the number of its connected component in the symmetric matrix `linked`.
+
+    The numbers follow the order of the hosts: of four hosts with the only link 0-2, the labels are [0, 1, 0, 2].
+    """
+    labels = np.full(len(linked), NOWHERE, dtype=np.int64)
+    count = 0
     for host in range(len(linked)):
         if labels[host] == NOWHERE:
             labels[reached_from(linked, host)] = count
@@ -124,7 +154,8 @@ def reached_from(linked: BoolArray, host: int) -> BoolArray:
     new[host] = True
     while new.any():
         reached |= new
-        hosts, new = np.flatnonzero(new), np.zeros_like(new)
+        hosts = np.flatnonzero(new)
+        new = np.zeros_like(new)
         for begin in range(0, len(hosts), ROWS_AT_ONCE):
             new |= linked[hosts[begin : begin + ROWS_AT_ONCE]].any(axis=0)
         new &= ~reached

@@ -26,6 +26,7 @@ class Reachability:
         """`delays` is None if a missing route separates no hosts, because messages wait for the next contact."""
         self._delays = delays
         self._faults = [fault for fault in faults if fault.on_packets[0] >= 1]
+        """The faults that drop every packet of the pairs that they affect."""
         self._count = len(down)
         self._end_ns = end_ns
         self._routes = Cache[int, BoolArray](limit=1 + _CACHED_PAIRS // max(100, self._count) ** 2)
@@ -36,9 +37,10 @@ class Reachability:
             for begin_ns, until_ns in windows
         ]
         self._downtimes = np.array(rows, np.int64).reshape(-1, 3).T
-        self.crashes_ns: list[int] = np.unique(self._downtimes[1]).tolist()
-        fault_edges_ns = (*fault.edges_ns for fault in self._faults)
-        self.fault_edges_ns: list[int] = sorted({0, NEVER_NS, *self._downtimes[1:].ravel().tolist(), *fault_edges_ns})
+        _, begins_ns, ends_ns = self._downtimes
+        self.crashes_ns: list[int] = np.unique(begins_ns).tolist()
+        cut_edges_ns = (*fault.edges_ns for fault in self._faults)
+        self.fault_edges_ns: list[int] = sorted({0, NEVER_NS, *self.crashes_ns, *ends_ns.tolist(), *cut_edges_ns})
         """The times at which a crash, or a fault that drops everything, begins or ends."""
         self.routes_change = delays is not None and not delays.keeps_routes
 
@@ -58,8 +60,10 @@ class Reachability:
             return _NO_PAIRS
         found = self._routes.get(at_ns)
         if found is None:
+            # Times with the same links share one result.
             links_ns = self._delays.same_links_ns(at_ns)
-            if (found := self._routes.get(links_ns)) is None:
+            found = self._routes.get(links_ns)
+            if found is None:
                 found = self._routes.put(links_ns, self._unrouted_in(self._delays.at(at_ns)))
             self._routes.put(at_ns, found)
         return found
@@ -98,7 +102,9 @@ class Reachability:
         found = self.separated(until_ns)
         if found.any():
             edges_ns = self.edges_ns(until_ns)
-            first, last = (bisect_right(edges_ns, max(0, at_ns)) - 1 for at_ns in (since_ns, until_ns))
+            # Separations begin and end at edges, so one test serves the period between two. `found` covers the last.
+            first = bisect_right(edges_ns, max(0, since_ns)) - 1
+            last = bisect_right(edges_ns, max(0, until_ns)) - 1
             for edge_ns in edges_ns[first:last]:
                 found &= self.separated(edge_ns)
         return found

@@ -50,7 +50,9 @@ class Shredded:
         self.size_bytes = size_bytes
         self.trees = trees
         self.places = np.zeros((len(trees), members), dtype=np.int32)
-        np.put_along_axis(self.places, trees, np.arange(trees.shape[1], dtype=np.int32)[None, :], axis=1)
+        """`places[shred, replica]` is the position of the replica in `trees[shred]`. The root has 0."""
+        positions = np.arange(trees.shape[1], dtype=np.int32)
+        np.put_along_axis(self.places, trees, positions[None, :], axis=1)
         self.received = [0] * members
         """For each replica, a bit for each shred that it has."""
 
@@ -78,10 +80,13 @@ class Shreds(Dissemination):
         rules = self._rules
         if size_bytes < rules.whole_below_bytes:
             return self._forwarding.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
-        trees = targets[self._rng.random((rules.data + rules.parity, len(targets))).argsort(axis=1)]
+        shreds = rules.data + rules.parity
+        # Sorting a row of random numbers gives a random order of the targets, one for each shred.
+        trees = targets[self._rng.random((shreds, len(targets))).argsort(axis=1)]
         shred_bytes = self._shred_bytes(size_bytes)
         message = Shredded(parcel, shred_bytes, len(self._receivers), trees)
-        for number, root in enumerate(trees[:, 0].tolist()):
+        roots = trees[:, 0].tolist()
+        for number, root in enumerate(roots):
             self._forwarding.carry_one(source, root, shred_bytes, (message, number), self._take, now_ns)
         return np.full(len(targets), UNDER_WAY, dtype=np.int64)
 
@@ -92,7 +97,8 @@ class Shreds(Dissemination):
         return self._shred_bytes(size_bytes) * (self._rules.data + self._rules.parity)
 
     def _shred_bytes(self, size_bytes: int) -> int:
-        return -(-size_bytes // self._rules.data) + self._rules.header_bytes
+        payload_bytes = -(-size_bytes // self._rules.data)  # rounded up
+        return payload_bytes + self._rules.header_bytes
 
     def _on_shred(self, me: int, shred: tuple[Shredded, int], now_ns: int) -> None:
         """Relay a new shred to the children of `me` in its tree, and deliver the message once it can be decoded."""
@@ -101,12 +107,17 @@ class Shreds(Dissemination):
             # Its host counts what it misses.
             self._receivers[me](message.parcel, now_ns)
             return
-        if message.received[me] >> number & 1:
+        bit = 1 << number
+        is_duplicate = message.received[me] & bit != 0
+        if is_duplicate:
             return
-        message.received[me] |= 1 << number
-        first = int(message.places[number, me]) * self._rules.fanout + 1
-        children = message.trees[number, first : first + self._rules.fanout]
+        message.received[me] |= bit
+        # The tree is in breadth-first order. With a fanout of 3, place 0 relays to 1 to 3, and place 1 to 4 to 6.
+        fanout = self._rules.fanout
+        first_child = int(message.places[number, me]) * fanout + 1
+        children = message.trees[number, first_child : first_child + fanout]
         if len(children):
             self._forwarding.carry(me, np.sort(children), message.size_bytes, (message, number), self._take, now_ns)
+        # Later shreds are still relayed, but the message is delivered only once.
         if message.received[me].bit_count() == self._rules.data:
             self._receivers[me](message.parcel, now_ns)
