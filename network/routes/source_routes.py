@@ -39,22 +39,34 @@ class SourceRoutes:
     def __init__(
         self, endpoints: tuple[str, ...], names: Sequence[str], find: Callable[[], OrbitInterval], *, exact: bool
     ) -> None:
-        """Prepare the routes between `endpoints`, the locations of the replicas and clients.
+        """Prepare the routes between replicas and clients, without searching any yet.
 
-        `find` is a function that returns the graph of links. `names` has the name of each node in that graph. With
-        `exact`, the routes equal those of `OrbitRoutes` even in their ties, and otherwise those of a multicast.
+        - `endpoints` has the location of each replica and client.
+        - `names` has the name of each node in the graph of links.
+        - `find` returns the period's links, with that graph. They are large, so they are fetched and not stored here.
+        - `exact` matters only where two routes are equally short. True chooses the one that `OrbitRoutes` does, and
+          False the one that a multicast takes.
         """
-        self.names, self.find, self.exact = names, find, exact
         self._endpoints = endpoints
+        self.names = names
+        self.find = find
+        self.exact = exact
+
         interval = find()
-        self.senders, self.receivers, self.within_ns = interval.senders, interval.receivers, interval.within_ns
+        self.senders = interval.senders
+        self.receivers = interval.receivers
+        self.within_ns = interval.within_ns
         self.by_pair = interval.by_pair
+
+        # These caches fill as routes are read.
         self.broadcasters: dict[int, SourceTree] = {}
-        """The trees of those that have read many routes at once. They will do so again, so their rows are kept."""
+        """The tree of each sender that has read many routes at once. It will do so again, so its tree is kept."""
         self._recent: Cache[int, SourceTree] = Cache(limit=_RECENT_TREES)
+        """The latest trees, which are all that is kept for other senders."""
         self._pairs: dict[int, Sequence[int]] = {}
+        """The results of `edges`, with source and target packed into one key."""
         self.fastest_ns_per_byte: dict[int, float] = {}
-        """The results of the snapshots' method of this name."""
+        """The results of `SourceSnapshot.fastest_ns_per_byte` by sender, which all snapshots of the period share."""
 
     def path(self, source: int, target: int) -> tuple[str, ...]:
         """Return the endpoint names along the route from `source` to `target`, or () if there is no route."""

@@ -70,16 +70,22 @@ class Departures:
         """The times at which `_check_all` will run."""
 
     def needs_share(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int, now_ns: int) -> bool:
-        """Return False if a message on idle connections may reserve its time instead, so that its arrival is known."""
+        """Return True if a message on idle connections must wait for a share of the uplink of `source`.
+
+        Otherwise it may reserve its time at the uplink, so that its arrival is known at once.
+        """
         if size_bytes <= self._segment_bytes:
             return self.uplinks.is_flooded(source)
         if self.uplinks.is_shared(source):
             return True
-        sending_ns = len(targets) * size_bytes * self._rates.of(source, now_ns)[0]
+        uplink_ns_per_byte, _ = self._rates.of(source, now_ns)
+        sending_ns = len(targets) * size_bytes * uplink_ns_per_byte
         if not sending_ns:
             return False
         delays_ns: list[int] = sorted(map(self._delays.at(now_ns).delays_from[source].item, targets))
-        return self.uplinks.wait_ns(source, now_ns) + sending_ns > BRIEF_SHARE * delays_ns[len(delays_ns) // 2]
+        median_delay_ns = delays_ns[len(delays_ns) // 2]
+        takes_ns = self.uplinks.wait_ns(source, now_ns) + sending_ns
+        return takes_ns > BRIEF_SHARE * median_delay_ns
 
     def waited_ns(self, stream: Stream) -> int:
         """Return for how long `stream` has had data at the uplink so far."""
@@ -92,7 +98,9 @@ class Departures:
         stream = departure.stream
         stream.is_departing = True
         self._current[stream] = departure
-        self._check_at(stream, math.inf if departure.flight is None else stream.connection.path.until_ns)
+        # Only a flight is interrupted by a change of path.
+        path_ends_ns = math.inf if departure.flight is None else stream.connection.path.until_ns
+        self._check_at(stream, path_ends_ns)
         self._begin_piece(departure, self._clock.now_ns)
 
     def cancel(self, stream: Stream) -> None:
@@ -113,21 +121,25 @@ class Departures:
                 self._meter_up_to(departure, departure.sent_bytes + departure.piece_bytes - unsent_bytes)
 
     def _begin_piece(self, departure: Departure, now_ns: int) -> None:
+        """Give the next piece of `departure` a share of the uplink, as soon as its connection releases the data."""
         stream, flight = departure.stream, departure.flight
         # Pacing or acknowledgements may release the data later than the uplink could send it.
         if flight is None:
             ready_ns = stream.connection.sent_ns
         else:
-            ready_ns = flight.start_ns + (flight.end_ns - flight.start_ns) * departure.sent_bytes / departure.size_bytes
+            flight_ns = flight.end_ns - flight.start_ns
+            ready_ns = flight.start_ns + flight_ns * departure.sent_bytes / departure.size_bytes
         if ready_ns > now_ns:
             self._clock.at(whole_ns(ready_ns), self._go_on, departure)
             return
         size_bytes = departure.size_bytes - departure.sent_bytes
         if size_bytes > departure.most_piece_bytes:
             size_bytes = departure.most_piece_bytes
-        departure.piece_bytes, departure.piece_begin_ns = size_bytes, now_ns
+        departure.piece_bytes = size_bytes
+        departure.piece_begin_ns = now_ns
         ns_per_byte = departure.message.uplink_ns_per_byte
         self.uplinks.serve(stream.source, size_bytes, ns_per_byte, self._end_piece, departure)
+        # In a FIFO queue this piece would be the last, and begin here.
         departure.metered_until_ns = self.uplinks.idle_from_ns(stream.source) - size_bytes * ns_per_byte
         if departure.on_piece is not None:
             departure.on_piece(departure, now_ns)
@@ -141,8 +153,9 @@ class Departures:
             self._go_on(departure, now_ns)
 
     def _go_on(self, departure: Departure, now_ns: int) -> None:
+        """Begin the next piece of `departure`, or end it if all its data has left."""
         stream = departure.stream
-        if self._current.get(stream) is not departure:
+        if self._current.get(stream) is not departure:  # it was cancelled meanwhile
             return
         if departure.sent_bytes < departure.size_bytes:
             self._begin_piece(departure, now_ns)
@@ -160,7 +173,8 @@ class Departures:
     def _meter_up_to(self, departure: Departure, sent_bytes: int) -> None:
         if self._meter is None or departure.on_piece is not None:  # the links count bursts
             return
-        size_bytes, ns_per_byte = sent_bytes - departure.metered_bytes, departure.message.uplink_ns_per_byte
+        size_bytes = sent_bytes - departure.metered_bytes
+        ns_per_byte = departure.message.uplink_ns_per_byte
         departure.metered_bytes = sent_bytes
         departure.metered_until_ns += size_bytes * ns_per_byte
         self._meter.send_steadily(departure.stream.source, size_bytes, ns_per_byte, departure.metered_until_ns)
@@ -170,19 +184,25 @@ class Departures:
         """Tell the connection and the message that the data has left."""
         stream, message, flight = departure.stream, departure.message, departure.flight
         connection = stream.connection
-        connection.postpone(flight, now_ns)
+        connection.postpone(flight, now_ns)  # this moves the flight's times, so it comes before they are read
         if flight is None:
-            end_ns, repaired_ns, path = float(now_ns), 0.0, message.path
+            end_ns = float(now_ns)
+            repaired_ns = 0.0
+            path = message.path
         else:
-            end_ns, repaired_ns, path = flight.end_ns, flight.repaired_ns, connection.path
-            message.is_held_by_uplink = departure.on_piece is None and now_ns >= flight.first_ack_ns
+            end_ns = flight.end_ns
+            repaired_ns = flight.repaired_ns
+            path = connection.path
+            is_light = departure.on_piece is None
+            message.is_held_by_uplink = is_light and now_ns >= flight.first_ack_ns
         # Every flight comes through here, and comparisons are several times faster than `max`.
         if end_ns > stream.left_ns:
             stream.left_ns = end_ns
         left_ns = repaired_ns if repaired_ns > stream.left_ns else stream.left_ns
         if left_ns > message.left_ns:
             message.left_ns = left_ns
-        due_ns = left_ns + path.delay_ns + (message.links_ns or 0.0)
+        links_ns = 0.0 if message.links_ns is None else message.links_ns
+        due_ns = left_ns + path.delay_ns + links_ns
         if due_ns > message.due_ns:
             message.due_ns = due_ns
         self._resume(stream, now_ns)
@@ -190,6 +210,7 @@ class Departures:
     # Crashes and changes of path
 
     def _check_at(self, stream: Stream, path_ends_ns: float) -> None:
+        """Make sure that `_check_all` runs at `path_ends_ns`, or at an earlier crash of either end of `stream`."""
         at_ns = path_ends_ns if path_ends_ns < stream.reset_ns else stream.reset_ns
         if at_ns not in self._checks_ns:
             self._checks_ns.add(at_ns)
@@ -206,6 +227,7 @@ class Departures:
                 self._interrupt_if_changed(departure, departure.flight, now_ns)
 
     def _interrupt_if_changed(self, departure: Departure, flight: Flight, now_ns: int) -> None:
+        """Cut `flight` short if its path now loses more or has another round trip. The connection plans the rest."""
         connection = departure.stream.connection
         path = connection.path.at(now_ns)
         is_as_long = math.isclose(path.round_trip_ns, connection.path.round_trip_ns, rel_tol=IGNORED_DELAY_CHANGE)

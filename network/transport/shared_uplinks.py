@@ -20,14 +20,18 @@ class _Uplink:
     flows: list[tuple[float, int, object, KeptAction]] = field(default_factory=list)
     """A heap of (`served_ns` at which a flow is done, serial number, flow, callback)."""
     served_ns: float = 0.0
-    """The link time that each flow has got up to `at_ns`, if it has been there since the uplink last had none."""
+    """A counter of the link time that each flow gets. With three flows, it rises by 1 ms in 3 ms. A flow that needs
+    5 ms, and comes when the counter is at 2 ms, is done when it reaches 7 ms."""
     at_ns: float = 0.0
-    """It lies ahead of the clock while the uplink sends reserved data."""
+    """The time up to which `served_ns` has counted. It lies ahead of the clock while the uplink sends reserved data."""
     alarm_ns: int = AFTER_ANY_RUN_NS
 
     def advance(self, now_ns: int) -> None:
         if now_ns > self.at_ns:
-            self.served_ns = self.served_ns + (now_ns - self.at_ns) / len(self.flows) if self.flows else 0.0
+            if self.flows:
+                self.served_ns += (now_ns - self.at_ns) / len(self.flows)
+            else:
+                self.served_ns = 0.0
             self.at_ns = now_ns
 
 
@@ -77,7 +81,8 @@ class SharedUplinks(Uplinks):
         takes_ns = size_bytes * ns_per_byte
         self.count_work(source, size_bytes, takes_ns)
         uplink = self._add_work(source, takes_ns)
-        heappush(uplink.flows, (uplink.served_ns + takes_ns, next(self._serials), flow, done))
+        done_at_served_ns = uplink.served_ns + takes_ns
+        heappush(uplink.flows, (done_at_served_ns, next(self._serials), flow, done))
         self._set_alarm(uplink)
 
     def withdraw(self, source: int, flow: object, ns_per_byte: float) -> int:
@@ -87,7 +92,8 @@ class SharedUplinks(Uplinks):
         entry = next(entry for entry in uplink.flows if entry[2] is flow)
         uplink.flows.remove(entry)
         heapify(uplink.flows)
-        unsent_ns = max(0.0, entry[0] - uplink.served_ns)
+        done_at_served_ns, _, _, _ = entry
+        unsent_ns = max(0.0, done_at_served_ns - uplink.served_ns)
         unsent_bytes = round(unsent_ns / ns_per_byte) if ns_per_byte else 0
         self._idle_from_ns[source] -= unsent_ns
         self.count_work(source, -unsent_bytes, -unsent_ns)
@@ -97,40 +103,53 @@ class SharedUplinks(Uplinks):
     def unsent_ns(self) -> dict[object, float]:
         """Return the link time that each flow of any host still needs."""
         now_ns = self._clock.now_ns
-        return {
-            flow: done_ns - uplink.served_ns - max(0.0, now_ns - uplink.at_ns) / len(uplink.flows)
-            for uplink in self._uplinks
-            for done_ns, _, flow, _ in uplink.flows
-        }
+        unsent_ns: dict[object, float] = {}
+        for uplink in self._uplinks:
+            for done_at_served_ns, _, flow, _ in uplink.flows:
+                uncounted_ns = max(0.0, now_ns - uplink.at_ns) / len(uplink.flows)  # what `advance` would add
+                unsent_ns[flow] = done_at_served_ns - uplink.served_ns - uncounted_ns
+        return unsent_ns
 
     def _pause_flows(self, reserved: tuple[int, float], now_ns: int) -> None:
         source, takes_ns = reserved
-        self._add_work(source, takes_ns).at_ns += takes_ns
+        uplink = self._add_work(source, takes_ns)
+        uplink.at_ns += takes_ns  # flows get no link time until then
 
     def _add_work(self, source: int, takes_ns: float) -> _Uplink:
-        uplink, now_ns, idle_from_ns = self._uplinks[source], self._clock.now_ns, self._idle_from_ns[source]
+        """Bring the uplink of `source` up to date, add `takes_ns` to its backlog, and return it."""
+        uplink = self._uplinks[source]
+        now_ns = self._clock.now_ns
         uplink.advance(now_ns)
-        self._idle_from_ns[source] = (idle_from_ns if idle_from_ns > now_ns else now_ns) + takes_ns
+        idle_from_ns = self._idle_from_ns[source]
+        begin_ns = idle_from_ns if idle_from_ns > now_ns else now_ns
+        self._idle_from_ns[source] = begin_ns + takes_ns
         return uplink
 
     def _set_alarm(self, uplink: _Uplink) -> None:
-        """An alarm that comes too early is kept, since setting the next one then costs less than a new one now."""
+        """Make sure that the uplink's alarm is due no later than its first flow is done."""
         flows = uplink.flows
         if not flows:
             return
-        done_ns = uplink.at_ns + (flows[0][0] - uplink.served_ns) * len(flows)
+        least_unsent_ns = flows[0][0] - uplink.served_ns
+        done_ns = uplink.at_ns + least_unsent_ns * len(flows)
+        # An alarm that comes too early is kept, since setting the next one then costs less than a new one now.
         if done_ns <= uplink.alarm_ns - 1:
             now_ns = self._clock.now_ns
             uplink.alarm_ns = math.ceil(done_ns) if done_ns > now_ns else now_ns
             self._clock.at(uplink.alarm_ns, self._on_alarm, uplink)
 
     def _on_alarm(self, uplink: _Uplink, now_ns: int) -> None:
-        if now_ns != uplink.alarm_ns:
+        """End the flows that are done, and set the next alarm."""
+        if now_ns != uplink.alarm_ns:  # another alarm has replaced this one
             return
         uplink.advance(now_ns)
         flows = uplink.flows
-        # Late in a long run, floats have steps of several ns. A rest that is too small to add counts as done.
-        while flows and float(now_ns) + (flows[0][0] - uplink.served_ns) <= float(now_ns + 1):
+        while flows:
+            least_unsent_ns = flows[0][0] - uplink.served_ns
+            # Late in a long run, floats have steps of several ns. A rest that is too small to add counts as done.
+            is_done = float(now_ns) + least_unsent_ns <= float(now_ns + 1)
+            if not is_done:
+                break
             _, _, flow, done = heappop(flows)
             done(flow, now_ns)
         uplink.alarm_ns = AFTER_ANY_RUN_NS

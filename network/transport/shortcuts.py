@@ -71,18 +71,20 @@ class ShortcutTransport(LinkTransport):
     ) -> None:
         """The fabric must skip links. `direct`, `rng` and `gossips` are as in `DeliveryParts`."""
         super().__init__(clock, make_fabric, connections, buffer_bytes, meter, lost, limits)
-        fabric, delays = self.fabric, self._paths.delays
+        fabric = self.fabric
+        delays = self._paths.delays
         self._arrays_from = gossip_arrays_from(len(delays.endpoints)) if gossips else ARRAYS_FROM
         assert fabric.skipping is not None, "both shortcuts go together"
         self._skipping = fabric.skipping
         self._light = LightMessages(clock, fabric.wiring, fabric.skipping.hazards, connections, fabric.mtu_bytes, rng)
         losses = np.random.default_rng(rng.getrandbits(64))
-        self._calm, self._idle_routes = CalmTraffic(clock, fabric, delays), Propagation(delays)
-        channel = self._channel = TransportChannel(self._light, self._rates, connections, losses)
+        self._calm = CalmTraffic(clock, fabric, delays)
+        self._idle_routes = Propagation(delays)
+        self._channel = TransportChannel(self._light, self._rates, connections, losses)
         light_drops = Traffic(delays)
         self.drops = light_drops.drops
-        self._direct = direct(channel, light_drops.count_drops)
-        self._borrowed = BorrowedConnections(channel)
+        self._direct = direct(self._channel, light_drops.count_drops)
+        self._borrowed = BorrowedConnections(self._channel)
 
     def copies(self) -> tuple[int, int, int]:
         sent, delivered, under_way = super().copies()
@@ -108,14 +110,16 @@ class ShortcutTransport(LinkTransport):
     def _send_many[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
+        """Do what `_send_few` does, with arrays."""
         self.fabric.apply_postponed_change()
         leaves_ns = self._leaves_ns(source, targets, size_bytes, now_ns)
         held_up = self._held_up(source, targets, now_ns)
-        heavy = np.full(len(targets), leaves_ns is None)
+        all_need_streams = leaves_ns is None
+        heavy = np.full(len(targets), all_need_streams)
         heavy[held_up] = True
         if leaves_ns is not None and len(held_up) < len(targets):
             others = targets[~heavy] if held_up else targets
-            is_alone = self._calm.is_idle
+            is_alone = self._calm.is_idle  # read first, because the offer adds this message to the queue
             if not self._offer_as_calm(source, others, size_bytes, leaves_ns):
                 trips = self._channel.least_trips(source, others, size_bytes, now_ns) if is_alone else 1
                 heavy |= self._light.refuse(source, targets, size_bytes, leaves_ns, trips)
@@ -132,13 +136,21 @@ class ShortcutTransport(LinkTransport):
     def _send_few[Cargo](
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
+        """Send the light copies in one step and the heavy ones in streams, and return the arrival times.
+
+        A copy is heavy if it needs a stream at the uplink, if its connection is held up, or if its links refuse it.
+        The links are not asked if the message is calm.
+        """
         self.fabric.apply_postponed_change()
-        heavy, leaves_ns = set(targets), self._leaves_ns(source, targets, size_bytes, now_ns)
-        if leaves_ns is not None:
+        leaves_ns = self._leaves_ns(source, targets, size_bytes, now_ns)
+        if leaves_ns is None:
+            heavy = set(targets)
+        else:
             heavy = {targets[index] for index in self._held_up(source, targets, now_ns)}
             others = [target for target in targets if target not in heavy] if heavy else targets
-            is_alone = self._calm.is_idle
+            is_alone = self._calm.is_idle  # read first, because the offer adds this message to the queue
             if others and not self._offer_as_calm(source, others, size_bytes, leaves_ns):
+                # Slow start spreads the load over several trips, but that counts only if nothing else is being sent.
                 trips = self._channel.least_trips(source, others, size_bytes, now_ns) if is_alone else 1
                 heavy.update(self._light.refuse_few(source, targets, size_bytes, leaves_ns, trips))
         if not heavy:
@@ -148,9 +160,9 @@ class ShortcutTransport(LinkTransport):
     def _offer_as_calm(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int, leaves_ns: float) -> bool:
         """Return True if a message is calm, and tell the channel whether it must look at the links."""
         rules = self._connections.rules
-        is_calm = self._calm.offer(
-            source, targets, rules.wire_bytes(size_bytes), leaves_ns, rules.most_trips(size_bytes)
-        )
+        wire_bytes = rules.wire_bytes(size_bytes)
+        most_trips = rules.most_trips(size_bytes)
+        is_calm = self._calm.offer(source, targets, wire_bytes, leaves_ns, most_trips)
         self._channel.latency = self._idle_routes if is_calm else self._light
         return is_calm
 
@@ -160,11 +172,14 @@ class ShortcutTransport(LinkTransport):
             return now_ns
         if self._departures is not None and self._departures.needs_share(source, targets, size_bytes, now_ns):
             return None
-        sending_ns = len(targets) * size_bytes * self._rates.of(source, now_ns)[0]
+        uplink_ns_per_byte, _ = self._rates.of(source, now_ns)
+        sending_ns = len(targets) * size_bytes * uplink_ns_per_byte
         takes_ns = self._uplinks.wait_ns(source, now_ns) + sending_ns
         # Single packets queue at an uplink as their bursts would, but larger messages share it in another way.
         is_large = size_bytes > self._connections.rules.segment_bytes
-        return None if is_large and takes_ns > self._light.limit_ns(source, targets, size_bytes) else now_ns + takes_ns
+        if is_large and takes_ns > self._light.limit_ns(source, targets, size_bytes):
+            return None
+        return now_ns + takes_ns
 
     def _held_up(self, source: int, targets: Sequence[int] | IntArray, now_ns: int) -> list[int]:
         """List the positions of the `targets` whose stream is busy, or that are down or cut off.
@@ -172,17 +187,20 @@ class ShortcutTransport(LinkTransport):
         A connection that is cut off later sends all that has piled up, which is no light load.
         """
         connections = self._connections
-        bursting, crashing = self._borrowed.of(source, connections.lane), connections.crashes_ns
+        bursting = self._borrowed.of(source, connections.lane)
+        crashing = connections.crashes_ns
         cuts = [each.touched for each in self._paths.phase(now_ns).impairments if each.loss >= 1]
         if not (bursting or crashing or cuts):
             return []
         cut_off = set[int]()
-        for each in cuts:
-            is_cut = each[source].take(targets) | each.to(source).take(targets)
+        for pairs in cuts:
+            # A connection needs both directions.
+            is_cut = pairs[source].take(targets) | pairs.to(source).take(targets)
             cut_off.update(np.asarray(targets)[is_cut].tolist())
+        listed = targets.tolist() if isinstance(targets, np.ndarray) else targets
         return [
             index
-            for index, target in enumerate(targets.tolist() if isinstance(targets, np.ndarray) else targets)
+            for index, target in enumerate(listed)
             if target in bursting or target in cut_off or (target in crashing and connections.is_down(target, now_ns))
         ]
 
@@ -197,7 +215,10 @@ class ShortcutTransport(LinkTransport):
     def _on_queued(self, stream: Stream, message: Copy) -> None:
         self._borrowed.borrow(stream, message.handed_ns)
         is_large = message.size_bytes > stream.connection.rules.segment_bytes
-        may_be_light = message.uplink_ns_per_byte and (is_large or stream.unfinished > 1)
+        has_shared_uplink = message.uplink_ns_per_byte != 0
+        is_behind_others = stream.unfinished > 1
+        # Only a copy that takes a share of the uplink can still be light. `_begin` decides that.
+        may_be_light = has_shared_uplink and (is_large or is_behind_others)
         if not may_be_light:
             self._switch_to_bursts(stream)  # before any burst leaves, so that simultaneous senders meet
 
@@ -212,14 +233,17 @@ class ShortcutTransport(LinkTransport):
 
     def _cross_if_light(self, stream: Stream, message: Copy) -> float | None:
         """Take a copy over its links in one step, and return what they add to its delay in ns; None if it is heavy."""
-        source, targets, now_ns = stream.source, [stream.target], self._clock.now_ns
+        source = stream.source
+        targets = [stream.target]
+        now_ns = self._clock.now_ns
         if message.path.at(now_ns).loss >= 1:  # it will cross the links of a later time
             return None
         sending_ns = message.size_bytes * message.uplink_ns_per_byte
-        leaves_ns = now_ns + sending_ns * len(self._borrowed.of(source, stream.lane))
+        sharing_streams = len(self._borrowed.of(source, stream.lane))
+        leaves_ns = now_ns + sending_ns * sharing_streams
         if self._offer_as_calm(source, targets, message.size_bytes, leaves_ns):
             return 0.0
-        if self._light.refuse_few(source, targets, message.size_bytes, leaves_ns, 1, sending_ns):
+        if self._light.refuse_few(source, targets, message.size_bytes, leaves_ns, trips=1, sending_ns=sending_ns):
             return None
         return self._light.cross(source, stream.target, message.size_bytes)
 
