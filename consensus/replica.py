@@ -115,6 +115,7 @@ class Seat:
 
     A protocol that uses it promises that a vote for which `counted(vote)` is true has no effect but to be counted. The
     exceptions are the vote with which a quorum has voted, and the later ones until a quorum agrees on one block.
+    For example, with a quorum of 3 and votes for the blocks A, B, A, A, A, these are the third and the fourth vote.
     """
     elect: Elect | None = None
     """The rule that picks a leader from the previous certificate; None if `leaders` alone decides. Only protocols whose
@@ -360,7 +361,9 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
 
         A scenario adopts this method by setting `[compute] verification = "published"`.
         """
-        return "aggregate" if self.aggregates else "batch" if self.verifies_in_batches else "single"
+        if self.aggregates:
+            return "aggregate"
+        return "batch" if self.verifies_in_batches else "single"
 
     @property
     def crashes_only(self) -> bool:
@@ -370,7 +373,8 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
     def turn_of(self, view: int) -> int:
         """Return the number of the leader's turn that contains `view`.
 
-        A turn is the `views_per_turn` consecutive views of one leader. Turns and views both count from 1.
+        A turn is the `views_per_turn` consecutive views of one leader. Turns and views both count from 1. With four
+        views per turn, views 1 to 4 are turn 1.
         """
         return 1 + (view - 1) // self.views_per_turn
 
@@ -469,7 +473,8 @@ class Replica(ABC):
 
         It is 0 in protocols that commit many blocks per view and elect no leader, such as PBFT, and otherwise 1.
         """
-        return 0 if "height" in cls.facts.one_vote_per and not cls.facts.elected else 1
+        has_many_blocks_per_view = "height" in cls.facts.one_vote_per
+        return 0 if has_many_blocks_per_view and not cls.facts.elected else 1
 
     @classmethod
     def view_name(cls, committee: Committee, view: int) -> str:
@@ -582,11 +587,13 @@ class Replica(ABC):
         return self._drain() if self._outbox or self._later else NOTHING
 
     def _drain(self) -> Sequence[Effect]:
+        """Handle the messages of `handle_later`, and then take all effects out of the outbox."""
         for sender, message in self._later:
             # The handler may append to `_later`; the loop reaches those messages too.
             self.on_message(sender, message)
         self._later.clear()
-        effects, self._outbox = self._outbox, []
+        effects = self._outbox
+        self._outbox = []
         return effects
 
     @abstractmethod
@@ -605,7 +612,8 @@ class Replica(ABC):
 
 def overrides(protocol: type[Replica], method: str) -> bool:
     """Return True if `protocol` replaces the `method` of `Replica` that has this name."""
-    return next(each for each in protocol.__mro__ if method in vars(each)) is not Replica
+    defining_class = next(each for each in protocol.__mro__ if method in vars(each))
+    return defining_class is not Replica
 
 
 def leaders_rotate(protocol: type[Replica], parameters: Any) -> bool:
@@ -617,8 +625,13 @@ def rotating_leaders(protocol: type[Replica], committee: Committee, first: int =
     """Return the leader of each view if replicas lead in turn. `first` skips that many turns."""
     if committee.stakes is None or not overrides(protocol, "turn"):
         return protocol.facts.leaders(first)
-    # A view's number may hold a height and a round, but `round_robin` spreads only consecutive numbers by stake.
-    return lambda voters, view: round_robin(voters, View((protocol.turn(voters, view, 0) or 0) + first))
+
+    def leader(voters: Committee, view: View) -> ReplicaId:
+        # A view's number may hold a height and a round, but `round_robin` spreads only consecutive numbers by stake.
+        turn = protocol.turn(voters, view, 0) or 0
+        return round_robin(voters, View(turn + first))
+
+    return leader
 
 
 def leader_schedule(
@@ -628,15 +641,17 @@ def leader_schedule(
     if leaders_rotate(protocol, parameters):
         return rotating_leaders(protocol, committee, first)
     # The first look-up calls the hook, so that its errors are reported like those of a handler.
-    rule = cache(lambda: protocol.choose_leaders(committee, forecast, parameters))
+    chosen_rule = cache(lambda: protocol.choose_leaders(committee, forecast, parameters))
 
     def leader(_: Committee, view: View) -> ReplicaId:
-        if not callable(rule()):
+        leader_of_turn = chosen_rule()
+        if not callable(leader_of_turn):
             raise TypeError(
                 "choose_leaders must return a function of the turn, such as lambda turn: turn % committee.n"
             )
         turn = (protocol.turn(committee, view, 0) or 0) + first
-        if (chosen := rule()(turn)) not in range(committee.n):
+        chosen = leader_of_turn(turn)
+        if chosen not in range(committee.n):
             raise ValueError(f"choose_leaders gives {chosen!r} for turn {turn}, not one of 0 to {committee.n - 1}")
         return ReplicaId(int(chosen))
 

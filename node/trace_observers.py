@@ -222,7 +222,11 @@ def _overriding[**Details](
 def _hiding_placeholders(
     event: Callable[..., None], observers: Sequence[Observer], due_at: int
 ) -> tuple[Callable[..., None], ...]:
-    """Like `_overriding`, but the methods get None as their argument number `due_at` if it has an unknown time."""
+    """Return the methods that `_overriding` does, wrapped so that they never see the placeholder `UNDER_WAY`.
+
+    `due_at` is the index of `due_ns` among the event's arguments. For example, `[5_000, UNDER_WAY]` there becomes None.
+    An observer that sets `_reads_placeholders` is not wrapped.
+    """
 
     def hide(observe: Callable[..., None], *details: Any) -> None:
         due_ns = None if UNDER_WAY in details[due_at] else details[due_at]

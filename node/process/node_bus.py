@@ -1,7 +1,7 @@
 """Sends one replica's messages through the MQTT broker, each labelled with its modelled delivery times."""
 
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Actions
@@ -16,6 +16,9 @@ from quorbit.node.process.trace_log import CopiesRecord, TraceRecord
 from quorbit.node.transactions.client_intake import Batch, Request
 from quorbit.node.transactions.mempool_handover import Offer, PendingTransactions, Pull
 from quorbit.node.wire import Envelope, encode
+
+_NOT_DUE: Final = -1
+"""The delivery time that a frame states for a receiver that must not deliver it."""
 
 
 class _Encoded(NamedTuple):
@@ -54,6 +57,7 @@ class NodeBus(Forwarding):
         self._write = write
         self._request_flush = request_flush
         self._outgoing: list[tuple[int, tuple[int, ...], bytes, bool]] = []
+        """The arguments of `ReliableStream.send` for each message that waits for `flush`."""
 
     def carry[Cargo](
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
@@ -82,8 +86,10 @@ class NodeBus(Forwarding):
         It bypasses the modelled network, so it has no delay and does not count as traffic.
         """
         if self._n > 1:
-            self._queue(ALL, (now_ns,) * (self._n - 1), encode_parcel(parcel), True)
-            self._outgoing.insert(0, self._outgoing.pop())
+            due_ns = (now_ns,) * (self._n - 1)
+            self._queue(ALL, due_ns, encode_parcel(parcel), is_parcel=True)
+            newest = self._outgoing.pop()
+            self._outgoing.insert(0, newest)
 
     def flush(self) -> None:
         """Make the replica's persisted state durable, and then send all queued messages, if there are any."""
@@ -115,17 +121,19 @@ class NodeBus(Forwarding):
             for target, at_ns in zip(targets, due_ns, strict=True):
                 self._queue_copies(source, (target,), (at_ns,), size_bytes, parcel, actions, now_ns)
             return
-        # Receivers learn only that a message was dropped, and the sender's trace also why. It is sent all the same,
-        # because its sequence number would be missed.
         to = targets[0] if len(targets) == 1 else ALL
         if isinstance(parcel, Envelope):
-            frame = _Encoded(to, encode(parcel.message), False)
+            message = encode(parcel.message)
+            is_parcel = False
         else:
-            encoded = self._to_parcel(parcel, actions)
-            if isinstance(encoded, GossipCopy):
-                self._write(CopiesRecord(now_ns, tuple(targets), tuple(due_ns), size_bytes, encoded.is_full))
-            frame = _Encoded(to, encode_parcel(encoded), True)
+            converted = self._to_parcel(parcel, actions)
+            if isinstance(converted, GossipCopy):
+                self._write(CopiesRecord(now_ns, tuple(targets), tuple(due_ns), size_bytes, converted.is_full))
+            message = encode_parcel(converted)
+            is_parcel = True
+        frame = _Encoded(to, message, is_parcel)
         self._queue_frame(source, targets, due_ns, frame)
+        # A held copy has a code in place of its due time. The channel keeps its frame for `send_held`.
         if min(due_ns) <= HELD:
             assert isinstance(self._channel, RollingChannel), "other channels know each arrival time"
             for target, at_ns in zip(targets, due_ns, strict=True):
@@ -138,12 +146,16 @@ class NodeBus(Forwarding):
         self._queue_frame(source, (target,), (due_ns,), frame)
 
     def _queue_frame(self, source: int, targets: Sequence[int], due_ns: Sequence[int], frame: _Encoded) -> None:
+        """Queue `frame` with a delivery time for each process that will receive it."""
+        # Receivers learn only that a message was dropped, and the sender's trace also why. It is sent all the same,
+        # because its sequence number would be missed.
         if frame.to == ALL:
-            stated_ns = [-1] * (self._n - 1)
+            stated_ns = [_NOT_DUE] * (self._n - 1)
             for target, at_ns in zip(targets, due_ns, strict=True):
-                stated_ns[target - (target > source)] = max(at_ns, -1)
+                index = target - 1 if target > source else target  # the list has no entry for the sender
+                stated_ns[index] = max(at_ns, _NOT_DUE)
         else:
-            stated_ns = [max(due_ns[0], -1)]
+            stated_ns = [max(due_ns[0], _NOT_DUE)]
         self._queue(frame.to, tuple(stated_ns), frame.message, frame.is_parcel)
 
     def _to_parcel(self, parcel: object, actions: object) -> Parcel:
@@ -153,11 +165,13 @@ class NodeBus(Forwarding):
         if isinstance(parcel, Request):
             return BatchParcel(*parcel.batch, requested=True)
         if isinstance(parcel, PendingTransactions):
-            return HandoverParcel(parcel.batches)
+            return HandoverParcel(batches=parcel.batches)
         if isinstance(parcel, Offer):
-            return HandoverParcel(None, parcel.batches, parcel.turn)
+            return HandoverParcel(batches=None, offered=parcel.batches, turn=parcel.turn)
         if isinstance(parcel, Pull):
-            return HandoverParcel(parcel.batches, parcel.offer.batches, parcel.offer.turn, parcel.committed)
+            return HandoverParcel(
+                batches=parcel.batches, offered=parcel.offer.batches, turn=parcel.offer.turn, committed=parcel.committed
+            )
         assert isinstance(parcel, tuple), "a copy of gossip is (rumour, sender)"
         rumour: NamedRumour = parcel[0]
         step = next(step for step, handlers in enumerate(self.gossip_handlers) if handlers is actions)

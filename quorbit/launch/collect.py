@@ -44,10 +44,12 @@ _decode = msgspec.msgpack.Decoder(NodeReport).decode
 
 
 class ReportAssembler:
+    """Puts one node's report together from the pieces in which it arrives."""
+
     def __init__(self) -> None:
         self._pieces: dict[int, bytes] = {}
         self.node_report: NodeReport | None = None
-        self.copy = NodeReport([], [])
+        self.copy = NodeReport(records=[], counters=[])
         """What a node that the user has started has sent of its trace during the run."""
 
     def add_copy(self, copy: TraceCopy) -> None:
@@ -75,11 +77,9 @@ class ReportAssembler:
 
     def accounts(self) -> list[NodeCounters]:
         """Return the node's counters, one entry for each time that it was started."""
-        return (
-            [decode_counters(counters) for counters in self.node_report.counters]
-            if self.node_report is not None
-            else []
-        )
+        if self.node_report is None:
+            return []
+        return [decode_counters(counters) for counters in self.node_report.counters]
 
     def records(self, decode: Callable[[bytes], TraceRecord]) -> list[TraceRecord]:
         """Return the node's trace records, each decoded with `decode`. Errors from `decode` are not caught.
@@ -90,7 +90,8 @@ class ReportAssembler:
             return []
         records: list[TraceRecord] = []
         latest_ns = 0
-        for record in _with_released_copies(list(map(decode, self.node_report.records))):
+        decoded = list(map(decode, self.node_report.records))
+        for record in _with_released_copies(decoded):
             if isinstance(record, CarriedRecord | CopiesRecord | ReceivedRecord | SharedRecord | TransactionRecord):
                 # Gossip and mempools work outside the replica, so a late node may record them ahead of its events.
                 records.append(record)
@@ -108,10 +109,15 @@ class ReportAssembler:
 
 
 def _with_released_copies(records: Sequence[TraceRecord]) -> list[TraceRecord]:
-    """Replace the codes of held copies by their due times. A copy that was never released has found no route."""
+    """Fill in the due times of held copies, and leave out the `ReleasedRecord`s that supply them.
+
+    A copy whose due time was unknown when it was sent has a code in its place, such as -1000. A later `ReleasedRecord`
+    with that code has the time. A copy that was never released has found no route.
+    """
     released_ns: dict[int, int] = {}
     found: list[TraceRecord] = []
-    for record in reversed(records):  # a restarted node uses the same codes again
+    # Backwards, so that each copy gets the next release of its code: a restarted node uses the same codes again.
+    for record in reversed(records):
         if isinstance(record, ReleasedRecord):
             released_ns[record.code] = record.due_ns
         elif isinstance(record, SentRecord | CarriedRecord | CopiesRecord) and min(record.due_ns, default=0) <= HELD:
@@ -127,21 +133,22 @@ def with_stops(records: Sequence[TraceRecord], stops_ns: Iterable[int]) -> list[
 
     `stops_ns` lists the known times of death. A restart without a known death before it also gets such a record.
     """
-    unplaced = sorted(stops_ns, reverse=True)
+    unplaced = sorted(stops_ns, reverse=True)  # `pop` takes the earliest
     whole: list[TraceRecord] = []
 
     def stop(at_ns: int) -> None:
-        whole.append(StoppedRecord(max(at_ns, whole[-1].now_ns if whole else 0)))
+        """Add a stop at `at_ns`, or at the time of the previous record if that is later."""
+        previous_ns = whole[-1].now_ns if whole else 0
+        whole.append(StoppedRecord(max(at_ns, previous_ns)))
 
     for record in records:
         if isinstance(record, RestartedRecord):
-            dead = bool(whole) and isinstance(whole[-1], StoppedRecord)
             while unplaced and unplaced[-1] <= record.now_ns:
                 stop(unplaced.pop())
-                dead = True
-            # Nobody noticed this death: date it at the previous record, or at time 0 if there is none.
-            if not dead:
-                stop(whole[-1].now_ns if whole else 0)
+            follows_stop = bool(whole) and isinstance(whole[-1], StoppedRecord)
+            if not follows_stop:
+                # Nobody noticed this death: date it at the previous record, or at time 0 if there is none.
+                stop(0)
         whole.append(record)
     while unplaced:
         stop(unplaced.pop())
@@ -170,31 +177,43 @@ def undelivered(traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int) 
 
     Messages that were due while their receiver was down are counted separately from those that went missing.
     """
-    directions = Directions(len(traces))
-    due_ns: dict[int, list[int]] = {replica: [] for replica in traces}
-    # Announcements and requests of gossip can go missing, but a replica that is down loses no message with them.
-    control_ns: dict[int, list[int]] = {replica: [] for replica in traces}
-    for replica, records in traces.items():
-        for record in records:
-            if isinstance(record, SentRecord | CarriedRecord | CopiesRecord):
-                kept_ns = control_ns if isinstance(record, CopiesRecord) and not record.full else due_ns
-                for target, due in zip(_targets(record, replica, directions), record.due_ns, strict=True):
-                    if 0 <= due <= end_ns:
-                        kept_ns[target].append(due)
+    messages_ns, control_ns = _due_times(traces, end_ns)
     missing = down = 0
     for replica, records in traces.items():
-        dues = np.array(due_ns[replica], dtype=np.int64)
-        began_ns = 0
+        due_ns = np.array(messages_ns[replica], dtype=np.int64)
+        up_since_ns = 0
         for stopped_ns, restarted_ns in downtimes(records):
-            began_ns = end_ns + 1 if restarted_ns is None else restarted_ns
-            down += int(((stopped_ns <= dues) & (dues < began_ns)).sum())
-        dues = np.append(dues, np.array(control_ns[replica], dtype=np.int64))
+            up_since_ns = end_ns + 1 if restarted_ns is None else restarted_ns
+            is_due_while_down = (stopped_ns <= due_ns) & (due_ns < up_since_ns)
+            down += int(is_due_while_down.sum())
+        # Announcements and requests of gossip can go missing, but a replica that is down loses no message with them.
+        all_due_ns = np.append(due_ns, np.array(control_ns[replica], dtype=np.int64))
         # Count from the last restart only, because a crash can lose the records of earlier deliveries.
+        expected = int((all_due_ns >= up_since_ns).sum())
         delivered = sum(
             len(record.lateness_us) for record in _records_since_restart(records) if isinstance(record, DeliveredRecord)
         )
-        missing += max(0, int((dues >= began_ns).sum()) - delivered)
-    return Undelivered(missing, down)
+        missing += max(0, expected - delivered)
+    return Undelivered(missing=missing, down=down)
+
+
+def _due_times(
+    traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int
+) -> tuple[dict[int, list[int]], dict[int, list[int]]]:
+    """Return the due times up to `end_ns` by receiver: of messages, and of gossip's announcements and requests."""
+    directions = Directions(len(traces))
+    messages_ns: dict[int, list[int]] = {replica: [] for replica in traces}
+    control_ns: dict[int, list[int]] = {replica: [] for replica in traces}
+    for sender, records in traces.items():
+        for record in records:
+            if not isinstance(record, SentRecord | CarriedRecord | CopiesRecord):
+                continue
+            is_control = isinstance(record, CopiesRecord) and not record.full
+            by_receiver = control_ns if is_control else messages_ns
+            for target, due_ns in zip(_targets(record, sender, directions), record.due_ns, strict=True):
+                if 0 <= due_ns <= end_ns:  # a dropped copy has a negative time
+                    by_receiver[target].append(due_ns)
+    return messages_ns, control_ns
 
 
 def _targets(
@@ -203,8 +222,10 @@ def _targets(
     """Return the receivers of the sent message in `record`, expanding a broadcast into a list of replicas."""
     if isinstance(record, CopiesRecord):
         return record.targets
-    listed = record.targets if isinstance(record, SentRecord) else None
-    return listed or directions.targets(sender, record.to).tolist()
+    if isinstance(record, SentRecord) and record.targets:
+        return record.targets
+    targets: list[int] = directions.targets(sender, record.to).tolist()
+    return targets
 
 
 def downtimes(records: Sequence[TraceRecord]) -> Iterator[tuple[int, int | None]]:
@@ -215,7 +236,8 @@ def downtimes(records: Sequence[TraceRecord]) -> Iterator[tuple[int, int | None]
     stopped_ns: int | None = None
     for record in records:
         if isinstance(record, StoppedRecord):
-            stopped_ns = record.now_ns if stopped_ns is None else stopped_ns
+            if stopped_ns is None:  # of several stops in a row, the first counts
+                stopped_ns = record.now_ns
         elif isinstance(record, RestartedRecord) and stopped_ns is not None:
             yield stopped_ns, record.now_ns
             stopped_ns = None
@@ -244,7 +266,8 @@ def replay(
         for replica, records in traces.items()
         for number, record in enumerate(records)
     )
-    # Observers recognise an arriving message by its envelope.
+    # Observers recognise an arriving message by its envelope. The key is (sender, signature, receiver), where the
+    # receiver None stands for any.
     envelopes: dict[tuple[ReplicaId, bytes, ReplicaId | None], Envelope] = {}
     for _, _, replica, number in ordered:
         record = traces[replica][number]
@@ -254,14 +277,17 @@ def replay(
             for lane, first, end in record.batches:
                 lanes.known(replica, lane).add(first, end)
         elif isinstance(record, SentRecord) and trace.observes_received:
-            sent = replica, record.message.signature
-            envelopes[*sent, record.to] = record.replay_envelope(trace, replica)
+            signature = record.message.signature
+            sent = record.replay_envelope(trace, replica)
+            envelopes[replica, signature, record.to] = sent
             # Gossip takes an attacker's proposal to replicas to which it was not addressed.
-            envelopes.setdefault((*sent, None), envelopes[*sent, record.to])
+            envelopes.setdefault((replica, signature, None), sent)
         elif isinstance(record, ReceivedRecord):
-            sent = record.sender, record.signature
-            if (envelope := envelopes.get((*sent, replica)) or envelopes.get((*sent, None))) is not None:
-                trace.received(record.due_ns, replica, envelope)
+            arrived = envelopes.get((record.sender, record.signature, replica))
+            if arrived is None:
+                arrived = envelopes.get((record.sender, record.signature, None))
+            if arrived is not None:
+                trace.received(record.due_ns, replica, arrived)
         else:
             record.replay(trace, replica)
 
@@ -288,4 +314,6 @@ def _precedence(record: TraceRecord) -> tuple[int, int]:
     """Return the sort key for simultaneous records: restarts first, then proposals by height, then all others."""
     if isinstance(record, RestartedRecord):
         return 0, 0
-    return (1, record.block.height) if isinstance(record, ProposedRecord) else (2, 0)
+    if isinstance(record, ProposedRecord):
+        return 1, record.block.height
+    return 2, 0
