@@ -40,12 +40,22 @@ class SteppedNode:
     """A node that has the number and the key of its first replica. The others' stores lie beside that replica's."""
 
     def __init__(self, assignment: NodeAssignment) -> None:
-        run, first = assignment.run, assignment.replicas[0]
-        self._run, self._number, self._folder = run, first.replica, first.store.parent
+        first = assignment.replicas[0]
+        self._run = assignment.run
+        self._number = first.replica
+        self._folder = first.store.parent
+        incoming = topics.node_config(self._run, self._number)
+        outgoing = topics.outgoing(self._run, self._number, LAUNCHER)
         # If the engine dies or gives up, its cleanup process ends this one.
-        self._mailbox = Mailbox(assignment.broker, [topics.node_config(run, first.replica)], self._accept, math.inf)
-        publish = partial(self._mailbox.link.publish, topics.outgoing(run, first.replica, LAUNCHER))
-        self._session = Session(run, first.replica, LAUNCHER, time.monotonic_ns(), first.key, publish)
+        self._mailbox = Mailbox(assignment.broker, topics=[incoming], receive=self._accept, patience_s=math.inf)
+        self._session = Session(
+            self._run,
+            me=self._number,
+            peer=LAUNCHER,
+            incarnation=time.monotonic_ns(),  # greater at each start, as the engine requires
+            key=first.key,
+            publish=partial(self._mailbox.link.publish, outgoing),
+        )
         self._engine_key: bytes | None = None
         self._refused = Counter[str]()
         self._replies: list[Reply] = []
@@ -65,16 +75,24 @@ class SteppedNode:
             raise
 
     def _serve(self, replicas: SteppedReplicas) -> NoReturn:
+        """Report to the engine, which answers with a batch of orders, and work on these until the next report."""
         orders: deque[Order] = deque()
         while True:
-            orders += _decode_orders(self._report())
+            batch = self._report()
+            orders += _decode_orders(batch)
             report_at_s = time.monotonic() + _REPORT_INTERVAL_S
-            while orders and not (self._replies and (time.monotonic() > report_at_s or _is_restart(orders[0]))):
+            while orders:
+                if self._replies:
+                    is_report_due = time.monotonic() > report_at_s
+                    if is_report_due or _is_restart(orders[0]):
+                        break
                 order = orders.popleft()
                 if order.writes:
                     replicas.write(order.writes)
-                reply = Handled([], {}) if order.step is None else replicas.handle(order.step, order.clock_ns)
-                self._replies.append(reply)
+                if order.step is None:
+                    self._replies.append(Handled(effects=[], misbehaviours={}))
+                else:
+                    self._replies.append(replicas.handle(order.step, order.clock_ns))
 
     def _ask(self, question: Question) -> bytes:
         self._replies.append(question)
@@ -82,7 +100,8 @@ class SteppedNode:
 
     def _report(self) -> bytes:
         """Send the replies so far, and return the engine's next message."""
-        usage = Usage(time.process_time(), (peak_memory_bytes() or 0) / 1e6, dict(self._refused))
+        peak_bytes = peak_memory_bytes() or 0
+        usage = Usage(cpu_s=time.process_time(), peak_rss_mb=peak_bytes / 1e6, refused=dict(self._refused))
         self._session.send(encode(Report(self._replies, usage)))
         self._replies.clear()
         return self._receive()
@@ -107,5 +126,8 @@ class SteppedNode:
 
 
 def _is_restart(order: Order) -> bool:
-    """A restart may take several handler timeouts, which the engine allows only while it waits for that order."""
+    """Return True if `order` restarts a replica. The node must then report its earlier replies first.
+
+    A restart may take several handler timeouts, which the engine allows only while it waits for that very order.
+    """
     return isinstance(order.step, Start) and order.step.now_ns > 0

@@ -58,16 +58,18 @@ class _Stores:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._open: dict[int, SqliteStore] = {}
-        files, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-        with suppress(ValueError, OSError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (max(files, _WANTED_FILES), most))
-            files = max(files, _WANTED_FILES)
+        files, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+        wanted = max(files, _WANTED_FILES)
+        with suppress(ValueError, OSError):  # if the system refuses, the old limit stays
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard_limit))
+            files = wanted
         self._limit = files // _FILES_PER_STORE
 
     def __getitem__(self, replica: int) -> SqliteStore:
         if replica not in self._open:
             if len(self._open) >= self._limit:
-                self._open.popitem()[1].close()  # the newest, because replicas write in turn
+                _, newest = self._open.popitem()  # not the oldest, because replicas write in turn
+                newest.close()
             self._open[replica] = SqliteStore(self._folder / f"{replica}.sqlite")
         return self._open[replica]
 
@@ -82,7 +84,8 @@ class _CallingHost(Host):
         return self.handle("on_start", now_ns, self._replica.start, recovered)
 
     def handle(self, event: Event, now_ns: int, handler: Callable[..., Any], *details: object) -> Sequence[Effect]:
-        self._now_ns, self._event = now_ns, event
+        self._now_ns = now_ns
+        self._event = event
         if isinstance(event, Envelope) and not self._notary.check(event):  # the engine has found it valid
             raise self.blame(event, _BROKEN_SIGNATURE)
         effects = self._call(event, handler, *details, now_ns)
@@ -91,19 +94,24 @@ class _CallingHost(Host):
         return effects
 
     def encode_effect(self, effect: Effect) -> tuple[int, bytes]:
+        """Return the effect's index in `EFFECT_TYPES`, and its encoding. A `Persist` sends only its key."""
         try:
             if isinstance(effect, Persist | Send | Broadcast):
                 kind = type(effect.value if isinstance(effect, Persist) else effect.message)
                 if kind not in self.contract.checked:
                     self._validate_new_type(kind, effect)
-            return _EFFECT_NUMBERS[type(effect)], encode(effect.key if isinstance(effect, Persist) else effect)
+            number = _EFFECT_NUMBERS[type(effect)]
+            content = effect.key if isinstance(effect, Persist) else effect
+            return number, encode(content)
         except Exception as error:
             raise self.blame_effects([effect], error) from error
 
     def blame_effects(self, effects: Sequence[Effect], error: Exception) -> Exception:
         """Return the `ProtocolError` for the first invalid effect, or `error` if all are valid."""
-        fault = next(filter(None, map(self.contract.fault_in, effects)), None)
-        return error if fault is None else self.blame(self._event, fault)
+        for effect in effects:
+            if fault := self.contract.fault_in(effect):
+                return self.blame(self._event, fault)
+        return error
 
 
 class SteppedReplicas:
@@ -112,15 +120,19 @@ class SteppedReplicas:
     def __init__(self, config: SteppedConfig, folder: Path, ask: Callable[[Question], bytes]) -> None:
         self.current: list[_CallingHost] = []
         """The host of the latest step, in a list for the watchdog."""
-        self._run = run = config.run
+        run = config.run
+        protocol = run.protocol_class()
+        self._run = run
         self._patience_s = config.patience_s
         self._ask_engine = ask
         self._engine: Any = SimpleNamespace(**{name: partial(self._ask, name) for name in QUESTIONS})
-        self._protocol = protocol = run.protocol_class()
+        """Has a function for each of the `QUESTIONS`, which asks the engine. It also stands in for the `Executor`."""
+        self._protocol = protocol
         self._contract = run.contract(protocol)
         self._decode = decoder(run.wire_messages(protocol)).decode
         forecast = NO_FORECAST if config.forecast is None else config.forecast.forecast()
-        self._terms = run.terms(protocol, forecast, self._engine.route_rates if config.has_route_rates else None)
+        route_rates = self._engine.route_rates if config.has_route_rates else None
+        self._terms = run.terms(protocol, forecast, route_rates)
         self._notary = run.seeded_notary()
         self._clock = VirtualClock()
         self._stores = _Stores(folder)
@@ -130,6 +142,7 @@ class SteppedReplicas:
         self._envelopes: Cache[tuple[int, bytes], Envelope] = Cache(limit=_CACHED)
         self._valid_blocks: Cache[BlockId, bool] = Cache(limit=_CACHED)
         self._first_question_s: float | None = None
+        """The process's CPU time at the first question of the latest step."""
 
     def write(self, count: int) -> None:
         """Store the first `count` values that the latest step persisted, in one transaction."""
@@ -175,14 +188,16 @@ class SteppedReplicas:
     def _envelope_of(self, step: Receive) -> Envelope:
         """Return an envelope that the message's receivers share, so that a process verifies it only once."""
         key = step.sender, fingerprint(step.message)
-        return self._envelopes.get(key) or self._envelopes.put(key, Envelope(step.sender, self._decode(step.message)))
+        if (envelope := self._envelopes.get(key)) is not None:
+            return envelope
+        return self._envelopes.put(key, Envelope(step.sender, self._decode(step.message)))
 
     def _create_host(self, me: ReplicaId) -> _CallingHost:
         spawn = self._run.spawner(
             self._protocol,
             me,
-            self._engine.payloads,
-            self._misbehaviours,
+            payloads=self._engine.payloads,
+            misbehaviours=self._misbehaviours,
             executor=None if self._run.application is None else self._engine,
             clock=self._clock,
             valid=self._is_valid,
@@ -206,13 +221,17 @@ class SteppedReplicas:
         return self._valid_blocks[block.id]
 
     def _ask(self, name: str, *arguments: object) -> Any:
-        # The wait is hidden from the watchdog, so a handler that asks for ever is limited by its CPU time.
+        """Have the engine call its function `name`, one of the `QUESTIONS`, and return the result."""
         (host,) = self.current
-        event, host.handling = host.handling, None
-        self._first_question_s = self._first_question_s or time.process_time()
+        # The wait is hidden from the watchdog, so a handler that asks for ever is limited by its CPU time.
+        event = host.handling
+        host.handling = None
+        if self._first_question_s is None:
+            self._first_question_s = time.process_time()
         limit_s = self._patience_s * count_timeouts(host, event)
         if time.process_time() - self._first_question_s > limit_s:
             raise BreachError(overdue_fault(limit_s))
         answer = self._ask_engine(Question(name, encode(arguments)))
         host.handling = event
-        return msgspec.msgpack.decode(answer, type=QUESTIONS[name][1])
+        _, answer_type = QUESTIONS[name]
+        return msgspec.msgpack.decode(answer, type=answer_type)

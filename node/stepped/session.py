@@ -29,12 +29,16 @@ class Session:
         self.piece_bytes = PIECE_BYTES
         self.asked_again = False
         """True if the peer has repeated a message since this end last sent one."""
-        self._run, self._me, self._peer, self._incarnation = run, me, peer, incarnation
+        self._run = run
+        self._me = me
+        self._peer = peer
+        self._incarnation = incarnation
         self._signer = FrameSigner(run, me, incarnation, key)
         self._publish = publish
-        self._serial = 1
-        self._sent = self._received = 0
-        self._pieces: list[bytes] = []
+        self._serial = 1  # of the peer's latest frame; the first is its greeting
+        self._sent = 0  # this and the next count whole messages
+        self._received = 0
+        self._pieces: list[bytes] = []  # of the message that is arriving
         self._unanswered: list[Body] = []
 
     def greet(self, greeting: Body) -> None:
@@ -44,11 +48,13 @@ class Session:
         self._sent += 1
         offsets = range(0, len(message), self.piece_bytes)
         for index, offset in enumerate(offsets):
-            self._send(Piece(index, len(offsets), message[offset : offset + self.piece_bytes], self._sent))
+            data = message[offset : offset + self.piece_bytes]
+            self._send(Piece(index=index, count=len(offsets), data=data, message=self._sent))
 
     def repeat(self) -> None:
         """Send again what the peer has not answered, in new frames, which it can tell from replayed ones."""
-        bodies, self._unanswered = self._unanswered, []
+        bodies = self._unanswered
+        self._unanswered = []  # `_send` fills it again
         self.asked_again = False
         for body in bodies:
             self._send(body)
@@ -71,12 +77,18 @@ class Session:
         self._publish(self._signer.sign(self._peer, body))
 
     def _add(self, piece: Piece) -> None:
-        if piece.message <= self._received:
-            self.asked_again |= piece.index == 0
-        elif piece.index == len(self._pieces):
-            self._pieces.append(piece.data)
-            if len(self._pieces) == piece.count:
-                self.inbox.append(b"".join(self._pieces))
-                self._received += 1
-                self._pieces.clear()
-                self._unanswered.clear()
+        """Collect `piece`, and put the message that it completes into the inbox."""
+        is_repeated = piece.message <= self._received
+        if is_repeated:
+            if piece.index == 0:  # so that a message of many pieces counts once
+                self.asked_again = True
+            return
+        is_next_piece = piece.index == len(self._pieces)
+        if not is_next_piece:
+            return
+        self._pieces.append(piece.data)
+        if len(self._pieces) == piece.count:
+            self.inbox.append(b"".join(self._pieces))
+            self._received += 1
+            self._pieces.clear()
+            self._unanswered.clear()  # the peer's message confirms ours

@@ -4,6 +4,7 @@ import math
 import os
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from itertools import takewhile, zip_longest
 from typing import IO, Final, NamedTuple
 
@@ -51,7 +52,8 @@ class ActionObserver(Observer):
         self._note = note
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
-        message, to = envelope.message, "all" if envelope.to is None else f"replica {envelope.to}"
+        message = envelope.message
+        to = "all" if envelope.to is None else f"replica {envelope.to}"
         content = f"{envelope.size_bytes:,} bytes, signature {message.signature[:4].hex()}"
         self._note(now_ns, envelope.sender, f"sends {message.kind} ({content}) to {to}")
 
@@ -96,7 +98,7 @@ def _digest(machine: Machine) -> str:
 class ActionLog:
     """The actions of a run, in a file, because a long run has millions.
 
-    What a full disk does not take stays in memory, so that the run keeps its result when the nodes fail of it.
+    If the disk is full, the rest stays in memory. So a run whose nodes fail for lack of space still has a result.
     """
 
     def __init__(self, file: IO[bytes]) -> None:
@@ -113,12 +115,19 @@ class ActionLog:
                 del self._unwritten[:size_bytes]
 
     def read(self, until_ns: float, add_more: Callable[[], bool] = lambda: False) -> Iterator[Action]:
-        """Yield the actions of the events before `until_ns`. The log ends once `add_more()` is False."""
+        """Yield the actions of the events before `until_ns`.
+
+        At the end of the log, `add_more()` is called. It may add actions, and returns False if no more will come.
+        """
         return takewhile(lambda action: action.turn[0] < until_ns, self._read(add_more))
 
     def _read(self, add_more: Callable[[], bool]) -> Iterator[Action]:
-        offset, unfinished = 0, b""
-        while (data := self._bytes_from(offset)) or add_more():
+        offset = 0
+        unfinished = b""  # the beginning of a line whose end has not been read yet
+        while True:
+            data = self._bytes_from(offset)
+            if not data and not add_more():
+                return
             offset += len(data)
             *lines, unfinished = (unfinished + data).split(b"\n")
             yield from map(_decode_action, lines)
@@ -130,12 +139,15 @@ class ActionLog:
 
 
 class Comparison(Observer):
-    """Compares the actions on nodes with those of virtual time, which are in `log`, and whose restarts it observes."""
+    """Compares the actions on nodes with those in virtual time, which are in `log`.
+
+    It also observes the run in virtual time, so that it can say if a replica has restarted before a difference.
+    """
 
     def __init__(self, log: ActionLog) -> None:
         self.difference: str | None = None
         self.is_of_first_attempt = False
-        """True unless the latest attempt's actions show the `difference`."""
+        """True if the `difference` was kept from the first attempt on nodes, or is a wrong prediction of it."""
         self.written: str | None = None
         """The file of the user's code that has ruled out the run in virtual time."""
         self._log = log
@@ -153,24 +165,13 @@ class Comparison(Observer):
         An earlier attempt's difference stays, unless this one has its own.
         """
         until_ns = math.inf if complete else engine.clock.now_ns
-
-        def advance() -> bool:
-            if virtual.machine.clock.now_ns >= until_ns:
-                return False
-            if virtual.error is not None:
-                raise virtual.error
-            if virtual.written is not None:
-                raise RefusedWriteError(virtual.written)
-            if not virtual.running:
-                return False
-            if stopping():
-                raise InterruptedError
-            virtual.advance()
-            return True
-
-        equal, difference = 0, None
+        actions_on_nodes = log.read(until_ns)
+        expected_actions = self._log.read(until_ns, add_more=partial(_advance, virtual, until_ns, stopping))
+        equal = 0
+        difference = None
         try:
-            for on_nodes, expected in zip_longest(log.read(until_ns), self._log.read(until_ns, advance)):
+            for on_nodes, expected in zip_longest(actions_on_nodes, expected_actions):
+                # The first field, `turn`, only orders the actions.
                 if on_nodes is None or expected is None or on_nodes[1:] != expected[1:]:
                     difference = self._describe(on_nodes, expected)
                     break
@@ -184,35 +185,41 @@ class Comparison(Observer):
         is_whole = complete and self.written is None
         if is_whole and difference is None and _digest(virtual.machine) != _digest(engine):
             difference = "the replicas act alike, but the digests differ; is the application deterministic?"
-        if difference is not None or self.difference is None:
-            self._equal, self.difference = equal, difference
-        else:
+        keeps_earlier_difference = difference is None and self.difference is not None
+        if keeps_earlier_difference:
             self.is_of_first_attempt = True
+        else:
+            self._equal = equal
+            self.difference = difference
         return complete
 
     def add_misprediction(self, sentence: str) -> None:
         """Fail the check for a difference that no action shows, such as another timer, or the death of a node."""
         if self.difference is None:
-            self._equal, self.difference, self.is_of_first_attempt = 0, sentence, True
+            self._equal = 0
+            self.difference = sentence
+            self.is_of_first_attempt = True
 
     def verdict(self, *, complete: bool) -> Verdict:
         if self.difference is not None:
             detail = f"the runs differ after {self._equal:,} events" if self._equal else "the runs differ"
             when = "in the first attempt on nodes, " if self.is_of_first_attempt else ""
-            return Verdict(NAME, "model", False, detail, (when + self.difference,))
+            return Verdict(NAME, "model", ok=False, detail=detail, violations=(when + self.difference,))
         if self.written is not None:
             return not_applicable(NAME, "model", describe_write(self.written))
         if not complete:
             return not_applicable(NAME, "model", "the run was stopped before the comparison ended")
         if not self._equal:
             return not_applicable(NAME, "model", "the run had no events")
-        return Verdict(NAME, "model", True, f"{self._equal:,} events")
+        return Verdict(NAME, "model", ok=True, detail=f"{self._equal:,} events")
 
     def _describe(self, on_nodes: Action | None, virtual: Action | None) -> str:
+        """Describe the first two actions that differ. None stands for a run that has no further action."""
         first = min(each for each in (on_nodes, virtual) if each is not None)
-        if on_nodes and virtual and (on_nodes.turn[0], on_nodes.replica) == (virtual.turn[0], virtual.replica):
+        if on_nodes is not None and virtual is not None and _are_counterparts(on_nodes, virtual):
+            first = on_nodes
             when = "" if virtual.now_ns == on_nodes.now_ns else f" at {format_seconds(virtual.now_ns)} s"
-            first, what = on_nodes, f"{on_nodes.text} on its node, but in virtual time it {virtual.text}{when}"
+            what = f"{on_nodes.text} on its node, but in virtual time it {virtual.text}{when}"
         elif first is on_nodes:
             what = f"{first.text} on its node, but not in virtual time"
         else:
@@ -222,3 +229,27 @@ class Comparison(Observer):
         if not restarts_ns:
             return f"{found}; the usual causes are {_ANY_TIME}"
         return f"{found}; it restarted at {format_seconds(restarts_ns[-1])} s, so look for {_AFTER_RESTART}"
+
+
+def _are_counterparts(one: Action, other: Action) -> bool:
+    """Return True if one replica took both actions, after events of the same time."""
+    return one.replica == other.replica and one.turn[0] == other.turn[0]
+
+
+def _advance(virtual: VirtualRun, until_ns: float, stopping: Callable[[], bool]) -> bool:
+    """Run one more slice in virtual time. Return False instead if that run has reached `until_ns` or its end.
+
+    Raises the error that has ended the run, or `InterruptedError` if `stopping()`.
+    """
+    if virtual.machine.clock.now_ns >= until_ns:
+        return False
+    if virtual.error is not None:
+        raise virtual.error
+    if virtual.written is not None:
+        raise RefusedWriteError(virtual.written)
+    if not virtual.running:
+        return False
+    if stopping():
+        raise InterruptedError
+    virtual.advance()
+    return True

@@ -33,6 +33,7 @@ class _Pipeline:
     unreplied: int = 0
     """Number of orders that the node has been sent, and has not replied to."""
     wants_orders: bool = False
+    """True if the node has reported, and waits for a batch."""
     ends: bool = False
     """True if the last order of the present process has been sent."""
 
@@ -41,14 +42,22 @@ class _Pipeline:
         if (replies := self.node.take_replies()) is not None:
             self.replies += replies
             self.unreplied -= sum(not isinstance(each, Question) for each in replies)
+            # After a `Question` the node waits for the answer instead, and after `Failed` it ends.
             self.wants_orders = not replies or isinstance(replies[-1], Handled)
-        if self.wants_orders and (self.unreplied or (self.unsent and not self.ends)):
+        if not self.wants_orders:
+            return
+        # A node that has reported in the middle of a batch needs another to go on, even an empty one.
+        is_within_batch = self.unreplied > 0
+        has_new_orders = bool(self.unsent) and not self.ends
+        if is_within_batch or has_new_orders:
             self._send_batch()
 
     def _send_batch(self) -> None:
-        batch, size_bytes = [], 0
+        batch = []
+        size_bytes = 0
         while self.unsent and size_bytes < _BATCH_BYTES and not self.ends:
-            _, order, self.ends = self.unsent.popleft()
+            _, order, is_last = self.unsent.popleft()
+            self.ends = is_last  # later orders are for the process that replaces this one
             batch.append(msgspec.Raw(order))
             size_bytes += len(order)
         self.unreplied += len(batch)
@@ -60,9 +69,12 @@ class Dispatcher:
     """Gets the replies to the orders of the engine that has this `clock`. Without `virtual`, orders travel singly."""
 
     def __init__(self, pool: NodePool, clock: VirtualClock, virtual: VirtualRun | None) -> None:
-        self._pool, self._clock, self._virtual = pool, clock, virtual
+        self._pool = pool
+        self._clock = clock
+        self._virtual = virtual
         self._pipelines = {node.replicas[0]: _Pipeline(node) for node in pool.nodes}
         self._predicted: deque[bytes] = deque()
+        """The predicted orders of all nodes that the engine has yet to give, in the order in which it should."""
         self._predicted_bytes = 0
 
     def reply_to(self, order: NodeOrder, answer: Callable[[Question], bytes], timeout_s: float) -> Reply:
@@ -71,12 +83,15 @@ class Dispatcher:
         Raises `MispredictedError`, and the errors of `NodePool`.
         """
         pipeline = self._pipelines[order.node]
-        if not self._confirm(order.order):
+        was_predicted = self._confirm(order.order)
+        if not was_predicted:  # a predicted order is in the pipeline already
             pipeline.unsent.append(order)
         while isinstance(reply := self._next_reply(pipeline, timeout_s), Question):
             pipeline.node.send(answer(reply))
         if order.is_last:
-            pipeline.ends = pipeline.wants_orders = False
+            # The process is about to be killed. The next one gets orders once it has sent its first report.
+            pipeline.ends = False
+            pipeline.wants_orders = False
         return reply
 
     def stop_predicting(self) -> None:
@@ -91,23 +106,32 @@ class Dispatcher:
         self._update()
 
     def _confirm(self, order: bytes | None) -> bool:
-        """Compare `order` with its prediction. Return False if there are no predictions, or none any more."""
+        """Return True if `order` is the next predicted one, and False if the run goes without predictions.
+
+        None stands for the end of the orders. Raises `MispredictedError` if the prediction differs.
+        """
         while not self._predicted and self._may_predict():
             self._predict()
-        if self._virtual is None or (self._virtual.written is not None and not self._predicted):
+        if self._virtual is None:
+            return False
+        was_cut_short = self._virtual.written is not None
+        if was_cut_short and not self._predicted:
             return False
         predicted = self._predicted.popleft() if self._predicted else None
         if predicted != order:
-            found, expected = ("no further event" if each is None else describe(each) for each in (order, predicted))
+            found = "no further event" if order is None else describe(order)
+            expected = "no further event" if predicted is None else describe(predicted)
             raise MispredictedError(f"the nodes get {found}, but virtual time has {expected}")
-        self._predicted_bytes -= len(order or b"")
+        if order is not None:
+            self._predicted_bytes -= len(order)
         return True
 
     def _may_predict(self) -> bool:
         virtual = self._virtual
         if virtual is None or not virtual.running:
             return False
-        lead = max(len(self._predicted), virtual.machine.clock.delivered - self._clock.delivered)
+        events_ahead = virtual.machine.clock.delivered - self._clock.delivered
+        lead = max(len(self._predicted), events_ahead)
         return lead < _LEAD_EVENTS and self._predicted_bytes < _LEAD_BYTES
 
     def _predict(self) -> None:

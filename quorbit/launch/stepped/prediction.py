@@ -49,29 +49,37 @@ class VirtualRun:
         self._code = CodeFiles.of(machine.setup.scenario)
         self.writes = Counter[int]()
         """The value of `Order.writes` in each node's next order."""
-        self._limits = patience_s, last_resort
+        self._patience_s = patience_s
+        self._last_resort = last_resort
         self._new: list[NodeOrder] = []
         for group in groups:
             for me in group:
-                _Recorder(self, machine.hosts[me], group[0], alone=len(group) == 1)
+                # The recorder installs itself in the host.
+                _Recorder(self, machine.hosts[me], node=group[0], alone=len(group) == 1)
 
     def advance(self) -> list[NodeOrder]:
         """Run a slice of events, and return the orders that they would have been on nodes."""
-        machine, self._new = self.machine, []
+        machine = self.machine
+        self._new = []
         events = _SLICE_EVENTS if len(machine.hosts) > 1 else 1  # a replica alone may make many blocks at one event
         try:
-            with only_reading(self._code), gc_disabled(), watched(machine.hosts, *self._limits):
+            with only_reading(self._code), gc_disabled(), watched(machine.hosts, self._patience_s, self._last_resort):
                 self.running = machine.clock.run(machine.setup.config.duration_ns, events)
-                for host in () if self.running else machine.hosts:
-                    host.close()
+                if not self.running:
+                    for host in machine.hosts:
+                        host.close()
         except RefusedWriteError as error:
-            self.running, self.written = False, error.path
+            self.running = False
+            self.written = error.path
         except Exception as error:
-            self.running, self.error = False, error
+            self.running = False
+            self.error = error
         return self._new
 
     def note(self, node: int, step: Step | None) -> None:
-        order = Order(self.writes.pop(node, 0), self.machine.clock.now_ns, step)
+        """Predict the order that has `node` take `step`. With None, the order is the last before the node is killed."""
+        writes = self.writes.pop(node, 0)
+        order = Order(writes, self.machine.clock.now_ns, step)
         self._new.append(NodeOrder(node, encode(order), is_last=step is None))
 
 
@@ -79,8 +87,11 @@ class _Recorder:
     """Stands between a host and its replica and store, as the stand-in for a node does."""
 
     def __init__(self, run: VirtualRun, host: Host, node: int, *, alone: bool) -> None:
-        self._run, self._me, self._node, self._alone = run, host.me, node, alone
-        self._spawn, self._store = host.relocate(self.spawn, self, self.crash)
+        self._run = run
+        self._me = host.me
+        self._node = node
+        self._alone = alone
+        self._spawn, self._store = host.relocate(spawn=self.spawn, store=self, on_crash=self.crash)
         self._replica: StateMachine
 
     def spawn(self) -> _Recorder:
@@ -88,7 +99,7 @@ class _Recorder:
         return self
 
     def crash(self) -> None:
-        if self._alone:
+        if self._alone:  # a node with other replicas is not killed
             self._run.note(self._node, None)
 
     def put(self, key: str | bytes, value: msgspec.Struct) -> None:

@@ -115,24 +115,23 @@ class NodePool:
     ) -> None:
         """Start the broker, and prepare one node for each group of replicas. Each is sent `config` when it starts."""
         self._key = SigningKey.generate()
-        self._run = run = run_name(self._key.public)
+        self._run = run_name(self._key.public)
         self._config = config
         self._stopping = stopping
         self._checked_outages = 0
-        self._access = access = open_broker(broker, run, [group[:1] for group in groups], cleanup, listen)
-        self.broker_name = access.name
+        first_replicas = [group[:1] for group in groups]  # a node has the number and the key of its first replica
+        self._access = open_broker(broker, self._run, first_replicas, cleanup, listen)
+        self.broker_name = self._access.name
         self.refused = Counter[str]()
-        self.nodes: list[NodeHandle] = []
-        for group, address in zip(groups, access.nodes, strict=True):
-            key = SigningKey.generate()
-            spec = NodeSpec(run, {group[0]: key}, address, not isinstance(broker, BrokerAddress))
-            program = LocalProcess(spec, cleanup)
-            program.command.append("--stepped")
-            # Sets are ordered differently in each node, as in a deployment, but alike in each repetition of the run.
-            program.environment["PYTHONHASHSEED"] = str(group[0] + 1)
-            self.nodes.append(NodeHandle(group, key.public, program))
-        self._by_topic = {topics.outgoing(run, node.replicas[0], LAUNCHER): node for node in self.nodes}
-        self._mailbox = Mailbox(access.launcher, list(self._by_topic), self._accept, RECONNECT_TIMEOUT_S)
+        own_broker = not isinstance(broker, BrokerAddress)
+        self.nodes = [
+            self._prepare_node(group, address, cleanup, own_broker=own_broker)
+            for group, address in zip(groups, self._access.nodes, strict=True)
+        ]
+        self._by_topic = {topics.outgoing(self._run, node.replicas[0], LAUNCHER): node for node in self.nodes}
+        self._mailbox = Mailbox(
+            self._access.launcher, topics=list(self._by_topic), receive=self._accept, patience_s=RECONNECT_TIMEOUT_S
+        )
 
     def start(self) -> None:
         is_external = self._access.launcher in self._access.nodes  # ours may be slow to start on a busy machine
@@ -160,6 +159,18 @@ class NodePool:
         self._await_greeting(node)
         self._wait(node, done, timeout_s)
 
+    def _prepare_node(
+        self, replicas: Sequence[int], address: BrokerAddress, cleanup: CleanupProcess, *, own_broker: bool
+    ) -> NodeHandle:
+        number = replicas[0]
+        key = SigningKey.generate()
+        spec = NodeSpec(self._run, keys={number: key}, broker=address, own_broker=own_broker)
+        program = LocalProcess(spec, cleanup)
+        program.command.append("--stepped")
+        # Sets are ordered differently in each node, as in a deployment, but alike in each repetition of the run.
+        program.environment["PYTHONHASHSEED"] = str(number + 1)
+        return NodeHandle(replicas, key.public, program)
+
     def _check_permissions(self, patience_s: float) -> None:
         self._checked_outages = len(self._mailbox.link.outages)
         self._mailbox.run(check_permissions(self._access, self._run, patience_s))
@@ -178,26 +189,34 @@ class NodePool:
 
     def _await_greeting(self, node: NodeHandle) -> None:
         # Ten times what real-time nodes get, because a busy machine is no reason to give up here.
-        self._wait(node, lambda: node.session, 10 * (READY_TIMEOUT_S + READY_TIMEOUT_S_PER_NODE * len(self.nodes)))
+        timeout_s = 10 * (READY_TIMEOUT_S + READY_TIMEOUT_S_PER_NODE * len(self.nodes))
+        self._wait(node, lambda: node.session is not None, timeout_s)
 
     def _wait(self, node: NodeHandle, done: Callable[[], object], timeout_s: float) -> None:
+        """Wait until `done()`, and meanwhile repeat what `node` has not answered.
+
+        The node has timed out once `timeout_s` have passed, not counting the time for which it waited for a CPU.
+        """
         ticks = 0
         deadline_s = None  # set at the first tick, so that a prompt answer costs no look at the node's clock
         while not self._mailbox.wait(done):
             node.check_alive()
             ticks += 1
-            if ticks * TICK_S > _STOPPING_S and self._stopping():
+            waited_s = ticks * TICK_S
+            if waited_s > _STOPPING_S and self._stopping():
                 raise InterruptedError
             if not self._mailbox.link.connected.is_set():
                 deadline_s = None  # an outage is not the node's fault, and the link has a timeout of its own
                 continue
-            if node.session is not None and ticks % round(REPEAT_S / TICK_S) == 0:
-                if len(self._mailbox.link.outages) > self._checked_outages:  # it may be back with other settings
+            is_time_to_repeat = ticks % round(REPEAT_S / TICK_S) == 0
+            if node.session is not None and is_time_to_repeat:
+                had_new_outage = len(self._mailbox.link.outages) > self._checked_outages
+                if had_new_outage:  # the broker may be back with other settings
                     self._check_permissions(RECONNECT_TIMEOUT_S)
                 node.session.repeat()
             if deadline_s is None:
                 deadline_s = node.unqueued_time_s() + timeout_s
-            if ticks * TICK_S > timeout_s and node.unqueued_time_s() > deadline_s:
+            if waited_s > timeout_s and node.unqueued_time_s() > deadline_s:
                 error = self._blame_silence(node, timeout_s)
                 if not self._mailbox.wait(done, REPEAT_S):  # the broker may just have woken up
                     raise error
@@ -219,13 +238,17 @@ class NodePool:
             self.refused[refused.reason.name.lower()] += 1
 
     def _open_session(self, node: NodeHandle, topic: str, greeting: bytes) -> Session:
-        frame, number = parse_frame(greeting), node.replicas[0]
+        """Answer the greeting of a newly started process, and send it the configuration. Raises `Refused`."""
+        frame = parse_frame(greeting)
+        number = node.replicas[0]
         check_sender(topic, greeting, frame, self._run, LAUNCHER, {number: node.public_key})
         if frame.incarnation <= node.incarnation:
             raise Refused(Refusal.REPLAYED)
         node.incarnation = frame.incarnation
         publish = partial(self._mailbox.link.publish, topics.node_config(self._run, number))
-        session = Session(self._run, LAUNCHER, number, frame.incarnation, self._key, publish)
+        session = Session(
+            self._run, me=LAUNCHER, peer=number, incarnation=frame.incarnation, key=self._key, publish=publish
+        )
         session.piece_bytes = self._config.piece_bytes
         session.greet(NodeConfigFrame(self._key.public, b""))  # the configuration may not fit into one frame
         session.send(encode(self._config))

@@ -48,12 +48,15 @@ class RemoteReplicas:
     """Moves all replicas of `machine` into the nodes of `pool`. The loss of a node or the broker stops the clock."""
 
     def __init__(self, machine: Machine, pool: NodePool, dispatcher: Dispatcher, patience_s: float) -> None:
-        self.events = self.kills = 0
+        self.events = 0
+        self.kills = 0
         self.abandoned = False
         """True once an order has got no reply. None is sent after that."""
         self.failure: str | None = None
         self.misprediction: str | None = None
-        self._machine, self._pool, self._dispatcher = machine, pool, dispatcher
+        self._machine = machine
+        self._pool = pool
+        self._dispatcher = dispatcher
         self._timeout_s = SILENT_TIMEOUTS * patience_s
         setup = machine.setup
         self._decoders = [_effect_decoder(kind, setup.config.wire_messages(setup.protocol)) for kind in EFFECT_TYPES]
@@ -65,22 +68,27 @@ class RemoteReplicas:
         for node in pool.nodes:
             for me in node.replicas:
                 stand_in = _StandIn(self, node, machine.hosts[me])
-                machine.hosts[me].relocate(stand_in.spawn, stand_in, stand_in.crash)
+                machine.hosts[me].relocate(spawn=stand_in.spawn, store=stand_in, on_crash=stand_in.crash)
 
     def handle(self, node: NodeHandle, step: Step, timeouts: int = 1) -> Sequence[Effect]:
         """Return the effects of `step`, for which its handler may take this many `timeouts`."""
         self._machine.hosts[step.replica].handling = None  # the node times the handler, without the wait
         reply = self._order(node, step, timeouts)
-        if not isinstance(reply, Handled):
+        if not isinstance(reply, Handled):  # the run has been abandoned
             return NOTHING
         self.events += 1
         if reply.misbehaviours:
             self._machine.misbehaviours.update(reply.misbehaviours)
-        return [self._decode_effect(*each) for each in reply.effects] or NOTHING
+        if not reply.effects:
+            return NOTHING
+        return [self._decode_effect(number, data) for number, data in reply.effects]
 
     def crash(self, node: NodeHandle) -> None:
         """Kill the node of a replica that crashes, unless it has others."""
-        if len(node.replicas) == 1 and self._order(node, None) is not None:
+        if len(node.replicas) > 1:
+            return
+        has_stored_writes = self._order(node, step=None) is not None
+        if has_stored_writes:
             node.kill()
             self.kills += 1
 
@@ -93,19 +101,27 @@ class RemoteReplicas:
             return
         for node in self._pool.nodes:
             if node.child is not None:
-                self._order(node, None)
+                self._order(node, step=None)
 
     def _order(self, node: NodeHandle, step: Step | None, timeouts: int = 1) -> Reply | None:
+        """Have `node` store its pending writes, and then take `step`, if any. Return its reply.
+
+        Return None if the run is abandoned, now or earlier. Raises `ProtocolError` if the replica fails.
+        """
         if self.abandoned:
             return None
-        order = NodeOrder(node.replicas[0], encode(Order(node.writes, self._machine.clock.now_ns, step)), step is None)
+        encoded = encode(Order(node.writes, self._machine.clock.now_ns, step))
+        is_last = step is None
+        order = NodeOrder(node.replicas[0], encoded, is_last)
         node.writes = 0
         try:
             reply = self._dispatcher.reply_to(order, partial(self._answer, step), timeouts * self._timeout_s)
         except (BrokerError, NodeFailedError, InterruptedError, MispredictedError) as error:
             self.abandoned = True
-            self.failure = str(error) if isinstance(error, BrokerError | NodeFailedError) else None
-            self.misprediction = str(error) if isinstance(error, MispredictedError) else None
+            if isinstance(error, BrokerError | NodeFailedError):
+                self.failure = str(error)
+            elif isinstance(error, MispredictedError):
+                self.misprediction = str(error)
             self._machine.clock.stop()
             return None
         if isinstance(reply, Failed):
@@ -113,11 +129,13 @@ class RemoteReplicas:
         return reply
 
     def _answer(self, step: Step | None, question: Question) -> bytes:
+        """Call the engine's function that the handler of `step` asks for, and return its encoded result."""
         assert step is not None, "only handlers ask"
         me = step.replica
-        arguments = msgspec.msgpack.decode(question.arguments, type=QUESTIONS[question.name][0])
+        argument_types, _ = QUESTIONS[question.name]
+        arguments = msgspec.msgpack.decode(question.arguments, type=argument_types)
         function: Any = self._payloads[me] if question.name == "payloads" else self._functions.get(question.name)
-        if function is None:
+        if function is None:  # all other questions go to the application
             function = getattr(self._machine.hosts[me].executor, question.name)
         return encode(function(*arguments))
 
@@ -129,12 +147,16 @@ class RemoteReplicas:
 
 
 def _effect_decoder(kind: Any, messages: Sequence[type[Message]]) -> Callable[[bytes], Effect]:
+    """Return the function that decodes effects of the type `kind`, in a protocol with these types of `messages`."""
     if kind is Persist:
         return lambda key: Persist(msgspec.msgpack.decode(key), _InNode())
     if "message" not in kind.__struct_fields__:
         # All replicas report the same blocks, which are then decoded, hashed and kept only once.
         return lru_cache(maxsize=64)(msgspec.msgpack.Decoder(kind).decode)
-    typed = msgspec.defstruct(kind.__name__, [("message", reduce(operator.or_, messages))], bases=(kind,))
+    # The effect declares only the base class `Message`. So it is decoded as a subclass that lists the protocol's types,
+    # and then converted back, because hosts look up an effect by its exact type.
+    any_message = reduce(operator.or_, messages)
+    typed = msgspec.defstruct(kind.__name__, [("message", any_message)], bases=(kind,))
     decode = msgspec.msgpack.Decoder(typed).decode
     return lambda data: kind(*msgspec.structs.astuple(decode(data)))
 
@@ -143,7 +165,9 @@ class _StandIn:
     """The `StateMachine` and the `Store` of one host."""
 
     def __init__(self, remote: RemoteReplicas, node: NodeHandle, host: Host) -> None:
-        self._remote, self._node, self._me = remote, node, host.me
+        self._remote = remote
+        self._node = node
+        self._me = host.me
         self._writes = 0
 
     def spawn(self) -> _StandIn:
@@ -162,7 +186,8 @@ class _StandIn:
         return {}  # the node reads the store itself
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
-        return self._remote.handle(self._node, Start(self._me, now_ns), 1 + self._writes // VALUES_PER_TIMEOUT)
+        timeouts = 1 + self._writes // VALUES_PER_TIMEOUT  # a restart reads all that was persisted
+        return self._remote.handle(self._node, Start(self._me, now_ns), timeouts)
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
         return self._remote.handle(self._node, Receive(self._me, now_ns, sender, encode(message)))
