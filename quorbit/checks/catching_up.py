@@ -201,14 +201,21 @@ class _Judge:
         return sum(cpu.block_cost(each.size_bytes, each.count).on_arrival_ns for each in payloads)
 
     def _heard_since_ns(self, backlog: _Backlog) -> int:
-        """Return the time from which no silence or its backlog affects the host, or peers that it does not avoid."""
-        turn_ns = Timing.of(self.setup.config.delta_ns).turn_ns  # as after a fault
-        ends_ns = (
-            each.behind_until_ns + turn_ns
-            for each in self.silences
-            if each.returned_ns < backlog.until_ns and backlog.avoided.isdisjoint((each.source, each.target))
-        )
-        return max(ends_ns, default=0)
+        """Return the time from which no `Silence` can explain the host's lag any more; 0 if none ever could.
+
+        In a silence, a connection has its path back after a cut, but still waits for its retransmission timer. It then
+        has to deliver the messages that have piled up. The silences of all connections count, not only of the host's
+        own, unless one end is a peer without which the host is expected to catch up.
+        """
+        # A fetch cannot tell lost answers from slow ones, so its last request may have the longest timeout.
+        turn_ns = Timing.of(self.setup.config.delta_ns).turn_ns
+        heard_ns = 0
+        for silence in self.silences:
+            began_before_end = silence.returned_ns < backlog.until_ns
+            is_avoided = silence.source in backlog.avoided or silence.target in backlog.avoided
+            if began_before_end and not is_avoided:
+                heard_ns = max(heard_ns, silence.behind_until_ns + turn_ns)
+        return heard_ns
 
     def _told_ns(self, backlog: _Backlog, since_ns: int) -> int:
         """Return the time of the next block after `since_ns`. Nothing else is sure to tell a host that it is behind."""

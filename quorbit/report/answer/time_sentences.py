@@ -213,16 +213,25 @@ def describe_timers(result: Result) -> Iterator[Line]:
 
 
 def _clients_wait_for_timers(result: Result) -> bool:
-    consensus, finality_ms = result.consensus, result.running.finality_ms
-    interval_ms = consensus.round_interval_ms or consensus.block_interval_ms
+    """Return True if clients mostly wait for the next block, on a chain that is idle between its blocks.
+
+    For example, a block comes every 400 ms and is final after 60 ms, so a transaction waits about 200 ms for its block.
+    """
+    consensus = result.consensus
+    finality_ms = result.running.finality_ms
+    interval_ms = consensus.round_interval_ms or consensus.block_interval_ms  # only a DAG has rounds
     if interval_ms is None or finality_ms is None:
         return False
-    if consensus.reversals is not None or result.network.storage is not None:
+    is_longest_chain = consensus.reversals is not None
+    messages_wait_for_contacts = result.network.storage is not None
+    if is_longest_chain or messages_wait_for_contacts:
         return False
-    parts = {key: ms for key, _, ms in client_wait_parts(result)}
-    # A longer wait than one interval comes from a backlog.
-    waits_for_block = sum(parts.values()) / 2 < parts.get("waiting", 0.0) < interval_ms.p50
-    return waits_for_block and interval_ms.p50 >= IDLE_FACTOR * finality_ms.p50
+    parts_ms = {key: ms for key, _, ms in client_wait_parts(result)}
+    for_block_ms = parts_ms.get("waiting", 0.0)
+    mostly_waits_for_block = for_block_ms > sum(parts_ms.values()) / 2
+    gets_next_block = for_block_ms < interval_ms.p50  # a longer wait comes from a backlog
+    is_chain_idle = interval_ms.p50 >= IDLE_FACTOR * finality_ms.p50
+    return mostly_waits_for_block and gets_next_block and is_chain_idle
 
 
 def client_wait_parts(result: Result) -> list[tuple[str, str, float]]:
