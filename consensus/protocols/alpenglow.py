@@ -40,7 +40,7 @@ beside its four blocks.
 from collections.abc import Iterator, Mapping
 from copy import replace
 from dataclasses import dataclass, field
-from typing import Annotated, ClassVar
+from typing import Annotated, Any, ClassVar
 
 import msgspec
 
@@ -529,7 +529,7 @@ class Alpenglow(ChainReplica):
         if said.vote.block == proof.block:
             self._cast_vote(slot, Vote(FINALIZE, said.view, *_block_ref(proof)), final=True)
 
-    def _cast_vote(self, slot: Slot, message: Message, **said: object) -> None:
+    def _cast_vote(self, slot: Slot, message: Message, **said: Any) -> None:
         slot.said = replace(slot.said, **said)
         self.emit(self._promise(), Broadcast(message))
 

@@ -45,7 +45,7 @@ from collections.abc import Collection, Iterable
 from copy import replace
 from dataclasses import dataclass, field
 from itertools import count
-from typing import Annotated, ClassVar
+from typing import Annotated, Any, ClassVar
 
 import msgspec
 
@@ -392,7 +392,7 @@ class Autobahn(LaneReplica):
         usual_ns = (self._timeout_ns << min(number, MAX_DOUBLINGS)) + extra_ns
         self.emit(SetTimer(f"{_SLOT}{slot}", self.choose_timeout_ns(view, usual_ns)))
 
-    def _promise(self, slot: int, **changes: object) -> Promise:
+    def _promise(self, slot: int, **changes: Any) -> Promise:
         """Apply `changes` to this replica's voting state for `slot`, and persist and return the new state."""
         promise = self._slots[slot].promise = replace(self._slots[slot].promise, **changes)
         self.emit(Persist(f"{_SLOT}{slot % self.parameters.parallel_slots}", promise))

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from copy import replace
-from typing import Final
+from typing import Any, Final
 
 from quorbit.bounds.default_delta import with_default_delta
 from quorbit.bounds.ignored_faults import bound_ignores
@@ -63,8 +63,8 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
         return Setup(replace(world, warnings=warnings), protocol)
     consensus, found = scenario.consensus, derive_timing(world, protocol)
     parameters = consensus.parameters | {key: value for key, value in found.items() if key in pace_keys(protocol)}
-    others = {key: value for key, value in found.items() if key not in pace_keys(protocol)}
-    consensus = replace(consensus, **{**others, "parameters": parameters})
+    others: dict[str, Any] = {key: value for key, value in found.items() if key not in pace_keys(protocol)}
+    consensus = replace(consensus, **others, parameters=parameters)
     warnings = (
         *world.warnings,
         *_warn_if_too_short(world, consensus.timeout_ms),

@@ -80,12 +80,12 @@ def _emulate_programs(
     """Run an emulation, store its result and print a summary. Returns the exit code."""
     scenario = with_default_seconds(load_scenario(tell_hidden_example(path), overrides))
     if command:
-        # The scenario's question and expectation refer to its own programs, not to this command.
         try:
-            given = {"program": (program_of(command),), "question": "", "expectation": ""}
+            program = program_of(command)
         except ValueError as error:
             raise typer.BadParameter(str(error), param_hint="PROGRAM") from None
-        scenario = replace(scenario, **given)
+        # The scenario's question and expectation refer to its own programs, not to this command.
+        scenario = replace(scenario, program=(program,), question="", expectation="")
     check_for_emulation(scenario)
     folder = out or run_folder(path.stem, scenario, "emulate")
     check_writable(folder, "--out")

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from copy import replace
 from pathlib import Path
-from typing import Final, NamedTuple, TypedDict
+from typing import Any, Final, NamedTuple, TypedDict
 
 import tomli_w
 from rich.console import Group, RenderableType
@@ -54,7 +54,7 @@ class Destination(NamedTuple):
     code: Path | None = None
 
     @property
-    def code_keys(self) -> dict[str, str]:
+    def code_keys(self) -> dict[str, Any]:
         """The key with which the file finds the module. Its path is relative, so that it can join a repository."""
         if self.code is None:
             return {}

@@ -122,7 +122,7 @@ def _with_released_copies(records: Sequence[TraceRecord]) -> list[TraceRecord]:
             released_ns[record.code] = record.due_ns
         elif isinstance(record, SentRecord | CarriedRecord | CopiesRecord) and min(record.due_ns, default=0) <= HELD:
             due_ns = [released_ns.pop(each, int(Drop.NO_ROUTE)) if each <= HELD else each for each in record.due_ns]
-            found.append(replace(record, due_ns=tuple(due_ns)))
+            found.append(replace(record, due_ns=tuple(due_ns)))  # type: ignore[arg-type]
         else:
             found.append(record)
     return found[::-1]

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from copy import replace
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
@@ -111,7 +111,7 @@ def keys_for_waiting(scenario: Scenario) -> str:
 
 def _keys_for_isls(scenario: Scenario, endpoints: Sequence[str], topology: Topology) -> str:
     """Return the settings that give each shell its usual ISLs, or "" unless these connect over 2/3 of `endpoints`."""
-    shells = [replace(each, isl=type(each).model_fields["isl"].default) for each in scenario.shell]
+    shells: list[Any] = [replace(each, isl=type(each).model_fields["isl"].default) for each in scenario.shell]
     linked = replace(scenario, shell=tuple(shells))
     topology = Topology(topology.constellation, topology.stations, rules_of(linked))
     reachable = build_delay_map(linked, endpoints, topology, ()).at(0).reachable

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 from copy import replace
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.scenario import Scenario
@@ -54,8 +54,8 @@ def with_full_blocks(scenario: Scenario) -> Scenario:
     return _with_workload(scenario, transactions_per_s=None, block_bytes=full_bytes, block_max_bytes=full_bytes)
 
 
-def _with_workload(scenario: Scenario, **keys: float | None) -> Scenario:
-    workload = replace(scenario.workload, **{**keys, "block_bytes_of": None})
+def _with_workload(scenario: Scenario, **keys: Any) -> Scenario:
+    workload = replace(scenario.workload, **keys, block_bytes_of=None)
     return replace(scenario, workload=workload)
 
 
@@ -71,4 +71,4 @@ def scale_keys[SomeTable: Table](table: SomeTable, keys: Collection[str], factor
 
     # A key that is updated counts as written, and would be reported if it has no effect.
     changed = {name: new for name, value in table if (new := scaled(prefix + name, value)) != value}
-    return replace(table, **changed)
+    return cast(SomeTable, replace(table, **changed))

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from copy import replace
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from quorbit.measure.lead_in import counted_s
 from quorbit.report.number_format import counted
@@ -66,8 +66,13 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
     empty = [each.text for each in caveats if each.kind == EMPTY_BLOCKS]
     sentences = [*mention_programs(caveats), *troubles, *others.lines, *effects, *empty]
     scope = findings.scope or ONE_REPETITION
-    answer = {"scope": scope, "sentences": sentences, "verdict": " ".join(sentences), "caveats": caveats}
-    answer["contrasts"] = others.contrasts
+    answer: dict[str, Any] = {
+        "scope": scope,
+        "sentences": sentences,
+        "verdict": " ".join(sentences),
+        "caveats": caveats,
+        "contrasts": others.contrasts,
+    }
     columns = dict(findings.columns)
     for name, column in findings.columns.items():
         if column.metric == findings.metric:

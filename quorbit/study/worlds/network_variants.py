@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from copy import replace
 from functools import partial
 from itertools import count
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 
@@ -27,7 +27,7 @@ from quorbit.world.network_objects import stations_of
 from quorbit.world.replica_placement import select_endpoints
 
 _DAY_MINUTES: Final = 24 * 60
-_DISH: Final = {"fibre_only": False, "customer": False, "fibre": False}
+_DISH: Final[dict[str, Any]] = {"fibre_only": False, "customer": False, "fibre": False}
 """The keys that replace a site's fibre by an antenna."""
 
 
@@ -69,13 +69,13 @@ def over_fibre(scenario: Scenario) -> Scenario:
     network = scenario.network
     terrestrial = "fibre" if network.terrestrial == "none" else network.terrestrial
     stations = [replace(each, fibre=True, dish=None) for each in scenario.ground_station]
-    keys = {
-        "shell": (),
-        "ground_station": tuple(stations),
-        "fault": tuple(fault for fault in scenario.fault if not fault.of_dish),
-        "network": replace(network, terrestrial=terrestrial, hybrid=False),
-    }
-    on_fibre = replace(_reattach_stations(scenario, TERRESTRIAL), **keys)
+    on_fibre = replace(
+        _reattach_stations(scenario, TERRESTRIAL),
+        shell=(),
+        ground_station=tuple(stations),
+        fault=tuple(fault for fault in scenario.fault if not fault.of_dish),
+        network=replace(network, terrestrial=terrestrial, hybrid=False),
+    )
     return _reattach_users(_with_listed_followers(on_fibre, scenario), TERRESTRIAL, scenario)
 
 
@@ -92,8 +92,8 @@ def relayed(scenario: Scenario) -> Scenario:
     needs_fibre = bool(scenario.follower) or any(client.at.startswith("net/") for client in clients)
     network = replace(scenario.network, hybrid=scenario.network.hybrid and needs_fibre)
     moved = _reattach_stations(scenario, GROUND)
-    keys = {"ground_station": tuple(stations), "client": tuple(clients), "network": network}
-    return _with_moving_faults(_connect_users(replace(moved, **keys), scenario), scenario)
+    moved = replace(moved, ground_station=tuple(stations), client=tuple(clients), network=network)
+    return _with_moving_faults(_connect_users(moved, scenario), scenario)
 
 
 def in_orbit(scenario: Scenario) -> Scenario:
@@ -109,7 +109,7 @@ def in_orbit(scenario: Scenario) -> Scenario:
         own = [seat for seat in seats if seat.table == number]
         select = tuple(constellation.endpoints[taken[seat.replica]] for seat in own)
         shells = tuple(dict.fromkeys(endpoint.split("/")[1] for endpoint in select))
-        place = {"on": shells, "select": select, "keep_order": True, "count": None, "offset": None}
+        place: dict[str, Any] = {"on": shells, "select": select, "keep_order": True, "count": None, "offset": None}
         committee.append(replace(table, **(place | values_of_hosts(scenario, [seat.host for seat in own]))))
     moved = replace(scenario, committee=tuple(committee))
     return _with_moving_faults(_connect_users(moved, scenario), scenario)
@@ -198,8 +198,7 @@ def _with_second_sites(scenario: Scenario) -> Scenario:
                 taken.add(second)
     if not moves or scenario.consensus.epochs:
         return scenario
-    sites = {"ground_station": tuple(stations), "follower": tuple(listed)}
-    apart = replace(_with_listed_hosts(scenario, scenario), **sites)
+    apart = replace(_with_listed_hosts(scenario, scenario), ground_station=tuple(stations), follower=tuple(listed))
     return _move_users(apart, moves, _map_targets(scenario, moves))
 
 
@@ -295,5 +294,6 @@ def _move_users(world: Scenario, moves: Mapping[str, str], targets: Mapping[str,
         new = {"victims": tuple(moves.get(name, name) for name in old["victims"])}
         if not fault.of_dish:
             new["target"] = tuple(*targets.get(name, [name]) for name in old["target"])
-        faults.append(replace(fault, **{key: names for key, names in new.items() if names != old[key]}))
+        changed: dict[str, Any] = {key: names for key, names in new.items() if names != old[key]}
+        faults.append(replace(fault, **changed))
     return replace(world, client=tuple(clients), follower=tuple(followers), fault=tuple(faults))

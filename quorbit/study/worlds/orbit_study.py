@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from copy import replace
 from math import inf
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.scenario import Scenario
@@ -65,7 +65,8 @@ def load_world(merged: MergedStudy, variant: Variant, world: StarlinkWorld) -> S
     settings = [f"constellation={world.constellation}", f"network.model={ground.network.model}", *links]
     scenario = merged.scenario_of(variant, settings)
     if stands_still(scenario):
-        return replace(scenario, network=replace(scenario.network, **dict.fromkeys(_MOTION, inf)))
+        still: dict[str, Any] = dict.fromkeys(_MOTION, inf)
+        return replace(scenario, network=replace(scenario.network, **still))
     return scenario
 
 

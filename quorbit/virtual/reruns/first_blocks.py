@@ -70,13 +70,12 @@ def held_steady(scenario: Scenario, duration_s: float, lasting: Collection[int])
 
     Only faults that repeat, or whose numbers are in `lasting`, are active.
     """
-    still = {"update_interval_s": inf, "reconfiguration_interval_s": inf}
     faults = (_steady(fault, duration_s, is_lasting=number in lasting) for number, fault in enumerate(scenario.fault))
     return replace(
         scenario,
         duration_s=duration_s,
         duration_blocks=None,
-        network=replace(scenario.network, **still),
+        network=replace(scenario.network, update_interval_s=inf, reconfiguration_interval_s=inf),
         fault=tuple(faults),
     )
 
