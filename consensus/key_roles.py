@@ -8,9 +8,11 @@ can be switched off also declares what it `Needs`.
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Annotated, Any, Final, NamedTuple, get_args, get_origin
+from typing import Any, Final, NamedTuple
 
 import msgspec
+
+from quorbit.consensus.type_hints import Hint, read_hint
 
 
 @dataclass(frozen=True)
@@ -63,13 +65,15 @@ class Needs:
 
 
 class Parameter(NamedTuple):
-    """A field of a protocol's `Parameters`, with its type and its role apart."""
+    """A field of a protocol's `Parameters`."""
 
     name: str
     type: Any
+    """The type as it is written, to which msgspec converts a scenario's value."""
+    hint: Hint
     default: object
     role: Role | None
-    needs: tuple[Needs, ...] = ()
+    needs: tuple[Needs, ...]
 
 
 def needs_among(marks: Iterable[object]) -> tuple[Needs, ...]:
@@ -81,24 +85,18 @@ def role_among(marks: Iterable[object]) -> Role | None:
     return next((mark for mark in marks if isinstance(mark, Role)), None)
 
 
-def without_role(hint: Any) -> Any:
-    """Return a type hint with all its marks but the role and the conditions."""
-    if get_origin(hint) is not Annotated:
-        return hint
-    kind, *marks = get_args(hint)
-    others = [mark for mark in marks if not isinstance(mark, Role | Needs)]
-    return Annotated[(kind, *others)] if others else kind
-
-
 @lru_cache(maxsize=32)  # bounded, because each run of a study has new classes of the user's
 def list_parameters(parameters: type[msgspec.Struct]) -> tuple[Parameter, ...]:
-    return tuple(
-        Parameter(
-            field.name,
-            without_role(field.type),
-            field.default,
-            role_among(get_args(field.type)),
-            needs_among(get_args(field.type)),
-        )
-        for field in msgspec.structs.fields(parameters)
+    return tuple(map(_read_parameter, msgspec.structs.fields(parameters)))
+
+
+def _read_parameter(field: msgspec.structs.FieldInfo) -> Parameter:
+    hint = read_hint(field.type)
+    return Parameter(
+        name=field.name,
+        type=field.type,
+        hint=hint,
+        default=field.default,
+        role=role_among(hint.marks),
+        needs=needs_among(hint.marks),
     )

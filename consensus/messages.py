@@ -8,16 +8,17 @@ without knowing its protocol. They give:
 - the size of the transactions that travel with it, in addition to its encoding
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import replace
-from dataclasses import dataclass, field, fields, is_dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from hashlib import blake2b
 from typing import Any
 
 import msgspec
 
+from quorbit.consensus.message_parts import compound_parts, is_collection, parts_of
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -240,22 +241,7 @@ class Vote(Message, frozen=True, array_like=True, tag=True):
 def blocks_in(message: Message) -> list[Block]:
     """Return the blocks in the field `blocks`. A user's message may have anything else under that name."""
     value = getattr(message, "blocks", None)
-    return [each for each in value if isinstance(each, Block)] if isinstance(value, tuple | list) else []
-
-
-def parts_of(value: object) -> list[object]:
-    """List the values directly inside `value`: the fields of a struct or dataclass, or the items of a collection.
-
-    Integers, bytes and strings are left out, because a recursive search of a message need not visit them.
-    """
-    parts: Iterable[object] = ()
-    if isinstance(value, msgspec.Struct):
-        parts = msgspec.structs.astuple(value)
-    elif isinstance(value, tuple | list | frozenset | dict):
-        parts = value.values() if isinstance(value, dict) else value
-    elif is_dataclass(value):
-        parts = (getattr(value, each.name) for each in fields(value))
-    return [part for part in parts if not isinstance(part, (int, bytes, str))]
+    return [each for each in parts_of(value) if isinstance(each, Block)] if is_collection(value) else []
 
 
 def nested_blocks(value: object) -> Iterator[Block]:
@@ -263,7 +249,7 @@ def nested_blocks(value: object) -> Iterator[Block]:
     if isinstance(value, Block):
         yield value
     else:
-        for part in parts_of(value):
+        for part in compound_parts(value):
             yield from nested_blocks(part)
 
 

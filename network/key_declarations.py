@@ -8,6 +8,7 @@ reads them too.
 import ast
 import inspect
 import linecache
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterator, Mapping
 from copy import replace
 from dataclasses import MISSING, dataclass, field, fields
@@ -99,8 +100,14 @@ def field_docstring(kind: type, name: str) -> str:
 
     Raises KeyError if the field has no docstring. Raises OSError or TypeError if the source code is unavailable.
     """
-    owner = next(each for each in kind.__mro__ if name in inspect.get_annotations(each))
-    return field_docstrings(owner)[name]
+    return field_docstrings(declaring_class(kind, name))[name]
+
+
+def declaring_class(kind: type, name: str) -> type:
+    """Return the first among `kind` and its bases that annotates the field `name`, or else `kind`."""
+    # Annotations as strings are not evaluated, so they load no lazy import and may name what does not exist.
+    declaring = (each for each in kind.__mro__ if name in get_annotations(each, format=Format.STRING))
+    return next(declaring, kind)
 
 
 @cache

@@ -3,6 +3,8 @@
 import inspect
 import re
 import sys
+from annotationlib import Format
+from collections.abc import Callable
 from pathlib import Path
 
 from quorbit.consensus.byzantine import Byzantine
@@ -30,13 +32,18 @@ def load_attack(name: str, folder: Path | None) -> type[Byzantine]:
 def _check_arguments(subject: str, attack: type[Byzantine]) -> None:
     """Refuse a method with other arguments than the base's. The error of calling it would not name the user's file."""
     for name in ("__init__", "edit_message", "receive"):
-        own, arguments = getattr(attack, name), list(inspect.signature(getattr(Byzantine, name)).parameters)
+        own, arguments = getattr(attack, name), list(_signature(getattr(Byzantine, name)).parameters)
         try:
-            inspect.signature(own).bind(*arguments)
+            _signature(own).bind(*arguments)
         except TypeError:
             raise LookupError(
                 f"{subject} must define {name}({', '.join(arguments)}){describe_definition(own)}"
             ) from None
+
+
+def _signature(method: Callable[..., object]) -> inspect.Signature:
+    """Return a signature without evaluating its annotations, whose names may be lazy or only for type checkers."""
+    return inspect.signature(method, annotation_format=Format.STRING)
 
 
 def attack_needs_import(name: str) -> bool:

@@ -1,14 +1,13 @@
 """What the message types of a user's protocol pay for without declaring it, and where that is ambiguous."""
 
 from collections.abc import Iterable, Iterator
-from types import UnionType
-from typing import Any, Final, NamedTuple, TypeAliasType, get_args, get_origin
-
-import msgspec
+from typing import Final, NamedTuple
 
 from quorbit.consensus.epochs.messages import InEpoch
 from quorbit.consensus.groups import Within
-from quorbit.consensus.messages import Block, Certificate, Message, parts_of
+from quorbit.consensus.message_parts import compound_parts
+from quorbit.consensus.messages import Block, Certificate, Message
+from quorbit.consensus.type_hints import field_hints
 from quorbit.node.protocol_source import is_ours
 
 WRAPPERS: Final = (InEpoch, Within)
@@ -19,16 +18,7 @@ _BUILT_IN: set[type[Message]] = set()
 
 def wrapped_types(wrapper: type[Message]) -> tuple[type[Message], ...]:
     """Return the types that `wrapper` declares for its field `message`."""
-    return _alternatives(next(field.type for field in msgspec.structs.fields(wrapper) if field.name == "message"))
-
-
-def _alternatives(annotation: Any) -> tuple[type[Message], ...]:
-    """Return the classes that an annotation allows, looking through unions, aliases and type arguments."""
-    if isinstance(annotation, TypeAliasType):
-        return _alternatives(annotation.__value__)
-    if isinstance(annotation, UnionType):
-        return tuple(*_alternatives(each) for each in get_args(annotation))
-    return _alternatives(annotation.__origin__) if get_origin(annotation) else (annotation,)
+    return tuple(each.kind for each in field_hints(wrapper)["message"].alternatives)
 
 
 def signatures_in_fields(message: Message) -> list[bytes]:
@@ -45,14 +35,14 @@ def signatures_in_fields(message: Message) -> list[bytes]:
         if inner is None:
             _BUILT_IN.add(type(message))
         return found
-    pending = [part for part in parts_of(message) if part is not inner]
+    pending = [part for part in compound_parts(message) if part is not inner]
     for part in pending:
         if isinstance(part, Certificate):
             found += part.signatures
         elif isinstance(part, Message) and part.signature:
             found.append(part.signature)
         if not isinstance(part, Block):
-            pending += parts_of(part)
+            pending += compound_parts(part)
     return found
 
 

@@ -311,9 +311,25 @@ def _fault_in_facts(facts: object) -> str | None:
     return None if facts.resilience in (2, 3, 5) else f"of resilience {facts.resilience!r}, which must be 2, 3 or 5"
 
 
-def _fault_in_parameters(parameters: object) -> str | None:
-    right = isinstance(parameters, type) and issubclass(parameters, msgspec.Struct)
-    return None if right else "not a subclass of msgspec.Struct"
+def fault_in_parameters(parameters: object) -> str | None:
+    """Return what is wrong with the `Parameters` of a protocol or an application, to follow "that are"; or None."""
+    if not (isinstance(parameters, type) and issubclass(parameters, msgspec.Struct)):
+        return "not a subclass of msgspec.Struct"
+    return _fault_in_hints(parameters)
+
+
+def _fault_in_hints(kind: type[msgspec.Struct]) -> str | None:
+    """Return why msgspec cannot find out the types of the fields of `kind`, or None if it can."""
+    try:
+        msgspec.msgpack.Decoder(kind)
+    except NameError as error:
+        remedy = "import it outside `if TYPE_CHECKING`, with `lazy` if the import is circular"
+        return f"not usable: a type in {kind.__name__} is needed at run time, but {error}; {remedy}"
+    except RecursionError:
+        return f"not usable: a type alias in {kind.__name__} contains itself; let it do so through a msgspec.Struct"
+    except PROTOCOL_EXCEPTIONS as error:  # an annotation may load a lazy import, which may raise anything
+        return f"not usable: the types in {kind.__name__} cannot be read: {_describe_error(error)}"
+    return None
 
 
 def _fault_in_certificate_rule(rule: object) -> str | None:
@@ -326,6 +342,9 @@ def _fault_in_messages(messages: object) -> str | None:
     kinds = messages if isinstance(messages, tuple) else ()
     if not kinds or not all(isinstance(kind, type) and issubclass(kind, Message) for kind in kinds):
         return "not a tuple of subclasses of quorbit.protocol.Message"
+    for kind in kinds:
+        if kind not in _USABLE_MESSAGES and (fault := _fault_in_hints(kind)) is not None:
+            return fault
     try:
         msgspec.msgpack.Decoder(reduce(operator.or_, kinds))
     except TypeError as error:
@@ -352,7 +371,7 @@ def _reserved_field(kind: type[Message]) -> str | None:
 
 _DECLARED: dict[str, Callable[[object], str | None]] = {
     "facts": _fault_in_facts,
-    "Parameters": _fault_in_parameters,
+    "Parameters": fault_in_parameters,
     "messages": _fault_in_messages,
     "certificate_rule": _fault_in_certificate_rule,
 }

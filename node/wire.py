@@ -1,11 +1,14 @@
 """Encoding of replicas' messages: their bytes, their size, and what a signature covers."""
 
 from collections.abc import Collection, Iterator, Sequence, Set
-from typing import Final
+from typing import Any, Final, TypeVar
+from weakref import WeakKeyDictionary
 
 import msgspec
 
-from quorbit.consensus.messages import Content, Message, parts_of
+from quorbit.consensus.message_parts import compound_parts, encode_with_sorted_sets, field_names
+from quorbit.consensus.messages import Content, Message
+from quorbit.consensus.type_hints import Hint, field_hints, hints_within
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.own_messages import signatures_in_fields
 lazy from quorbit.network.arrays import IntArray
@@ -21,10 +24,18 @@ _CONTENT_KEY: Final = _encode("content")
 Aggregate = tuple[tuple[ReplicaId, ...], tuple[bytes, ...]]
 """(signers, signatures) of a certificate or another proof, which can be combined into one signature."""
 _AGGREGATE_FIELDS: Final = frozenset({"signers", "signatures"})
+_HAS_SETS: Final = WeakKeyDictionary[type[Message], bool]()
+"""Whether each type of message so far can hold a set. Only those pay for sorting."""
 
 
 def encode(message: Message) -> bytes:
-    return _encode(message)
+    """Encode `message` so that every process gets the same bytes, without which its signature would not hold."""
+    kind = type(message)
+    try:
+        has_sets = _HAS_SETS[kind]
+    except KeyError:
+        has_sets = _HAS_SETS[kind] = any(hint.is_subclass(Set) for hint in hints_within([Hint(kind)]))
+    return encode_with_sorted_sets(message) if has_sets else _encode(message)
 
 
 def decoder(messages: Sequence[type[Message]]) -> msgspec.msgpack.Decoder[Message]:
@@ -37,16 +48,16 @@ def decoder(messages: Sequence[type[Message]]) -> msgspec.msgpack.Decoder[Messag
 
 def signed_bytes(statement: Message, domain: bytes) -> bytes:
     """Return the bytes that a signature covers: the run's `domain`, then the encoded statement."""
-    return domain + _encode(statement)
+    return domain + encode(statement)
 
 
-def aggregates_in(value: object) -> Iterator[Aggregate]:
-    """Yield (signers, signatures) for each struct in a message that has these fields, however deeply nested."""
-    if isinstance(value, msgspec.Struct) and _AGGREGATE_FIELDS.issubset(value.__struct_fields__):
-        named = msgspec.structs.asdict(value)
-        if named["signers"] and all(isinstance(named[field], Collection) for field in _AGGREGATE_FIELDS):
-            yield tuple(named["signers"]), tuple(named["signatures"])
-    for part in parts_of(value):
+def aggregates_in(value: Any) -> Iterator[Aggregate]:
+    """Yield (signers, signatures) for each record in a message that has these fields, however deeply nested."""
+    if _AGGREGATE_FIELDS.issubset(field_names(type(value))):
+        signers, signatures = value.signers, value.signatures
+        if signers and isinstance(signers, Collection) and isinstance(signatures, Collection):
+            yield tuple(signers), tuple(signatures)
+    for part in compound_parts(value):
         yield from aggregates_in(part)
 
 
@@ -54,22 +65,19 @@ def _content_bytes(value: object) -> int:
     """Return the encoded size of the transactions of all blocks in a message, however deeply they are nested."""
     if isinstance(value, Content):
         return len(_encode(value.transactions))
-    return sum(map(_content_bytes, parts_of(value)))
+    return sum(map(_content_bytes, compound_parts(value)))
 
 
 def can_aggregate(messages: Sequence[type[Message]]) -> bool:
     """Return True if messages of these types can contain a certificate whose signatures could be aggregated."""
-    pending, seen = list(msgspec.inspect.multi_type_info(messages)), set()
-    for kind in pending:
-        if id(kind) in seen:
-            continue
-        seen.add(id(kind))
-        named = {field.name: field.type for field in getattr(kind, "fields", ())}
-        if isinstance(kind, msgspec.inspect.AnyType) or named.keys() >= _AGGREGATE_FIELDS:
-            return True
-        pending += (*named.values(), *getattr(kind, "types", ()), *getattr(kind, "item_types", ()))
-        pending += (getattr(kind, name) for name in ("type", "item_type", "value_type") if hasattr(kind, name))
-    return False
+    return any(map(_may_be_aggregate, hints_within(map(Hint, messages))))
+
+
+def _may_be_aggregate(hint: Hint) -> bool:
+    if hint.is_record:
+        return _AGGREGATE_FIELDS.issubset(field_hints(hint.type))
+    is_unknown = hint.kind in (Any, object) or isinstance(hint.kind, TypeVar)
+    return is_unknown or hint.item == Hint(Any)
 
 
 class Envelope:

@@ -6,11 +6,11 @@ the wrapped replica.
 
 from collections.abc import Callable, Iterable
 from copy import replace
-
-import msgspec
+from typing import Any
 
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part, rewritten
 from quorbit.consensus.effects import Broadcast, Effect, Send
+from quorbit.consensus.message_parts import is_collection, is_record, map_parts, parts_of, with_items
 from quorbit.consensus.messages import Block, Certificate, Message, QuorumCertificate
 from quorbit.consensus.types import Committee, ReplicaId, View
 
@@ -38,10 +38,16 @@ class WeakCertificates(Byzantine):
         signed = self._committee.votes(certificate.signers)
         if not 0 < signed < self._committee.quorum:
             return certificate
-        names = certificate.__struct_fields__
-        lists = {name: getattr(certificate, name) for name in names if isinstance(getattr(certificate, name), tuple)}
         missing = -((signed - self._committee.quorum) // self._committee.votes(certificate.signers[-1:]))
-        return replace(certificate, **{name: (*each, *each[-1:] * missing) for name, each in lists.items()})
+
+        def repeat_last(_: str, part: Any) -> Any:
+            if not is_collection(part):
+                return part
+            items = parts_of(part)
+            return with_items(part, [*items, *items[-1:] * missing])
+
+        padded: Certificate = map_parts(certificate, repeat_last)
+        return padded
 
 
 class StaleCertificates(Byzantine):
@@ -114,33 +120,27 @@ def with_certificates(
 ) -> Message:
     """Return an unsigned copy of `message` in which each certificate `c` is replaced by `change(c)`.
 
-    With `keep_lists=False`, fields that hold a tuple of structs, such as a list of certificates, are emptied. If
+    With `keep_lists=False`, fields that hold a collection of records, such as a list of certificates, are emptied. If
     nothing changes, the original `message` is returned.
     """
-    # Nested messages are left alone, because others have signed them.
-    changes = _changes(message, change, keep_lists)
-    return rewritten(message, **changes) if changes else message
+
+    def changed(_: str, value: Any) -> Any:
+        if isinstance(value, Certificate):
+            return change(value)
+        if isinstance(value, Message | Block):
+            return value  # others have signed these
+        if not keep_lists and _is_list_of_records(value):
+            return with_items(value, ())
+        return map_parts(value, changed)
+
+    edited = map_parts(message, changed)
+    return message if edited is message else rewritten(edited)
 
 
-def _changes(
-    struct: msgspec.Struct, change: Callable[[Certificate], Certificate], keep_lists: bool
-) -> dict[str, object]:
-    old = {name: getattr(struct, name) for name in struct.__struct_fields__}
-    new = {name: _changed(value, change, keep_lists) for name, value in old.items()}
-    return {name: value for name, value in new.items() if value is not old[name]}
+def _is_list_of_records(value: object) -> bool:
+    """Return True for `(vote, vote)` or `{3: vote}`, but not for the pair `(3, vote)` or an empty collection."""
+    return is_collection(value) and bool(value) and all(map(_has_record, parts_of(value)))
 
 
-def _changed(value: object, change: Callable[[Certificate], Certificate], keep_lists: bool) -> object:
-    if isinstance(value, Certificate):
-        return change(value)
-    if isinstance(value, Message | Block) or not isinstance(value, msgspec.Struct | tuple):
-        return value
-    if isinstance(value, msgspec.Struct):
-        changes = _changes(value, change, keep_lists)
-        return replace(value, **changes) if changes else value
-    if not value or not isinstance(value[0], msgspec.Struct):
-        return value
-    if not keep_lists:
-        return ()
-    new = tuple(_changed(each, change, keep_lists) for each in value)
-    return value if all(one is other for one, other in zip(new, value, strict=True)) else new
+def _has_record(value: object) -> bool:
+    return is_record(value) or any(map(_has_record, parts_of(value)))

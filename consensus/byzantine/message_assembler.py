@@ -4,19 +4,20 @@ It chooses an attack (a `Habit`) once and repeats it in every view. A single att
 repeated one can stall it for good. Other adversaries only edit the messages of an honest replica.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
-from copy import replace
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from random import Random
-from typing import Annotated, Any, Literal, get_args, get_origin
+from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec import Meta, Struct
 
 from quorbit.consensus.bounded_dict import BoundedDict
-from quorbit.consensus.byzantine.signature_pool import CACHE_SIZE, SignaturePool, fields, structs_within
+from quorbit.consensus.byzantine.signature_pool import CACHE_SIZE, SignaturePool, as_key, fields, records_in_fields
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part, rewritten
 from quorbit.consensus.effects import Broadcast, Effect, Send
+from quorbit.consensus.message_parts import is_collection, is_record, map_parts, parts_of
 from quorbit.consensus.messages import Ancestors, Block, Certificate, Fetch, Message
+from quorbit.consensus.type_hints import Hint
 from quorbit.consensus.types import Height, ReplicaId, View
 
 MAX_COPIES = 1024
@@ -62,7 +63,7 @@ class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     def drawn(cls, rng: Random, messages: Sequence[type[Message]]) -> Habit:
         """Draw a random attack that forges messages of one of the types in `messages`."""
         said = [kind for kind in messages if kind not in (Fetch, Ancestors)]
-        proving = [kind for kind in said if structs_within(*fields(kind).values())]
+        proving = [kind for kind in said if records_in_fields(kind)]
         copies, invents = rng.choice([*[(1, False)] * 12, (1, True), (1, True), (100, True), (MAX_COPIES, False)])
         return cls(
             says=rng.choice([*said, *proving, *proving]).__name__,
@@ -94,7 +95,7 @@ class Assembler(Byzantine):
         self.habits = [*map(Habit.read, part.adversary.habits)] or drawn
         self._messages = {kind.__name__: kind for kind in protocol.messages}
         self._heard = SignaturePool(protocol.messages, committee, protocol.facts.certificate_size(committee))
-        self._signed: BoundedDict[Message, bool] = BoundedDict(CACHE_SIZE)
+        self._signed: BoundedDict[Hashable, bool] = BoundedDict(CACHE_SIZE)
         """The statements that the adversary sent to itself to get them signed; True until the signed copy
         comes back."""
         self._recipients_by_kind: dict[str, frozenset[int]] = {}
@@ -108,8 +109,8 @@ class Assembler(Byzantine):
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
         self.now_ns = now_ns
         effects: list[Effect] = []
-        if sender == self.me and self._signed.get(message.statement()):
-            self._signed[message.statement()] = False
+        if sender == self.me and self._signed.get(key := as_key(message.statement())):
+            self._signed[key] = False
         elif sender == self.me or not self.active or self.me in self._allowed_recipients(message.kind):
             effects += super().receive(sender, message, now_ns)
         news = self._heard.learn(sender, message)
@@ -138,11 +139,12 @@ class Assembler(Byzantine):
         nothing if the signature would be useless.
         """
         if message.proposes() is None and self._heard.helps(message.statement()):
-            own = rewritten(
-                message, **{name: self.me for name, hint in fields(type(message)).items() if hint is ReplicaId}
-            )
-            if own.statement() not in self._signed:
-                self._signed.put(own.statement(), True)
+            hints = fields(type(message))
+            senders = [name for name, hint in hints.items() if hint.kind is ReplicaId and not hint.is_optional]
+            own = rewritten(message, **dict.fromkeys(senders, self.me))
+            key = as_key(own.statement())
+            if key not in self._signed:
+                self._signed.put(key, True)
                 yield Send(self.me, own)
 
     # Carrying out habits
@@ -162,11 +164,11 @@ class Assembler(Byzantine):
         self._choice_rng.seed(habit.coins)
         view = self._choose_view()
         try:
-            made = self._build_value(self._messages[habit.says], "", view, {})
-        except LookupError, ValueError:
+            made = self._build_value(Hint(self._messages[habit.says]), "", view, {})
+        except LookupError, ValueError, RecursionError:  # the last for a type that contains itself
             return
         hearers = self._choose_recipients(habit, view)
-        copies = [self._with_random_ids(made) if habit.invents else made for _ in range(habit.copies)]
+        copies = [self._with_random_ids("", made) if habit.invents else made for _ in range(habit.copies)]
         outgoing: list[Effect] = [Send(to, message) for message in copies for to in hearers]
         self.count_deviation()
         yield from [self.later(round(habit.late * self.view_timeout_ns), outgoing)] if habit.late else outgoing
@@ -191,40 +193,49 @@ class Assembler(Byzantine):
 
     # Building values from their type annotations
 
-    def _build_value(self, hint: Any, name: str, view: View, beside: dict[str, Any]) -> Any:
+    def _build_value(self, hint: Hint, name: str, view: View, beside: dict[str, Any]) -> Any:
         """Build the value of one field of a forged message for `view`, using data received from peers.
 
         `name` and `hint` are the field's name and type. `beside` holds the fields built so far. Raises `LookupError` if
         no suitable data was received.
         """
-        choices = get_args(hint)
-        if type(None) in choices:
-            return None if self._choice_rng.random() < 0.3 else self._build_value(choices[0], name, view, beside)
-        if get_origin(hint) is tuple:
-            return self._build_tuple(choices[0], name, view, beside)
-        if hint is View:
+        if hint.is_optional:
+            if self._choice_rng.random() < 0.3:
+                return None
+            hint = hint.alternatives[0]
+        if hint.item is not None:
+            return hint.collect(self._build_items(hint.item, name, view, beside))
+        if hint.is_fixed_tuple:
+            return self._build_fixed_tuple(hint, name, view, beside)
+        if hint.kind is View:
             return view if name == "view" else View(max(0, view - self._choice_rng.choice([1, 1, 2])))
-        if hint is ReplicaId:
+        if hint.kind is ReplicaId:
             return self.me
-        if not (isinstance(hint, type) and issubclass(hint, Struct)):
+        if not hint.is_record:
             return self._heard.values[name]
-        if issubclass(hint, Certificate):
-            return self._build_certificate(hint, name, range(view + 1))
-        if hint is Block:
+        if hint.is_subclass(Certificate):
+            return self._build_certificate(hint.kind, name, range(view + 1))
+        if hint.kind is Block:
             return self._build_block(view, beside)
-        if issubclass(hint, Message) and not structs_within(*fields(hint).values()):
-            votes = [*self._heard.said[hint].values()][-4:]
+        if hint.is_subclass(Message) and not records_in_fields(hint.type):
+            votes = [*self._heard.said[hint.kind].values()][-4:]
             return rewritten(self._choice_rng.choice([*self._choice_rng.choice(votes).values()]))
         values: dict[str, Any] = {}
-        for field, inner in fields(hint).items():
+        for field, inner in fields(hint.type).items():
             values[field] = self._build_value(inner, field, view, values)
-        return hint(**values)
+        return hint.kind(**values)
+
+    def _build_fixed_tuple(self, hint: Hint, name: str, view: View, beside: dict[str, Any]) -> Any:
+        """Forge a tuple such as (replica, certificate). One without records is the last that was received."""
+        if any(each.is_record for each in hint.arguments):
+            return tuple(self._build_value(each, name, view, beside) for each in hint.arguments)
+        return self._heard.values.get(name, ())
 
     def _build_block(self, view: View, beside: dict[str, Any]) -> Block:
         """Build a new block for a forged message in `view`. `beside` holds the message's fields built so far."""
         seat, blocks = self.seat, self._heard.blocks
         # Extend the block that a certificate in those fields names, or else one of the four latest blocks.
-        named = [each.block for each in _certificates(beside) if hasattr(each, "block")]
+        named = [each.block for each in _certificates(beside.values()) if hasattr(each, "block")]
         parent = blocks[named[0]] if named else self._choice_rng.choice([*blocks.values()][-4:])
         payload = seat.payloads(self.now_ns, seat.block_max_bytes, parent)
         return Block(parent.id, Height(parent.height + 1), view, self.me, payload)
@@ -238,39 +249,48 @@ class Assembler(Byzantine):
         _, _, make = self._choice_rng.choice(fits[-2 if self._choice_rng.random() < 0.7 else 0 :])
         return make(self._choice_rng)
 
-    def _build_tuple(self, item: Any, name: str, view: View, beside: dict[str, Any]) -> tuple[Any, ...]:
-        """Forge the value of a tuple field, such as a list of certificates, for a message in `view`."""
-        # Certificates: one for each of the views just before `view`. Messages: those that a quorum sent in `view`.
-        # Anything else: the tuple last received in a field called `name`.
-        if isinstance(item, type) and issubclass(item, Certificate):
-            first = 1 + max(
-                (each.view for each in _certificates(beside)), default=view - self._choice_rng.choice([2, 3])
-            )
-            return tuple(
-                self._build_certificate(item, name, range(each, each + 1))
-                for each in range(max(first, view - self.n), view)
-            )
-        if isinstance(item, type) and issubclass(item, Message):
-            return tuple(self._heard.quorum(self._choice_rng, self._heard.said[item][view]).values())
-        known = self._heard.values.get(name, ())
-        return known if isinstance(known, tuple) else ()
+    def _build_items(self, item: Hint, name: str, view: View, beside: dict[str, Any]) -> Sequence[Any]:
+        """Forge the items of a collection, such as a list of certificates, for a message in `view`.
 
-    def _with_random_ids(self, value: Any) -> Any:
-        """Return a copy of `value` with random block ids, except inside certificates and payloads."""
+        An item may pair a certificate with its view, or a message with its sender, as those of a mapping do. Other
+        items are those last received in a field called `name`.
+        """
+        positions = item.arguments if item.is_fixed_tuple else (item,)
+        others = [each for each in positions if not _is_number(each)]
+        if len(others) != 1 or not others[0].is_subclass((Certificate, Message)):
+            known = self._heard.values.get(name, ())
+            return parts_of(known) if is_collection(known) else ()
+        proofs = self._build_proofs(others[0].kind, name, view, beside)
+        if not item.is_fixed_tuple:
+            return [*proofs.values()]
+        return [tuple(number if _is_number(each) else proof for each in positions) for number, proof in proofs.items()]
+
+    def _build_proofs(self, kind: Any, name: str, view: View, beside: dict[str, Any]) -> dict[Any, Any]:
+        """Return a quorum's messages in `view` by sender, or certificates of the views just before it by view."""
+        if issubclass(kind, Message):
+            return self._heard.quorum(self._choice_rng, self._heard.said[kind][view])
+        guessed_view = view - self._choice_rng.choice([2, 3])
+        proven_view = max((each.view for each in _certificates(beside.values())), default=guessed_view)
+        views = range(max(proven_view + 1, view - self.n), view)
+        return {each: self._build_certificate(kind, name, range(each, each + 1)) for each in views}
+
+    def _with_random_ids(self, name: str, value: Any) -> Any:
+        """Return the part `name` with random block ids, except inside certificates and payloads."""
+        if name in ("payload", "signature") or isinstance(value, Certificate):
+            return value
         if isinstance(value, bytes):
             return self._id_rng.randbytes(len(value) or 32)
-        if isinstance(value, tuple):
-            return tuple(map(self._with_random_ids, value))
-        if not isinstance(value, Struct) or isinstance(value, Certificate):
-            return value
-        names = [name for name in fields(type(value)) if name != "payload"]
-        return replace(value, **{name: self._with_random_ids(getattr(value, name)) for name in names})
+        return map_parts(value, self._with_random_ids)
 
 
-def _certificates(values: dict[str, Any]) -> Iterator[Certificate]:
-    """Yield the certificates found in a message's field `values`, including those inside nested messages."""
-    for value in values.values():
+def _is_number(hint: Hint) -> bool:
+    return hint.kind in (int, ReplicaId, View)
+
+
+def _certificates(values: Iterable[Any]) -> Iterator[Certificate]:
+    """Yield the certificates among the `values` of a message's fields, and those that nested messages declare."""
+    for value in values:
         if isinstance(value, Certificate):
             yield value
-        elif isinstance(value, Struct) and hasattr(value, "certificates"):
+        elif is_record(value) and hasattr(value, "certificates"):
             yield from value.certificates()

@@ -4,22 +4,25 @@ This module knows no protocol. Type annotations give the structure of each messa
 statements that a certificate's signatures cover. A certificate can thus be built from individually received statements.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from copy import replace
 from functools import cache, partial
 from random import Random
-from typing import Any, NamedTuple, get_args, get_type_hints
+from typing import Any, NamedTuple
 
 from msgspec import Struct
 
 from quorbit.consensus.bounded_dict import BoundedDict
+from quorbit.consensus.groups import Within
+from quorbit.consensus.message_parts import encode_with_sorted_sets, is_record, parts_of
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, number_in
+from quorbit.consensus.type_hints import Hint, field_hints, hints_within, return_hint
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 
 CACHE_SIZE = 256
 """Size limit of each cache: certificate templates, statements, blocks, and views per message type."""
 MAX_ITEMS_SEARCHED = 8
-"""Number of items of each tuple in a message that are searched for certificates and blocks."""
+"""Number of items of each collection in a message that are searched for certificates and blocks."""
 
 Shares = dict[ReplicaId, tuple[Any, ...]]
 """Each signer's contribution to a certificate: its signature, and its value for each further per-signer field."""
@@ -36,27 +39,37 @@ class Provable(NamedTuple):
 
 
 @cache
-def fields(kind: type[Struct]) -> dict[str, Any]:
-    """Return the types of a struct's fields by name, without `signature`. Fields with a `Block` come last."""
+def fields(record: Any) -> dict[str, Hint]:
+    """Return the hints of a record's fields by name, without `signature`. Fields with a `Block` come last."""
+    hints = field_hints(record)
+    hints.pop("signature", None)
+    if Hint(record).is_subclass(Within):
+        hints["message"] = Hint(Any)  # a group's messages use its own numbers, and prove nothing outside it
     # That order matters because a forged block is built to match the certificates in the other fields.
-    hints = get_type_hints(kind)
-    names = [name for name in kind.__struct_fields__ if name != "signature"]
-    return {name: hints[name] for name in sorted(names, key=lambda name: hints[name] is Block)}
+    return dict(sorted(hints.items(), key=lambda field: is_required_block(field[1])))
+
+
+def is_required_block(hint: Hint) -> bool:
+    return hint.kind is Block and not hint.is_optional
 
 
 @cache
-def structs_within(*types: Any) -> tuple[type[Struct], ...]:
-    """Return the struct types among `types` and all struct types nested in them, in a deterministic order."""
-    found: dict[type[Struct], None] = {}
-    waiting = [*types]
-    while waiting:
-        each = waiting.pop()
-        if inner := get_args(each):
-            waiting += inner
-        elif isinstance(each, type) and issubclass(each, Struct) and each not in found:
-            found[each] = None
-            waiting += fields(each).values()
-    return tuple(found)
+def records_in_fields(record: Any) -> tuple[type, ...]:
+    """Return the classes of all records that the fields of `record` can hold, at any depth."""
+    return _records_within(fields(record).values())
+
+
+def _records_within(hints: Iterable[Hint]) -> tuple[type, ...]:
+    return tuple(hint.kind for hint in hints_within(hints, fields_of=fields) if hint.is_record)
+
+
+def as_key(value: Struct) -> Hashable:
+    """Return a dictionary key for a message or certificate, which is not hashable itself if it holds a list."""
+    try:
+        hash(value)
+    except TypeError:
+        return type(value), encode_with_sorted_sets(value)
+    return value
 
 
 class SignaturePool:
@@ -64,26 +77,25 @@ class SignaturePool:
 
     def __init__(self, messages: Sequence[type[Message]], committee: Committee, certificate_size: int) -> None:
         self._committee, self._enough = committee, certificate_size
-        self._kinds = [kind for kind in structs_within(*messages) if issubclass(kind, Certificate)]
+        self._kinds = [kind for kind in _records_within(map(Hint, messages)) if issubclass(kind, Certificate)]
         self._gathered = {kind: _certificate_type(kind) for kind in messages if hasattr(kind, "certified")}
         """For each message type with a `certified` method, the type of certificate that a quorum of them forms."""
-        self._quoted = {*structs_within(*fields(kind).values()) for kind in messages}
+        self._quoted = {*records_in_fields(kind) for kind in messages}
         self._signatures: BoundedDict[bytes, None] = BoundedDict(16 * CACHE_SIZE)
-        self._claims: BoundedDict[Message, list[tuple[Certificate, tuple[Any, ...]]]] = BoundedDict(CACHE_SIZE)
+        self._claims: BoundedDict[Hashable, list[tuple[Certificate, tuple[Any, ...]]]] = BoundedDict(CACHE_SIZE)
         """For each statement, the certificates (without signers) that a signature on it counts towards, each with the
         signer's other per-signer values."""
-        self.shares: BoundedDict[Certificate, Shares] = BoundedDict(CACHE_SIZE)
-        """The contributions received so far for each certificate, keyed by the certificate without signers."""
-        self.certificates: dict[type[Struct], BoundedDict[Certificate, None]] = {
-            kind: BoundedDict(CACHE_SIZE) for kind in self._kinds
-        }
+        self._shares: BoundedDict[Hashable, tuple[Certificate, Shares]] = BoundedDict(CACHE_SIZE)
+        """Each certificate without signers, and the contributions to it that were received so far."""
+        self._certificates: dict[type, BoundedDict[Hashable, Certificate]] = {}
+        """The whole certificates that were received, by their type."""
         self.said: dict[type[Struct], BoundedDict[View, dict[ReplicaId, Message]]] = {
             kind: BoundedDict(CACHE_SIZE) for kind in messages
         }
         self.blocks: BoundedDict[BlockId, Block] = BoundedDict(CACHE_SIZE)
         self.blocks.put(GENESIS.id, GENESIS)
         self.values: dict[str, Any] = {}
-        """The latest value of each field that is not a struct, by field name."""
+        """The latest value of each field that is no struct, by field name."""
         self.phases: dict[str, set[str]] = {}
         """The phases of the certificates that were seen in fields of each name."""
         self.view = View(0)
@@ -91,7 +103,7 @@ class SignaturePool:
 
     def learn(self, sender: ReplicaId, message: Message) -> bool:
         """Store the fields and signatures of `message`. Return True if they complete a new certificate."""
-        self._index_value(message, "")
+        self._index_field("", message)
         block = message.proposes()
         if (view := number_in(message, "view")) is not None:
             self.view = View(view)
@@ -123,11 +135,11 @@ class SignaturePool:
 
     def proofs(self, kind: type[Certificate]) -> Iterator[Provable]:
         """Yield every certificate of type `kind` that was received or can be built."""
-        for whole in self.certificates.get(kind, ()):
+        for whole in self._certificates.get(kind, BoundedDict()).values():
             yield Provable(whole.view, getattr(whole, "phase", ""), partial(_as_it_is, whole))
-        for claim, shares in self.shares.items():
+        for claim, shares in self._shares.values():
             if type(claim) is kind and self.suffices([*shares]):
-                yield Provable(claim.view, getattr(claim, "phase", ""), partial(self._signed, claim))
+                yield Provable(claim.view, getattr(claim, "phase", ""), partial(self._signed, claim, shares))
         for message, made in self._gathered.items():
             for view, same in self.said[message].items() if made is kind else ():
                 if self.suffices([*same]):
@@ -141,10 +153,11 @@ class SignaturePool:
         made: Certificate = message.certified(self.quorum(rng, same))
         return made
 
-    def _signed(self, claim: Certificate, rng: Random) -> Certificate:
-        shares = self.shares[claim]
-        parts = [(signer, *shares[signer]) for signer in self.pick_signers(rng, [*shares])]
-        return replace(claim, **dict(zip(_per_signer_fields(type(claim)), zip(*parts, strict=True), strict=True)))
+    def _signed(self, claim: Certificate, shares: Shares, rng: Random) -> Certificate:
+        rows = [(signer, *shares[signer]) for signer in self.pick_signers(rng, [*shares])]
+        columns = zip(_per_signer_fields(type(claim)), zip(*rows, strict=True), strict=True)
+        hints = fields(type(claim))
+        return replace(claim, **{name: hints[name].collect(column) for name, column in columns})
 
     def _completes(self, signers: Mapping[ReplicaId, Any], sender: ReplicaId) -> bool:
         return sender not in signers and not self.suffices([*signers]) and self.suffices([*signers, sender])
@@ -153,31 +166,37 @@ class SignaturePool:
         """Add a signature to every certificate that it counts towards. Returns True if it completes one."""
         complete = False
         for claim, own in self._proves(statement):
-            shares = self.shares.keep(claim, {})
+            _, shares = self._shares.keep(as_key(claim), (claim, {}))
             complete |= self._completes(shares, signer)
             shares.setdefault(signer, (signature, *own))
         return complete
 
     def _proves(self, statement: Message) -> list[tuple[Certificate, tuple[Any, ...]]]:
-        if statement not in self._claims:
+        key = as_key(statement)
+        if key not in self._claims:
             found = [_certificate_template(kind, statement) for kind in self._kinds]
-            self._claims.put(statement, [each for each in found if each is not None])
-        return self._claims[statement]
+            self._claims.put(key, [each for each in found if each is not None])
+        return self._claims[key]
 
-    def _index_value(self, value: Any, name: str) -> None:
+    def _index_field(self, name: str, value: Any) -> None:
+        """Store the `value` of a field called `name`, and what is inside it."""
+        if value is not None and not isinstance(value, Struct):
+            self.values[name] = value
+        self._index_records(name, value)
+
+    def _index_records(self, name: str, value: Any) -> None:
+        """Store the certificates, the blocks and the fields of other records in a part of the field `name`."""
         if isinstance(value, Certificate):
             self.phases.setdefault(name, set()).add(getattr(value, "phase", ""))
-            self.certificates.setdefault(type(value), BoundedDict(CACHE_SIZE)).put(value, None)
+            self._certificates.setdefault(type(value), BoundedDict(CACHE_SIZE)).put(as_key(value), value)
         elif isinstance(value, Block):
             self.blocks.keep(value.id, value)
-        elif isinstance(value, Struct):
+        elif is_record(value):
             for field in fields(type(value)):
-                self._index_value(getattr(value, field), field)
-        elif value is not None:
-            self.values[name] = value
-            for each in value[:MAX_ITEMS_SEARCHED] if isinstance(value, tuple) else ():
-                if isinstance(each, Struct):
-                    self._index_value(each, name)
+                self._index_field(field, getattr(value, field))
+        else:
+            for item in parts_of(value)[:MAX_ITEMS_SEARCHED]:
+                self._index_records(name, item)
 
 
 def _as_it_is(certificate: Certificate, _: Random) -> Certificate:
@@ -186,14 +205,18 @@ def _as_it_is(certificate: Certificate, _: Random) -> Certificate:
 
 def _certificate_type(message: Any) -> Any:
     """Return the certificate class that is built from messages of the class `message`."""
-    return get_type_hints(message.certified)["return"]
+    return return_hint(message.certified).kind
 
 
 @cache
 def _per_signer_fields(kind: type[Certificate]) -> tuple[str, ...]:
     """Return the names of a certificate's fields with one entry per signer, "signers" and "signatures" first."""
-    more = [name for name, hint in fields(kind).items() if get_args(hint)[1:] == (...,)]
+    more = [name for name, hint in fields(kind).items() if _is_sequence(hint)]
     return tuple(dict.fromkeys(["signers", "signatures", *more]))
+
+
+def _is_sequence(hint: Hint) -> bool:
+    return hint.item is not None and hint.is_subclass(Sequence) and not hint.is_optional
 
 
 def _certificate_template(kind: type[Certificate], statement: Message) -> tuple[Certificate, tuple[Any, ...]] | None:

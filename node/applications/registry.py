@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from quorbit.node.applications.interface import Application
-from quorbit.node.protocol_registry import check_one_version, import_class
+from quorbit.node.protocol_registry import check_one_version, fault_in_parameters, import_class
 from quorbit.node.protocol_source import Source, loaded_source
 
 ABCI: Final = "abci"
@@ -44,9 +44,8 @@ def load_application(name: str, folder: Path | None) -> type[Application]:
         raise LookupError(f"{subject} is not a subclass of quorbit.application.Application")
     if found.__abstractmethods__:
         raise LookupError(f"{subject} does not define {', '.join(sorted(found.__abstractmethods__))}")
-    parameters: object = found.Parameters
-    if not (isinstance(parameters, type) and issubclass(parameters, msgspec.Struct)):
-        raise LookupError(f"{subject} declares Parameters that are not a subclass of msgspec.Struct")
+    if fault := fault_in_parameters(found.Parameters):
+        raise LookupError(f"{subject} declares Parameters that are {fault}")
     check_one_version(subject, path, folder)
     return found
 

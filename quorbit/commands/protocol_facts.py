@@ -1,7 +1,7 @@
 """Collects each protocol's declared properties and parameters, for `quorbit protocols` and the documentation."""
 
 import json
-from typing import Any, Final, Literal, get_args, get_origin
+from typing import Any, Final
 
 import msgspec
 
@@ -47,7 +47,7 @@ def describe_parameters(parameters: type[msgspec.Struct]) -> dict[str, str]:
 
 
 def _meaning(parameters: type[msgspec.Struct], field: Parameter) -> str:
-    values = get_args(field.type) if get_origin(field.type) is Literal else ()
+    values = field.hint.choices
     allowed = f"One of {', '.join(map(json.dumps, values))}." if values else ""
     try:
         said = field_docstring(parameters, field.name)

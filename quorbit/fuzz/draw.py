@@ -631,7 +631,7 @@ def draw_parameters(rng: random.Random, protocol: type[Replica], delta_ms: float
         if (field.name, repr(field.default)) not in _known_parameters():
             continue
         value: object = None
-        if field.default in (True, False) and field.type is bool:
+        if field.default in (True, False) and field.hint.kind is bool:
             value = rng.random() < 0.5
         elif field.name.endswith("_ms"):
             value = round(delta_ms * (rng.uniform(0, 1) if field.default == 0 else rng.uniform(0.5, 4)), 3)

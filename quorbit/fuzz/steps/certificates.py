@@ -4,41 +4,51 @@ The Byzantine replica of a step schedule sees every vote that is sent. It can pu
 holds a certificate, and so tests whether receivers check what that field requires.
 """
 
+from annotationlib import Format
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cache
-from typing import Any, get_args, get_origin
+from inspect import signature
+from typing import Any, Union
 
-from msgspec import Struct
-
-from quorbit.consensus.byzantine.signature_pool import fields
+from quorbit.consensus.byzantine.signature_pool import fields, is_required_block
+from quorbit.consensus.message_parts import parts_of
 from quorbit.consensus.messages import Block, Message, Payload, QuorumCertificate
-from quorbit.consensus.types import Height, ReplicaId, View
+from quorbit.consensus.type_hints import Hint
+from quorbit.consensus.types import BlockId, Height, ReplicaId, View
+
+Path = tuple[str, ...]
+"""The names of the fields that lead to a certificate. A collection on the way adds no name."""
 
 
 @cache
 def certificate_fields(messages: tuple[type[Message], ...]) -> dict[str, type[Message]]:
     """Map the path of each field that holds a `QuorumCertificate`, such as "Commit.certificate", to its message."""
-    return {path: kind for kind in messages for path in _paths(kind, kind.__name__, ())}
+    return {".".join((kind.__name__, *path)): kind for kind in messages for path in _paths_in_fields(kind, ())}
 
 
-def _paths(kind: type[Struct], path: str, outer: tuple[type, ...]) -> Iterator[str]:
-    for name, hint in fields(kind).items():
-        inner = _content(hint)
-        if inner is QuorumCertificate:
-            yield f"{path}.{name}"
-        # A message within a message needs its author's signature.
-        elif _is_struct(inner) and not issubclass(inner, Message) and inner not in outer:
-            yield from _paths(inner, f"{path}.{name}", (*outer, kind))
+def _paths_in_fields(record: Any, outer: tuple[Any, ...]) -> Iterator[Path]:
+    for name, hint in fields(record).items():
+        for path in _paths(hint, (*outer, record)):
+            yield name, *path
 
 
-def _content(hint: Any) -> Any:
-    """Return the type within an optional type or a tuple type, or else `hint` itself."""
-    return next(iter(get_args(hint)), hint)
+def _paths(hint: Hint, outer: tuple[Any, ...] = ()) -> Iterator[Path]:
+    """Yield the path to each certificate in a value of the type `hint`, which lies within the records `outer`."""
+    if hint.kind is QuorumCertificate:
+        yield ()
+    elif not hint.is_record:
+        for argument in hint.arguments:
+            yield from _paths(argument, outer)
+    # A message within a message needs its author's signature.
+    elif not hint.is_subclass(Message) and hint.type not in outer:
+        yield from _paths_in_fields(hint.type, outer)
 
 
-def _is_struct(hint: Any) -> bool:
-    return isinstance(hint, type) and issubclass(hint, Struct)
+@cache
+def _required_fields(kind: type) -> frozenset[str]:
+    parameters = signature(kind, annotation_format=Format.STRING).parameters.values()
+    return frozenset(each.name for each in parameters if each.default is each.empty)
 
 
 @dataclass(frozen=True)
@@ -50,31 +60,53 @@ class Wrapping:
     known: Iterable[Message]
     """The messages in which to look for the block or proposal that the certificate names."""
 
-    def build(self, kind: type[Struct], path: list[str]) -> Any:
-        """Return a `kind` with the certificate at `path`. Raises `LookupError` if a field cannot be filled."""
+    def build(self, record: Hint, path: Path) -> Any:
+        """Return a `record` with the certificate at `path`. Raises `LookupError` if a field cannot be filled."""
         values = {}
-        required = kind.__struct_fields__[: len(kind.__struct_fields__) - len(kind.__struct_defaults__)]
-        for name, hint in fields(kind).items():
+        for name, hint in fields(record.type).items():
             if name == path[0]:
-                value = self.build(_content(hint), path[1:]) if path[1:] else self.certificate
-                values[name] = (value,) if get_origin(hint) is tuple else value
-            elif hint is Block and issubclass(kind, Message):
+                values[name] = self._wrap(hint, path[1:])
+            elif is_required_block(hint) and record.is_subclass(Message):
                 values[name] = self._child(self._named(Block))
-            elif name in required:
+            elif name in _required_fields(record.kind):
                 values[name] = self._fill(hint)
-        return kind(**values)
+        return record.kind(**values)
 
-    def _fill(self, hint: Any) -> Any:
+    def _wrap(self, hint: Hint, path: Path) -> Any:
+        """Return a value of the type `hint` with the certificate at `path`. A collection gets a single item."""
+        if hint.is_record:
+            return self.build(hint, path) if path else self.certificate
+        if hint.item is not None:
+            return hint.collect([self._wrap(hint.item, path)])
+        holders = [each for each in hint.arguments if path in _paths(each)]
+        if hint.kind is Union:
+            return self._wrap(holders[0], path)
+        return tuple(self._wrap(each, path) if each in holders else self._label(each) for each in hint.arguments)
+
+    def _label(self, hint: Hint) -> Any:
+        """Return a value that stands beside the certificate in a tuple, or is its key in a mapping."""
         proof = self.certificate
-        if get_args(hint):
-            return () if get_origin(hint) is tuple else None
+        labels = {View: proof.view, int: proof.view, BlockId: proof.block, str: proof.phase}
+        return labels[hint.kind] if hint.kind in labels else self._fill(hint)
+
+    def _fill(self, hint: Hint) -> Any:
+        """Return a value for a field other than that of the certificate."""
+        if hint.is_optional or hint.kind is Union:
+            return None
+        if hint.item is not None:
+            return hint.collect(())
+        if hint.is_fixed_tuple:
+            return tuple(map(self._label, hint.arguments))
+        if hint.choices:
+            return hint.choices[0]
+        proof = self.certificate
         plain = {QuorumCertificate: proof, View: proof.view + 1, Height: proof.height, ReplicaId: self.sender}
-        return plain[hint] if hint in plain else self._named(hint)
+        return plain[hint.kind] if hint.kind in plain else self._named(hint.kind)
 
     def _named(self, kind: Any) -> Any:
         """Return the known value of the type `kind` whose hash, `id` or `name`, the certificate names."""
         for message in self.known:
-            for value in (getattr(message, name) for name in message.__struct_fields__):
+            for value in parts_of(message):
                 if type(value) is kind and getattr(value, "id", getattr(value, "name", None)) == self.certificate.block:
                     return value
         raise LookupError(kind)

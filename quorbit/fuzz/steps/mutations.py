@@ -1,6 +1,7 @@
 """Small mutations of real messages, as in ByzzFuzz (Winter et al., OOPSLA 2023). They work for any protocol.
 
-A field is named by its path, such as `block.height` or `cut.tips.2.block`. The changes are:
+A field is named by its path, such as `block.height` or `cut.tips.2.block`. Sets and mappings count as
+lists, as `message_parts` describes. The changes are:
 
 - `+k`, `-k`: add to a number. With `*` before the path, all fields of that name and value change together.
 - `other k`: another value that this field has had, the k-th from the newest.
@@ -14,10 +15,10 @@ from collections.abc import Iterator, Sequence
 from copy import replace
 from functools import lru_cache
 from hashlib import blake2b
+from itertools import islice
 from typing import Any, Final
 
-from msgspec import Struct
-
+from quorbit.consensus.message_parts import is_collection, map_parts, named_parts, parts_of, with_items
 from quorbit.consensus.messages import Block, Message
 
 CHANGE: Final = r"[+-]\d{1,12}|other \d{1,6}|unknown|flip|shorter|repeated"
@@ -32,25 +33,19 @@ _HASH_BYTES: Final = 32
 Path = tuple[str, ...]
 
 
-def walk(value: Any, path: Path = (), owner: object = None) -> Iterator[tuple[Path, object, Any]]:
-    """Yield all fields of the message `value` as `fields_of` lists them. `path` and `owner` are for recursion."""
-    # A key consists of the struct's type and the field's name.
-    inner: list[tuple[str, object, Any]]
-    if isinstance(value, Struct):
-        inner = [(name, (type(value), name), getattr(value, name)) for name in value.__struct_fields__]
-    elif type(value) is tuple:
-        inner = [(str(index), (owner, "item"), item) for index, item in enumerate(value[:_ITEMS])]
-    else:
-        return
-    for name, key, item in inner:
+def _list_fields(value: Any, path: Path = (), owner: object = None) -> Iterator[tuple[Path, object, Any]]:
+    """Yield the fields within `value` as `fields_of` lists them. `value` has the `path` and the key `owner`."""
+    has_items = is_collection(value)
+    for name, part in islice(named_parts(value), _ITEMS if has_items else None):
         if name not in _SKIPPED:
-            yield (*path, name), key, item
-            yield from walk(item, (*path, name), key)
+            key = (owner, "item") if has_items else (type(value), name)
+            yield (*path, name), key, part
+            yield from _list_fields(part, (*path, name), key)
 
 
 @lru_cache(maxsize=256)
 def _fields(message: Message) -> list[tuple[Path, object, Any]]:
-    return [*walk(message)]
+    return [*_list_fields(message)]
 
 
 def fields_of(message: Message) -> list[tuple[Path, object, Any]]:
@@ -63,7 +58,7 @@ def fields_of(message: Message) -> list[tuple[Path, object, Any]]:
     try:
         return _fields(message)
     except TypeError:
-        return [*walk(message)]
+        return [*_list_fields(message)]
 
 
 def value_at(message: Message, field: str) -> Any:
@@ -95,7 +90,7 @@ def _draw_change(rng: random.Random, path: Path, value: object, cycle: int) -> t
         return field, rng.choice([other, other, "unknown"])
     if isinstance(value, Block):
         return field, rng.choice([other, "shorter"])
-    if type(value) is tuple or hasattr(value, "signers"):
+    if is_collection(value) or hasattr(value, "signers"):
         return field, rng.choice([other, other, "shorter", "repeated"])
     return field, other
 
@@ -115,9 +110,10 @@ def mutate(message: Message, field: str, change: str, known: Sequence[Message]) 
         _, key, old = found
         try:
             new = _other(key, old, known, int(change[6:])) if change.startswith("other") else _changed(old, change)
-            for path, _, value in fields:
-                if path == wanted or (field[0] == "*" and path[-1] == wanted[-1] and value == old):
-                    message = _replaced(message, path, new)
+            paths = [wanted]
+            if field.startswith("*"):
+                paths = [path for path, _, value in fields if path[-1] == wanted[-1] and value == old]
+            message = _replaced(message, paths, new)
         except LookupError, TypeError, ValueError, AttributeError:  # also from a struct that validates its fields
             return None
     return replace(message, signature=b"")
@@ -152,19 +148,24 @@ def _changed(value: Any, change: str) -> Any:
         return blake2b(value, digest_size=_HASH_BYTES).digest()
     if change == "shorter" and isinstance(value, Block):
         return replace(value, payload=value.payload.emptied())
-    if change in ("shorter", "repeated") and type(value) is tuple:
-        return value[:-1] + value[:1] * (change == "repeated")
+    if change in ("shorter", "repeated") and is_collection(value):
+        items = parts_of(value)
+        last = items[:1] if change == "repeated" else ()
+        return with_items(value, [*items[:-1], *last])
     if change in ("shorter", "repeated") and hasattr(value, "signers"):
-        lists = {name: each for name in value.__struct_fields__ if type(each := getattr(value, name)) is tuple}
-        paired = {name: _changed(each, change) for name, each in lists.items() if len(each) == len(value.signers)}
-        return replace(value, **paired)
+
+        def change_per_signer(_: str, part: Any) -> Any:
+            is_per_signer = is_collection(part) and len(part) == len(value.signers)
+            return _changed(part, change) if is_per_signer else part
+
+        return map_parts(value, change_per_signer)
     raise TypeError(change)
 
 
-def _replaced(value: Any, path: Path, new: Any) -> Any:
-    if not path:
+def _replaced(value: Any, paths: Sequence[Path], new: Any) -> Any:
+    """Return `value` with `new` at all `paths`. They change together, because each change may reorder a set."""
+    if not paths:
+        return value
+    if () in paths:
         return new
-    if type(value) is tuple:
-        index = int(path[0])
-        return (*value[:index], _replaced(value[index], path[1:], new), *value[index + 1 :])
-    return replace(value, **{path[0]: _replaced(getattr(value, path[0]), path[1:], new)})
+    return map_parts(value, lambda name, part: _replaced(part, [path[1:] for path in paths if path[0] == name], new))

@@ -16,12 +16,13 @@ Random schedules seldom reach these situations, so a campaign plays the probes f
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from copy import replace
-from functools import partial
+from functools import cache, partial
 from itertools import islice, product
 from typing import Any, Final
 
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Replica
+from quorbit.consensus.type_hints import field_hints
 from quorbit.consensus.types import View
 from quorbit.fuzz.cancellation import until_cancelled
 from quorbit.fuzz.draw import committee_of
@@ -219,9 +220,13 @@ def _view_fields(message: Message) -> list[str]:
     return [".".join(path) for path in sorted(paths, key=len)]
 
 
+@cache
 def _is_declared_view(key: Any) -> bool:
     owner, name = key
-    return isinstance(owner, type) and owner.__annotations__.get(name) in (View, "View")
+    if not isinstance(owner, type):  # an item of a collection
+        return False
+    hint = field_hints(owner)[name]
+    return hint.kind is View and not hint.is_optional
 
 
 Plan = tuple[Script, Callable[[Probe], Iterator[Step]]]

@@ -14,6 +14,7 @@ from typing import Final
 
 from quorbit.consensus.messages import Message, QuorumCertificate, Vote
 from quorbit.consensus.replica import Checkpoints, Dag
+from quorbit.consensus.type_hints import Hint
 from quorbit.consensus.types import ReplicaId
 from quorbit.fuzz.draw import must_recover
 from quorbit.fuzz.steps.certificates import Wrapping, certificate_fields
@@ -255,7 +256,7 @@ class Run(Cluster):
         certificate = QuorumCertificate(said.view, signers, signatures, said.phase, said.height, said.block)
         try:
             wrapping = Wrapping(certificate, ReplicaId(me), [*chain(*self.known.values())])
-            message = wrapping.build(kind, step.kind.split(".")[1:])
+            message = wrapping.build(Hint(kind), tuple(step.kind.split(".")[1:]))
         except LookupError, TypeError, ValueError:  # also from a struct that validates its fields
             return
         if (forged := self.sign_changed(message, step)) is not None:

@@ -1,13 +1,12 @@
 """Describes a single event in words. Messages of any protocol are described from their fields."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
-
-import msgspec
 
 from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Measured, Proposed, Rejected
 from quorbit.consensus.membership import epoch_of
+from quorbit.consensus.message_parts import is_collection, is_record, named_parts, parts_of
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, Timeout, Vote
 from quorbit.consensus.replica import NUMBERED, ViewNames
 from quorbit.report.number_format import NAMED, names
@@ -99,12 +98,10 @@ def _describe_certificates(message: Message, block: Block, name_of: ViewNames) -
     return "".join(texts[:2]) + rest
 
 
-def _fields(struct: msgspec.Struct, name_of: ViewNames) -> Iterator[str]:
-    """Yield a description of each human-readable field of a message or nested struct."""
-    for name in struct.__struct_fields__:
-        if name not in ("signature", "signatures") and (
-            text := _field(name.replace("_", " "), getattr(struct, name), name_of)
-        ):
+def _fields(record: object, name_of: ViewNames) -> Iterator[str]:
+    """Yield a description of each human-readable field of a message or nested record."""
+    for name, value in named_parts(record):
+        if name not in ("signature", "signatures") and (text := _field(name.replace("_", " "), value, name_of)):
             yield text
 
 
@@ -120,13 +117,10 @@ def _field(name: str, value: object, name_of: ViewNames) -> str:
             return f"{phase}certificate of {short_block_name(value.block)}"
         case Certificate():
             return f"{_split_words(type(value).__name__)} of {name_of(value.view)}"
-        case msgspec.Struct():
+        case _ if is_record(value):
             return ", ".join(_fields(value, name_of))
-        case () | []:
-            return ""
-        case tuple() | list():
-            texts = [_field("", each, name_of).strip() for each in value[:NAMED]]
-            return f"{name}: {', '.join(texts)}" if len(value) <= NAMED else f"{len(value)} {name}"
+        case _ if is_collection(value):
+            return _items(name, parts_of(value), name_of)
         case None | False:
             return ""
         case True:
@@ -134,6 +128,14 @@ def _field(name: str, value: object, name_of: ViewNames) -> str:
         case int() if name.endswith("view"):
             return name.removesuffix("view") + name_of(value)
     return f"{name} {value}"
+
+
+def _items(name: str, items: Sequence[object], name_of: ViewNames) -> str:
+    """Describe the items of a collection, or only count them if there are many."""
+    if len(items) > NAMED:
+        return f"{len(items)} {name}"
+    texts = [_field("", each, name_of).strip() for each in items]
+    return f"{name}: {', '.join(texts)}" if texts else ""
 
 
 def _split_words(name: str) -> str:

@@ -6,18 +6,19 @@ scenario runs from anywhere. If Python finds another module of that name first, 
 a mistake.
 """
 
-import inspect
 import math
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Final, Literal, get_args, get_origin
+from typing import Final
 
 import msgspec
 
 from quorbit.consensus.key_roles import list_parameters
 from quorbit.consensus.pace import Pace, pace_of
 from quorbit.consensus.replica import Checkpoints, Lockstep, Lottery, ProtocolFacts, Replica
+from quorbit.consensus.type_hints import read_hint
+from quorbit.network.key_declarations import declaring_class
 from quorbit.node.attack_registry import is_attack, load_attack
 from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import (
@@ -201,8 +202,7 @@ def check_parameters(
 
 def _parameter_limit(model: type[msgspec.Struct], key: str) -> float | None:
     """Return the largest allowed value of a built-in protocol's time parameter `key`; None for all others."""
-    owner = next((each for each in model.__mro__ if key in inspect.get_annotations(each)), model)
-    if not owner.__module__.startswith("quorbit.consensus."):
+    if not declaring_class(model, key).__module__.startswith("quorbit.consensus."):
         return None
     return {"s": MAX_TIME_S, "ms": MAX_TIME_S * 1e3, "deltas": MAX_TIME_S * 1e3}.get(key.rpartition("_")[2])
 
@@ -215,9 +215,9 @@ def _conversion_error(value: object, kind: object) -> str | None:
         why = str(error).split(" - at `$")[0].replace("`", "")
     else:
         return None
-    if get_origin(kind) is Literal:
-        menu = ", ".join(f'"{name}"' for name in get_args(kind))
-        return f"must be one of {menu}{did_you_mean(str(value), get_args(kind))}"
+    if choices := read_hint(kind).choices:
+        menu = ", ".join(f'"{name}"' for name in choices)
+        return f"must be one of {menu}{did_you_mean(str(value), tuple(map(str, choices)))}"
     if found := re.fullmatch(r"Expected (.+), got (.+)", why):
         wanted, given = (_describe_types(types) for types in found.groups())
         return f"must be {wanted}, not {given}"

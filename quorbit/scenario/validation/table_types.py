@@ -2,10 +2,10 @@
 
 from collections.abc import Mapping
 from functools import cache
-from types import NoneType, UnionType
-from typing import Annotated, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, get_args, get_origin, get_type_hints
 
-from quorbit.consensus.key_roles import without_role
+from quorbit.consensus.key_roles import Needs, Role
+from quorbit.consensus.type_hints import read_hint
 from quorbit.scenario.base import Table
 from quorbit.scenario.labels import tables_in
 from quorbit.scenario.network_keys import Elements, WalkerDelta, WalkerStar
@@ -21,7 +21,16 @@ SHELL_KINDS: Mapping[str, type[Table]] = {
 def key_types(model: type[Table]) -> dict[str, object]:
     """Return the type of each key of a table, with the marks that validation needs."""
     hints = get_type_hints(model, include_extras=True)
-    return {name: without_role(hints[name]) for name in model.model_fields}
+    return {name: _without_role(hints[name]) for name in model.model_fields}
+
+
+def _without_role(hint: Any) -> Any:
+    """Return a type hint with all its marks but the role and the conditions."""
+    if get_origin(hint) is not Annotated:
+        return hint
+    kind, *marks = get_args(hint)
+    others = [mark for mark in marks if not isinstance(mark, Role | Needs)]
+    return Annotated[(kind, *others)] if others else kind
 
 
 def inner_tables(model: type[Table], name: str) -> list[type[Table]]:
@@ -29,27 +38,16 @@ def inner_tables(model: type[Table], name: str) -> list[type[Table]]:
     return [table for table in tables_in(model.model_fields[name].annotation) if issubclass(table, Table)]
 
 
-def table_in_array(hint: object) -> object:
+def table_in_array(written: object) -> object:
     """Return the item type if a type hint describes an array of scenario tables (`tuple[X, ...]`), else None."""
-    while get_origin(hint) is Annotated:
-        hint = get_args(hint)[0]
-    if get_origin(hint) is not tuple:
+    hint = read_hint(written)
+    if hint.is_optional or hint.kind is not tuple or hint.item is None:
         return None
-    item = get_args(hint)[0]
-    return item if _is_table(item) else None
+    holds_tables = all(each.is_subclass(Table) for each in hint.item.alternatives)
+    return get_args(hint.type)[0] if holds_tables else None
 
 
-def single_table(hint: object) -> type[Table] | None:
+def single_table(written: object) -> type[Table] | None:
     """Return the table class if a type hint describes one (possibly optional) scenario table, else None."""
-    while get_origin(hint) is Annotated:
-        hint = get_args(hint)[0]
-    kinds = [kind for kind in get_args(hint) or (hint,) if kind is not NoneType]
-    return kinds[0] if len(kinds) == 1 and isinstance(kinds[0], type) and issubclass(kinds[0], Table) else None
-
-
-def _is_table(hint: object) -> bool:
-    while get_origin(hint) is Annotated:
-        hint = get_args(hint)[0]
-    if get_origin(hint) in (Union, UnionType):
-        return all(map(_is_table, get_args(hint)))
-    return isinstance(hint, type) and issubclass(hint, Table)
+    hint = read_hint(written)
+    return hint.kind if hint.is_subclass(Table) else None
