@@ -38,6 +38,8 @@ class Source:
     """The file and its content, by the name of the module."""
     specs: dict[str, object] = field(default_factory=dict)
     """The `__spec__` of the modules that are loaded. Reloading a module replaces it."""
+    other_imports: set[str] = field(default_factory=set)
+    """The names that these files import from elsewhere. Some may not be modules."""
     is_pinned: bool = False
     """True while its modules are imported from this copy, and not from their files."""
     loaded_ns: int = field(default_factory=time.time_ns)
@@ -60,10 +62,12 @@ class Source:
                 if name in sys.modules:
                     self.specs[name] = sys.modules[name].__spec__
                 waiting += list_imports(name, *self.files[name])
+            else:
+                self.other_imports.add(name)
 
-    def imports_lazily(self, package: str) -> bool:
-        """Return True if a `lazy import` awaits one of these files in `package`. Anybody's code may resolve that."""
-        return any(name.partition(".")[0] == package for name in self.files.keys() & sys.lazy_modules)
+    def modules_in(self, package: str) -> set[str]:
+        """Return the names of the recorded modules that belong to a top-level `package`, or are that module."""
+        return {name for name in self.files if name.partition(".")[0] == package}
 
     def is_current(self) -> bool:
         """Return True if no module has been reloaded or unloaded since its source was recorded."""
@@ -132,8 +136,18 @@ def import_protocol(module: str, folder: Path | None) -> ModuleType:
         imported = sys.modules.keys() - before
     if imported or module not in _SOURCES or not _SOURCES[module].is_current():
         _note_source(module, imported)
-        _note_other_folders(imported, folder)
+        roots = _users_folders(folder)
+        _note_other_folders(imported, roots)
+        _note_awaited_modules([module, *sorted(imported)], roots)
     return sys.modules[module]
+
+
+def import_if_awaited(module: str) -> None:
+    """Import `module` if the user's code imports it, but perhaps lazily or in a function that has not run yet."""
+    for source in filter(Source.is_current, list(_SOURCES.values())):
+        if module not in sys.modules and (module in source.files or module in source.other_imports):
+            with _searching(source.root):
+                import_module(module)
 
 
 def repeatable_files() -> dict[str, tuple[Path, bytes]]:
@@ -290,18 +304,48 @@ def _note_source(module: str, imported: Iterable[str]) -> None:
     record_sources({module: source})
 
 
-def _note_other_folders(imported: Iterable[str], folder: Path | None) -> None:
-    """Save the source of the `imported` modules that lie in `folder` or the working directory, and have no copy yet."""
-    folders = {os.path.abspath(folder)} if folder is not None else set()
+def _users_folders(folder: Path | None) -> list[Path]:
+    """Return `folder` and the working directory, in the order of the search, unless they hold libraries."""
+    folders = [] if folder is None else [os.path.abspath(folder)]
     with suppress(OSError):  # the working directory may have been deleted
-        folders.add(os.getcwd())
-    roots = [root for root in map(Path, folders) if root.name not in LIBRARY_FOLDERS]
+        folders.append(os.getcwd())
+    return [root for root in map(Path, dict.fromkeys(folders)) if root.name not in LIBRARY_FOLDERS]
+
+
+def _note_other_folders(imported: Iterable[str], roots: Sequence[Path]) -> None:
+    """Save the source of the `imported` modules that lie in one of the folders `roots`, and have no copy yet."""
     for name in sorted(imported):
         file = getattr(sys.modules.get(name), "__file__", None)
         if file is None or is_ours(name) or is_recorded(name):
             continue
         if any(module_file(root, name) == Path(os.path.abspath(file)) for root in roots):
             _note_source(name, ())
+
+
+def _note_awaited_modules(importers: Iterable[str], roots: Sequence[Path]) -> None:
+    """Save the source of the modules in the folders `roots` that `importers` import lazily or in a function.
+
+    They stay unloaded. `_LaterImports` finds them by this record, when their folder is no longer searched.
+    """
+    sources = [_SOURCES[name] for name in dict.fromkeys(importers) if name in _SOURCES]
+    for importer in sources:  # the list grows, because such a module may await further ones
+        for name in sorted(importer.other_imports):
+            is_known = name in sys.modules or any(name in each.files for each in sources)
+            root = None if is_known else _users_folder_of(name, roots)
+            if root is not None:
+                source = Source(root)
+                source.add([name], _belonging(name, root))
+                record_sources({name: source})
+                sources.append(source)
+
+
+def _users_folder_of(module: str, roots: Sequence[Path]) -> Path | None:
+    """Return the first of `roots` that has `module`; None if there is none, or if a library has that name."""
+    package = module.partition(".")[0]
+    if is_ours(package) or package in sys.stdlib_module_names:
+        return None
+    root = next((each for each in roots if module_file(each, module) is not None), None)
+    return None if root is None or _is_elsewhere(package, root) else root
 
 
 def _belonging(module: str, root: Path) -> Callable[[str], bool]:
@@ -358,14 +402,19 @@ class _LaterImports:
         while frame.f_back is not None and str(frame.f_globals.get("__name__")).startswith(_IMPORT_SYSTEM):
             frame = frame.f_back
         importer, spec = frame.f_globals.get("__name__"), None
-        for module, source in list(_SOURCES.items()):
-            is_own = importer in source.files or source.imports_lazily(name)
+        sources = _SOURCES.copy()
+        is_users_import = any(importer in source.files for source in sources.values())
+        for module, source in sources.items():
+            recorded = source.modules_in(name)
+            # Anybody's code may resolve a lazy import, as msgspec does when it reads an annotation.
+            is_awaited = bool(recorded if is_users_import else recorded & sys.lazy_modules)
+            is_own = importer in source.files or is_awaited
             if not is_own or name in sys.stdlib_module_names or not source.is_current():
                 continue
             if path is None:
                 if not is_kept(source.root) and _is_elsewhere(name, source.root):
                     continue
-                spec = PathFinder.find_spec(name, [str(source.root)])
+                spec = PathFinder.find_spec(name, [str(source.root)]) or spec
             source.add([name], _belonging(module, source.root))
         return spec
 

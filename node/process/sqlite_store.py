@@ -21,6 +21,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from quorbit.consensus.replica import Recovered
+from quorbit.node.protocol_source import import_if_awaited
 
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS promises (place INTEGER PRIMARY KEY, key BLOB UNIQUE, type TEXT, value BLOB);
@@ -193,9 +194,10 @@ def _read_chunk(database: sqlite3.Connection, after: int, enough_bytes: float = 
 def _known_type(name: str) -> type[msgspec.Struct]:
     """Return the struct class that `name` specifies as "module:Class", or raise TypeError if there is none.
 
-    Only modules that are already loaded are searched, because a store's content must never cause an import.
+    A store's content must not choose what is imported, so the module must be loaded, or one that the protocol imports.
     """
     module, _, path = name.partition(":")
+    import_if_awaited(module)
     found: object = sys.modules.get(module)
     for part in path.split("."):
         found = getattr(found, part, None)

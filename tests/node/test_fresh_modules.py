@@ -13,6 +13,7 @@ from quorbit import Result, load_scenario, simulate
 from quorbit.cli import main
 from quorbit.node import protocol_source
 from quorbit.node.fresh_modules import fresh_modules
+from quorbit.node.process.sqlite_store import _known_type
 from quorbit.node.protocol_source import import_protocol, loaded_source, unload_modules
 from quorbit.study.runs import job_runner
 from quorbit.study.runs.job_runner import run_jobs, run_jobs_in_worker
@@ -42,6 +43,16 @@ LAYOUTS = {
     "lazy": ("top", {"mine/top.py": "lazy import state", "mine/state.py": "SEEN = []"}),
     "lazy namespace": ("top", {"mine/top.py": "lazy from pack import state", "mine/pack/state.py": "SEEN = []"}),
     "working directory": ("top", {"mine/top.py": "import state", "state.py": "SEEN = []"}),
+    "lazy, working directory": ("top", {"mine/top.py": "lazy import state", "state.py": "SEEN = []"}),
+    "lazy, there and back": (
+        "top",
+        {"mine/top.py": "lazy from far import state", "far.py": "lazy import state", "mine/state.py": "SEEN = []"},
+    ),
+    "function, working directory": (
+        "top",
+        {"mine/top.py": "def __getattr__(name):\n    import state\n    return getattr(state, name)"}
+        | {"state.py": "import sys\nSEEN = []\nstate = sys.modules[__name__]"},
+    ),
     "circular": ("top", {"mine/top.py": "import state", "mine/state.py": "import top\nSEEN = []"}),
     "package": (
         "pack.top",
@@ -83,6 +94,18 @@ def test_each_block_gets_new_modules_from_the_recorded_source(write, tmp_path, l
     assert import_protocol(name, None) is top
     assert import_module(top.state.__name__).SEEN == ["first"]
     assert loaded_source(name).is_current()
+
+
+@pytest.mark.parametrize("place", ["mine/state.py", "state.py"])
+@pytest.mark.parametrize("importing", ["lazy import state", "lazy from state import Voted", "def f(): import state"])
+def test_a_restarted_node_reads_a_value_whose_module_it_has_not_reached(write, tmp_path, importing, place):
+    state = "import msgspec\nclass Voted(msgspec.Struct): view: int"
+    write({"mine/top.py": importing, place: state, "stranger.py": state})
+    import_protocol("top", tmp_path / "mine")
+    assert "state" not in sys.modules
+    assert _known_type("state:Voted")(view=3).view == 3
+    with pytest.raises(TypeError, match="not a type of this protocol"):
+        _known_type("stranger:Voted")
 
 
 def test_a_package_still_finds_its_data_files(write):
