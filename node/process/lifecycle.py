@@ -21,6 +21,7 @@ from quorbit.network.mqtt.probe import SizeCheck
 from quorbit.network.mqtt.realtime import RealTimeClock
 from quorbit.node import watchdog
 from quorbit.node.capacity import peak_memory_bytes
+from quorbit.node.garbage_collection import collect_often
 from quorbit.node.process import topics
 from quorbit.node.process.dispatcher import Dispatcher
 from quorbit.node.process.frame_types import LastWill, Refused, RunStatus
@@ -30,6 +31,7 @@ from quorbit.node.process.node_counters import refusal_text
 from quorbit.node.process.replica_runner import ReplicaRunner
 from quorbit.node.process.shared_parts import SharedParts
 from quorbit.node.process.signed_frames import LauncherListener, publisher
+from quorbit.node.protocol_source import any_imported
 lazy from quorbit.node.rpc.service import serve_rpc  # it needs an optional package
 
 HEARTBEAT_S = 1.0
@@ -61,12 +63,14 @@ class NodeAssignment:
 
 
 def shorten_collection_pauses(*, served: bool) -> None:
-    """Make garbage collections short. Full ones still run only if the node answers RPC requests (`served`)."""
+    """Make garbage collections short. Full ones still run for the user's code, or if the node answers RPC requests."""
     # Everything loaded so far lives until the end, so the garbage collector need not scan it.
     gc.freeze()
-    # A full collection scans all blocks so far, so its pause would grow. Young cycles are still freed. A served node
-    # has few blocks in memory and needs full collections, because each client's connection leaves an old cycle behind.
-    if not served:
+    # A full collection scans all blocks so far, so its pause would grow. Young cycles are freed without one. But the
+    # user's code may leave old cycles behind, and so does each client's connection to a `served` node.
+    if any_imported():
+        collect_often()
+    elif not served:
         gc.set_threshold(*gc.get_threshold()[:2], _NEVER)
 
 

@@ -29,7 +29,7 @@ from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import patience_s, watched
 from quorbit.scenario import make_scenario
 from quorbit.virtual.assemble import assemble
-from quorbit.virtual.event_loop import gc_disabled
+from quorbit.virtual.event_loop import collector_for
 from quorbit.world.build import build_world
 
 DELTA_MS = 50.0
@@ -212,7 +212,7 @@ def _play(tables: Tables, protocol: type[Replica]) -> ShortRun:
     pace = CommitCounter(n)
     machine = assemble(build_world(scenario), protocol, [pace])
     try:
-        with gc_disabled(), watched(machine.hosts, patience_s(os.environ)):
+        with collector_for(classes=[protocol]), watched(machine.hosts, patience_s(os.environ)):
             while machine.clock.delivered < MAX_DELIVERIES and machine.clock.run(end_ns, MAX_DELIVERIES // 8):
                 pass
     except KeyboardInterrupt, MemoryError:

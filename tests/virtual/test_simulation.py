@@ -404,16 +404,16 @@ def test_a_run_that_was_cut_short_is_not_told_to_be_shorter():
     assert (outcome.kind, outcome.remedy) == ("undecided", "repeat it, and let it run to its end")
 
 
-def test_a_finished_run_is_freed_without_a_full_collection(request):
+def test_a_finished_run_is_freed_without_a_full_collection(request, monkeypatch):
     request.addfinalizer(partial(gc.set_threshold, *gc.get_threshold()))
     gc.set_threshold(700)
-    replicas = []
+    replicas, on_start = [], Pbft.on_start
 
-    class Tracked(Pbft):
-        def __init__(self, seat):
-            super().__init__(seat)
-            replicas.append(weakref.ref(self))
+    def note(replica, recovered):
+        replicas.append(weakref.ref(replica))
+        on_start(replica, recovered)
 
-    simulate(load_scenario("smoke", ["duration_s=0.2", "consensus.protocol=pbft"]), protocol=Tracked)
+    monkeypatch.setattr(Pbft, "on_start", note)  # a subclass would be the user's code, which runs with the collector
+    simulate(load_scenario("smoke", ["duration_s=0.2", "consensus.protocol=pbft"]))
     gc.collect(0)
     assert {each() for each in replicas} == {None}

@@ -22,7 +22,7 @@ from quorbit.fuzz.twins.targeted import search
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.node.watchdog import give_up, interrupt, patience_s, wakeable
-from quorbit.virtual.event_loop import gc_disabled
+from quorbit.virtual.event_loop import collector_for
 
 ROUNDS = 8
 BATCH = 5 * math.prod(FANS)
@@ -86,7 +86,7 @@ def play_enumerated(name: str, begin: int, end: int) -> Enumeration:
     # Schedules are numbered in the order of `Space.spread`.
     protocol = load_protocol(name)
     arena = Arena(protocol, space_of(protocol))
-    return _count(play_all(arena, islice(arena.space.spread(), begin, end)), begin)
+    return _count(name, play_all(arena, islice(arena.space.spread(), begin, end)), begin)
 
 
 def play_aimed(name: str, seed: int, begin: int, end: int) -> Enumeration:
@@ -99,12 +99,12 @@ def play_aimed(name: str, seed: int, begin: int, end: int) -> Enumeration:
     space = Space(space_of(protocol).committee, AIMED_ROUNDS, most_groups=3)
     behaviours = MISBEHAVIOURS[begin // AIMED_BATCH % len(MISBEHAVIOURS)]
     arena = Arena(protocol, space, behaviours=behaviours)
-    return _count(islice(search(arena, python_random(seed, f"fuzz/{name}/aimed/{begin}")), end - begin), begin)
+    return _count(name, islice(search(arena, python_random(seed, f"fuzz/{name}/aimed/{begin}")), end - begin), begin)
 
 
-def _count(outcomes: Iterable[Outcome], begin: int) -> Enumeration:
+def _count(name: str, outcomes: Iterable[Outcome], begin: int) -> Enumeration:
     seen = Enumeration()
-    with wakeable(), _Watchdog(patience_s(os.environ)) as watchdog, gc_disabled():
+    with wakeable(), _Watchdog(patience_s(os.environ)) as watchdog, collector_for([name]):
         for number, outcome in until_cancelled(enumerate(outcomes, begin)):
             watchdog.renew()
             seen.schedules += 1
