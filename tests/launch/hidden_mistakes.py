@@ -69,6 +69,13 @@ class SameObject(MyProtocol):
 class Seen(Message, frozen=True, array_like=True, tag=True):
     hashes: frozenset[bytes]
 
+    def statement(self):
+        return SeenInOrder(tuple(self.hashes))
+
+
+class SeenInOrder(Message, frozen=True, array_like=True, tag=True):
+    hashes: tuple[bytes, ...]
+
 
 class SignedSet(MyProtocol):
     messages = (*MyProtocol.messages, Seen)

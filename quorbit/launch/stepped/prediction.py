@@ -10,13 +10,14 @@ from quorbit.consensus.effects import Effect
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Recovered, StateMachine
 from quorbit.consensus.types import ReplicaId
+from quorbit.node import wire
 from quorbit.node.host import Host
 from quorbit.node.stepped.orders import Fire, Order, Receive, Start, Step, encode
 from quorbit.node.user_files.file_use import RefusedWriteError
 from quorbit.node.watchdog import watched
-from quorbit.scenario.files.code_files import CodeFiles
+from quorbit.scenario.files.code_files import CodeFiles, named_code
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.event_loop import gc_disabled
+from quorbit.virtual.event_loop import collector_for
 from quorbit.virtual.unasked_runs import only_reading
 
 _SLICE_EVENTS: Final = 250
@@ -47,6 +48,7 @@ class VirtualRun:
         self.written: str | None = None
         """The file that has ended the run, because the user's code would write it here as well as on the nodes."""
         self._code = CodeFiles.of(machine.setup.scenario)
+        self._names = named_code(machine.setup.scenario)
         self.writes = Counter[int]()
         """The value of `Order.writes` in each node's next order."""
         self._patience_s = patience_s
@@ -63,7 +65,11 @@ class VirtualRun:
         self._new = []
         events = _SLICE_EVENTS if len(machine.hosts) > 1 else 1  # a replica alone may make many blocks at one event
         try:
-            with only_reading(self._code), gc_disabled(), watched(machine.hosts, self._patience_s, self._last_resort):
+            with (
+                only_reading(self._code),
+                collector_for(self._names),
+                watched(machine.hosts, self._patience_s, self._last_resort),
+            ):
                 self.running = machine.clock.run(machine.setup.config.duration_ns, events)
                 if not self.running:
                     for host in machine.hosts:
@@ -114,7 +120,7 @@ class _Recorder:
         return self._replica.start(recovered, now_ns)
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
-        self._run.note(self._node, Receive(self._me, now_ns, sender, encode(message)))
+        self._run.note(self._node, Receive(self._me, now_ns, sender, wire.encode(message)))
         return self._replica.receive(sender, message, now_ns)
 
     def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:

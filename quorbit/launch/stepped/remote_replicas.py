@@ -16,6 +16,7 @@ from quorbit.launch.stepped.prediction import NodeOrder
 from quorbit.launch.stepped.processes import NodeHandle, NodePool
 from quorbit.launch.supervisor import NodeFailedError
 from quorbit.network.mqtt.connection import BrokerError
+from quorbit.node import wire
 from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.host import Host
 from quorbit.node.stepped.orders import (
@@ -190,7 +191,7 @@ class _StandIn:
         return self._remote.handle(self._node, Start(self._me, now_ns), timeouts)
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
-        return self._remote.handle(self._node, Receive(self._me, now_ns, sender, encode(message)))
+        return self._remote.handle(self._node, Receive(self._me, now_ns, sender, wire.encode(message)))
 
     def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
         return self._remote.handle(self._node, Fire(self._me, now_ns, timer))
