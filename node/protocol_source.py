@@ -404,7 +404,8 @@ class _LaterImports:
         importer, spec = frame.f_globals.get("__name__"), None
         sources = _SOURCES.copy()
         is_users_import = any(importer in source.files for source in sources.values())
-        for module, source in sources.items():
+        # The last find counts, so the importer's own folder comes last.
+        for module, source in sorted(sources.items(), key=lambda each: importer in each[1].files):
             recorded = source.modules_in(name)
             # Anybody's code may resolve a lazy import, as msgspec does when it reads an annotation.
             is_awaited = bool(recorded if is_users_import else recorded & sys.lazy_modules)

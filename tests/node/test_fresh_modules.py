@@ -108,6 +108,14 @@ def test_a_restarted_node_reads_a_value_whose_module_it_has_not_reached(write, t
         _known_type("stranger:Voted")
 
 
+@pytest.mark.parametrize("importing", ["lazy import state\ndef f():", "def f():\n    import state"])
+def test_a_later_import_prefers_the_folder_of_its_importer(write, tmp_path, importing):
+    for name in ("one", "two"):
+        write({f"{name}/{name}.py": f"{importing}\n    return state.NAME", f"{name}/state.py": f"NAME = {name!r}"})
+    one, _ = import_protocol("one", tmp_path / "one"), import_protocol("two", tmp_path / "two")
+    assert one.f() == "one"
+
+
 def test_a_package_still_finds_its_data_files(write):
     write({"pack/__init__.py": "", "pack/table.csv": "1,2"})
     import_protocol("pack", None)
