@@ -43,8 +43,8 @@ class WeakCertificates(Byzantine):
         def repeat_last(_: str, part: Any) -> Any:
             if not is_collection(part):
                 return part
-            items = parts_of(part)
-            return with_items(part, [*items, *items[-1:] * missing])
+            items = list(parts_of(part))
+            return with_items(part, items + items[-1:] * missing)
 
         padded: Certificate = map_parts(certificate, repeat_last)
         return padded

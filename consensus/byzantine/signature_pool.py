@@ -192,7 +192,8 @@ class SignaturePool:
         elif isinstance(value, Block):
             self.blocks.keep(value.id, value)
         elif is_record(value):
-            for field in fields(type(value)):
+            kind: type = type(value)
+            for field in fields(kind):
                 self._index_field(field, getattr(value, field))
         else:
             for item in parts_of(value)[:MAX_ITEMS_SEARCHED]:
