@@ -4,6 +4,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from copy import replace
 from hashlib import blake2b
+from typing import Any
 
 from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part, proposed_block, rewritten
@@ -126,7 +127,7 @@ class Fork(Byzantine):
 
     def _proofs(self, message: Message, below: Block) -> dict[str, object]:
         """Return the new values of the fields that make the proposal `message` appear to extend `below`."""
-        changes: dict[str, object] = {}
+        changes: dict[str, Any] = {}
         if "justify" in message.__struct_fields__:
             changes["justify"] = self._proof(below, getattr(message, "justify", None))
         chain, gave_up = getattr(message, "chain", None), getattr(message, "timeout_certificate", None)

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from copy import replace
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from msgspec import UNSET
 
@@ -167,7 +167,7 @@ class ProposeInAdvance(Byzantine):
                 payload = LanePayload(payload.first, 0, 0, payload.lanes, getattr(payload, "content", UNSET), stamp)
             block = Block(block.id, Height(block.height + 1), block.view, self.me, payload)
             self._due_ns[block.id] = self.now_ns + number * self.view_timeout_ns * 4 // 5
-            ahead = replace(outgoing, message=rewritten(message, block=block))
+            ahead = cast(Send | Broadcast, replace(outgoing, message=rewritten(message, block=block)))
             yield from self.send_only_to(ahead, lambda to: to != (self.me - 1) % self.n)
 
 
