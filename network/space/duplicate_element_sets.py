@@ -1,127 +1,76 @@
-"""Decide which element sets describe the same satellite. An equal catalogue number is not enough.
+"""Decide which element sets describe the same satellite: those with one catalogue number, unless it is a placeholder."""
 
-Uncatalogued satellites share 0, 99999 or another placeholder. They are distinguished by their international designators
-or, without those, by their orbits.
-"""
-
-from collections.abc import Sequence
-from math import inf, radians
+from collections import defaultdict
+from collections.abc import Hashable, Sequence
+from math import dist, hypot
 from typing import Final
 
-import numpy as np
 from sgp4.api import Satrec
 
-from quorbit.network.arrays import FloatArray, IntArray
-from quorbit.network.space.element_set import MINUTES_PER_DAY
+from quorbit.network.space.element_set import epoch_of
 
-SAME_EPOCH_DAYS: Final = 1 / 1440
-"""Epochs that differ by at most this much count as equal."""
-PREDICTABLE_DAYS: Final = 1.0
-"""Longest time for which an element set predicts the satellite's position well enough to identify it."""
-TILT_RAD: Final = radians(0.3)
-"""Largest accepted angle between a satellite's predicted and actual orbital plane."""
-APART_RAD: Final = radians(0.5)
-APART_RAD_PER_DAY: Final = radians(10)
-"""Growth per day of the accepted position error `APART_RAD`, which allows for drag and manoeuvres."""
-INCLINED_RAD: Final = radians(5)
-"""Largest accepted change of inclination over any time span. Satellites lack the fuel for more."""
+PLACEHOLDERS: Final = (0, 99_999)
+"""The catalogue numbers that programs write for a satellite that has none."""
+NO_TITLES: Final = ("", "UNKNOWN", "TBA", "TBA - TO BE ASSIGNED")
+"""What the catalogues write for a satellite without a name."""
+APART: Final = 0.01
+"""Largest relative difference between the positions or velocities of one satellite (70 km in a low orbit)."""
 
 
-def satellite_names(models: Sequence[Satrec]) -> tuple[str, ...]:
-    """Return a satellite name for each element set in `models`: normally the catalogue number.
+def satellite_names(models: Sequence[Satrec], titles: Sequence[str]) -> tuple[str, ...]:
+    """Return the satellite of each element set in `models`, which is normally its catalogue number.
 
-    If different satellites share a number such as 99999, the second is named 99999-2, the third 99999-3, and so on.
+    Satellites that share a number are named 99999, 99999-2 and so on, in order. `titles` are their names in the file.
     """
-    places: dict[int, list[int]] = {}
+    places_by_number = defaultdict[int, list[int]](list)
     for place, model in enumerate(models):
-        places.setdefault(model.satnum, []).append(place)
+        places_by_number[model.satnum].append(place)
+
     names = [str(model.satnum) for model in models]
-    for number, own in places.items():
-        if len(own) > 1:
-            for place, satellite in zip(
-                own, _assign_to_satellites([models[place] for place in own]).tolist(), strict=True
-            ):
-                names[place] = f"{number}-{satellite + 1}" if satellite else str(number)
+    for number, places in places_by_number.items():
+        sets = [models[place] for place in places]
+        is_shared = len(sets) > 1 and (number in PLACEHOLDERS or _is_in_two_places(sets))
+        if not is_shared:
+            continue
+        ranks: dict[Hashable, int] = {}
+        for place, identity in zip(places, _tell_apart(sets, [titles[place] for place in places]), strict=True):
+            rank = ranks.setdefault(identity, len(ranks) + 1)
+            names[place] += f"-{rank}" if rank > 1 else ""
     return tuple(names)
 
 
-def _assign_to_satellites(models: Sequence[Satrec]) -> IntArray:
-    """Work out which satellite each of the element sets in `models` describes, when all share one catalogue number.
-
-    Returns a satellite index per element set. Satellites are numbered in order of first appearance.
-    """
-    # Sets with the same international designator (launch ID) belong to one satellite. A set without a designator goes
-    # to the satellite whose previous set best predicts its orbit. Sets with the same epoch and different orbits belong
-    # to different satellites.
-    # Sets are processed in epoch order.
-    orbits = _orbits(models)
-    _, designators = np.unique(["", *(model.intldesg.strip() for model in models)], return_inverse=True)
-    designators = designators[1:]  # 0 for those without one
-    owner, last, count = np.zeros(len(models), dtype=np.int64), np.zeros(len(models), dtype=np.int64), 0
-    for place in np.argsort(orbits[:, 0], kind="stable").tolist():
-        known = designators[last[:count]]
-        named = known * designators[place] > 0
-        later = orbits[place, 0] - orbits[last[:count], 0] > SAME_EPOCH_DAYS
-        misfit = _prediction_error(orbits[last[:count]], orbits[place])
-        misfit[named & (known == designators[place]) & later] = 0
-        misfit[named & (known != designators[place])] = inf
-        satellite = int(np.argmin(misfit)) if misfit.min(initial=inf) <= 1 else count
-        owner[place], last[satellite], count = satellite, place, max(count, satellite + 1)
-    _, first = np.unique(owner, return_index=True)
-    return np.asarray(np.argsort(np.argsort(first))[owner])
+def _tell_apart(models: Sequence[Satrec], titles: Sequence[str]) -> list[Hashable]:
+    """Return what identifies the satellite of each set: its title or, if that does not, the set itself."""
+    sets_by_title = defaultdict[str, list[Satrec]](list)
+    for model, title in zip(models, titles, strict=True):
+        sets_by_title[title].append(model)
+    telling = {
+        title for title, sets in sets_by_title.items() if title.upper() not in NO_TITLES and not _is_in_two_places(sets)
+    }
+    return [title if title in telling else _elements_of(model) for model, title in zip(models, titles, strict=True)]
 
 
-def _orbits(models: Sequence[Satrec]) -> FloatArray:
-    """Convert the SGP4 `models` to an array of simplified orbits, with one row per model.
-
-    A row has the epoch, three angles that locate the satellite, and the rates at which two of them change.
-    """
-    # The columns are: epoch in days, inclination, right ascension of the ascending node (RAAN), argument of latitude,
-    # change of RAAN per day, and change of the argument of latitude per day. Angles are in radians.
-    return np.array([
-        (
-            model.jdsatepoch + model.jdsatepochF,
-            model.inclo,
-            model.nodeo,
-            model.argpo + model.mo,
-            model.nodedot * MINUTES_PER_DAY,
-            (model.argpdot + model.mdot) * MINUTES_PER_DAY,
-        )
-        for model in models
-    ])  # fmt: skip
+def _is_in_two_places(models: Sequence[Satrec]) -> bool:
+    """Return True if two of the sets have one epoch, and put their satellites in different places."""
+    first_by_epoch: dict[int, Satrec] = {}
+    for model in models:
+        first = first_by_epoch.setdefault(_epoch_s(model), model)
+        if first is not model and _are_apart(first, model):
+            return True
+    return False
 
 
-def _prediction_error(before: FloatArray, after: FloatArray) -> FloatArray:
-    """Extrapolate each orbit in `before` to the time of the orbit `after`, and return how far off each one is.
-
-    The errors are relative to a tolerance: above 1, the two orbits belong to different satellites.
-    """
-    # Each orbit is a row as built by `_orbits`.
-    days = after[0] - before[:, 0]
-    node_rad, phase_rad = (before[:, 2:4] + before[:, 4:] * days[:, None]).T
-    here, pole = _directions(before[:, 1], node_rad, phase_rad)
-    here_now, pole_now = _directions(*after[1:4])
-    apart_rad, tilt_rad = _angles_rad(here, here_now), _angles_rad(pole, pole_now)
-    near = np.maximum(apart_rad / (APART_RAD + APART_RAD_PER_DAY * days), tilt_rad / TILT_RAD)
-    inclined = np.abs(before[:, 1] - after[1]) / INCLINED_RAD
-    return np.asarray(np.where(days <= PREDICTABLE_DAYS, near, inclined))
+def _are_apart(one: Satrec, other: Satrec) -> bool:
+    # The angles cannot be compared, because an equatorial orbit has no definite node, and a circular one no perigee.
+    vectors = zip(one.sgp4_tsince(0.0)[1:], other.sgp4_tsince(0.0)[1:], strict=True)
+    return any(dist(own, others) > APART * hypot(*own) for own, others in vectors)
 
 
-def _angles_rad(one: FloatArray, other: FloatArray) -> FloatArray:
-    """Return the angle between each of the unit vectors in `one` and the single unit vector `other`."""
-    return np.asarray(np.arccos(np.clip(one @ other, -1, 1)))
+def _elements_of(model: Satrec) -> tuple[float, ...]:
+    """Return a set's epoch and orbit, rounded so that they are the same in every format."""
+    elements = model.no_kozai, model.ecco, model.inclo, model.nodeo, model.argpo, model.mo
+    return _epoch_s(model), *(round(each, 6) for each in elements)
 
 
-def _directions(
-    inclination_rad: FloatArray, node_rad: FloatArray, phase_rad: FloatArray
-) -> tuple[FloatArray, FloatArray]:
-    """Return unit vectors from the Earth's centre to the satellites, and the unit normals of their orbits."""
-    across, along = np.sin(phase_rad) * np.cos(inclination_rad), np.cos(phase_rad)
-    here = (
-        np.cos(node_rad) * along - np.sin(node_rad) * across,
-        np.sin(node_rad) * along + np.cos(node_rad) * across,
-        np.sin(phase_rad) * np.sin(inclination_rad),
-    )
-    tilt = np.sin(inclination_rad)
-    pole = np.sin(node_rad) * tilt, -np.cos(node_rad) * tilt, np.cos(inclination_rad)
-    return np.stack(here, axis=-1), np.stack(pole, axis=-1)
+def _epoch_s(model: Satrec) -> int:
+    return round(epoch_of(model).timestamp())

@@ -72,7 +72,7 @@ def read_elements(file: Files) -> ElementSets:
             warnings.append(f"{one}: holds no element set")
     if not models:
         raise ValueError(f"{describe_files(file)}: holds no element set; what is read is {FORMS}")
-    names = satellite_names(models)
+    names = satellite_names(models, titles)
     return ElementSets(tuple(models), names, (*warnings, *_number_warnings(file, names)), tuple(titles))
 
 
