@@ -10,7 +10,7 @@ from math import degrees
 from typing import Final
 
 import numpy as np
-from sgp4.api import Satrec, SatrecArray
+from sgp4.api import Satrec
 
 from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.network.cache import Cache
@@ -18,10 +18,11 @@ from quorbit.network.space.constants import EARTH_TURNS_RAD_S
 from quorbit.network.space.endpoint_names import Endpoints, WalkerNames
 from quorbit.network.space.frames import Epoch, itrs_from_teme
 from quorbit.network.space.planes import OrbitalPlanes
+from quorbit.network.space.usable_orbits import OrbitBatch
 from quorbit.network.space.walker import WalkerShell, walker_models
 from quorbit.network.tables.text_files import Files
 lazy from quorbit.network.space.elements import median_epoch
-lazy from quorbit.network.space.usable_satellites import fleet_at
+lazy from quorbit.network.space.usable_satellites import fleet_at, flight_warnings
 
 
 @dataclass(frozen=True)
@@ -46,7 +47,7 @@ class _Fleet:
     # `Constellation` concatenates these records for all shells, and documents the fields.
 
     names: WalkerNames | tuple[str, ...]
-    models: Iterable[SatrecArray]
+    models: Iterable[OrbitBatch]
     plane: IntArray
     index: IntArray
     planes: OrbitalPlanes | None = None
@@ -62,7 +63,7 @@ again later."""
 class Propagator:
     """A set of satellites whose positions SGP4 computes for any time after an epoch."""
 
-    def __init__(self, epoch: Epoch, models: Iterable[SatrecArray], count: int) -> None:
+    def __init__(self, epoch: Epoch, models: Iterable[OrbitBatch], count: int) -> None:
         """Store the SGP4 `models` of `count` satellites, given in batches.
 
         `models` is not iterated until a position is needed, because building a million models takes seconds.
@@ -77,14 +78,14 @@ class Propagator:
         return self._count
 
     @cached_property
-    def _models(self) -> list[SatrecArray]:
+    def _models(self) -> list[OrbitBatch]:
         return list(self._batches)
 
     def positions_teme_km(self, at_s: float) -> FloatArray:
         """Return the satellites' positions at `at_s` in TEME, SGP4's inertial frame, as a read-only array of (x, y, z)
         rows.
 
-        A row is NaN where SGP4 fails, for example after a satellite has decayed.
+        A row is NaN where the orbit is unusable, for example after a satellite has decayed.
         """
         position_km = self._teme_km.get(at_s)
         if position_km is None:
@@ -97,17 +98,15 @@ class Propagator:
         position_km = np.empty((len(self), 3))
         begin = 0
         for models in self._models:
-            errors, found_km, _ = models.sgp4(day, fraction)
-            portion = position_km[begin : begin + len(errors)]
-            portion[:] = found_km[:, 0]
-            portion[errors[:, 0] != 0] = np.nan
-            begin += len(errors)
+            found_km, _ = models.propagate(day, fraction)
+            position_km[begin : begin + len(found_km)] = found_km[:, 0]
+            begin += len(found_km)
         return position_km
 
     def positions_itrs_km(self, at_s: float, axes_s: float | None = None) -> FloatArray:
         """Return the satellites' Earth-fixed positions `at_s` seconds after the start, as read-only (x, y, z) rows.
 
-        A row is NaN where SGP4 fails. If `axes_s` is given, the coordinate axes are those of the Earth at that time.
+        A row is NaN where the orbit is unusable. If `axes_s` is given, the axes are those of the Earth at that time.
         This lets callers compare positions at different times without the Earth's rotation.
         """
         times_s = at_s, at_s if axes_s is None else axes_s
@@ -122,23 +121,22 @@ class Propagator:
         """Yield the Earth-fixed positions and velocities at the times `at_s`, one batch of satellites at a time.
 
         Each item is (slice of satellite indices, positions in km, velocities in km/s). Both arrays are indexed by
-        [satellite, time, axis]. Positions are NaN where SGP4 fails.
+        [satellite, time, axis]. Positions are NaN where the orbit is unusable.
         """
         times_s = np.array(at_s, dtype=np.float64)
         day, fraction = self.epoch.all_utc_days(times_s)
         angle_rad = self.epoch.sidereal_angles_rad(times_s)
         begin = 0
         for models in self._models:
-            errors, position_km, velocity_km_s = models.sgp4(day, fraction)
-            position_km[errors != 0] = np.nan
+            position_km, velocity_km_s = models.propagate(day, fraction)
             position_km, velocity_km_s = (itrs_from_teme(each, angle_rad) for each in (position_km, velocity_km_s))
             velocity_km_s[..., 0] += EARTH_TURNS_RAD_S * position_km[..., 1]
             velocity_km_s[..., 1] -= EARTH_TURNS_RAD_S * position_km[..., 0]
-            yield slice(begin, begin + len(errors)), position_km, velocity_km_s
-            begin += len(errors)
+            yield slice(begin, begin + len(position_km)), position_km, velocity_km_s
+            begin += len(position_km)
 
     def tracks_itrs_km(self, times_s: FloatArray) -> FloatArray:
-        """Return Earth-fixed positions, indexed by [satellite, time, axis]; NaN where SGP4 fails."""
+        """Return Earth-fixed positions, indexed by [satellite, time, axis]; NaN where the orbit is unusable."""
         return np.concatenate(
             [np.empty((0, len(times_s), 3)), *(place for _, place, _ in self.state_batches_itrs(times_s))]
         )
@@ -160,7 +158,6 @@ class Constellation(Propagator):
     # These have one entry per shell:
     # - `planes`: the planes detected in a TLE or OMM file, or None for a Walker shell
     # - `left_out`: the names and file positions of satellites that were dropped as unusable
-    # `warnings` holds messages about dropped satellites and outdated element sets.
 
     def __init__(self, shells: Sequence[Shell], start: datetime | None = None, flown_s: float = 0.0) -> None:
         """Build the satellites of all `shells`. `start` defaults to the median epoch of the element sets.
@@ -195,7 +192,7 @@ class Constellation(Propagator):
         self.index_in_plane: IntArray = np.concatenate([fleet.index for fleet in fleets])
         self.planes = tuple(fleet.planes for fleet in fleets)
         self.left_out = tuple(fleet.left_out for fleet in fleets)
-        self.warnings = tuple(*fleet.warnings for fleet in fleets)
+        self._warnings = tuple(fleet.warnings for fleet in fleets)
         models = (*fleet.models for fleet in fleets)
         super().__init__(Epoch(start, flown_s), models, len(self.endpoints))
 
@@ -203,6 +200,16 @@ class Constellation(Propagator):
     def start(self) -> datetime:
         """The start of the flight in UTC."""
         return self.epoch.start
+
+    def list_warnings(self, end_s: float) -> list[str]:
+        """Return the warnings about the element sets, for a run that lasts until `end_s`."""
+        warnings: list[str] = []
+        for shell, of_file in zip(self.shells, self._warnings, strict=True):
+            if isinstance(shell, ElementShell):
+                position_km = self.positions_teme_km(end_s)[self.satellites_of(shell.name)]
+                down = np.flatnonzero(np.isnan(position_km[:, 0])).tolist()
+                warnings += (*of_file, *flight_warnings(shell.file, self.epoch, end_s, down))
+        return warnings
 
     def from_start(self) -> Constellation:
         """Return the same satellites with the flight's clock, whose time 0 is `start`."""
@@ -233,12 +240,11 @@ class Constellation(Propagator):
                 yield from (models[place] for place in places)
 
 
-def _batch_models(models: Iterable[Satrec]) -> Iterator[SatrecArray]:
-    """Yield the SGP4 `models` in batches of up to `BATCH_SIZE`, each as a `SatrecArray`."""
-    # An array copies its models, so each batch of originals can be freed.
+def _batch_models(models: Iterable[Satrec]) -> Iterator[OrbitBatch]:
+    """Yield the SGP4 `models` in batches of up to `BATCH_SIZE`."""
     models = iter(models)
     while portion := list(islice(models, BATCH_SIZE)):
-        yield SatrecArray(portion)
+        yield OrbitBatch(portion)
 
 
 def _at_epoch(shell: WalkerShell, start: Epoch) -> WalkerShell:

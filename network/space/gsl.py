@@ -132,7 +132,7 @@ class GroundSegment:
                 break
             now = self._margin_at(pairs[still], at_s + step * LOOK_AHEAD_S)
             sets = ~(now >= 0.0)
-            # If SGP4 fails for a satellite, its pass ends at the previous step.
+            # If a satellite loses its orbit, its pass ends at the previous step.
             share = np.nan_to_num(before[sets] / (before[sets] - now[sets]))
             left_s[still[sets]] = (step - 1 + share) * LOOK_AHEAD_S
             still, before = still[~sets], now[~sets]

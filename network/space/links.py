@@ -248,7 +248,7 @@ class Topology:
     def measured_at(self, at_s: float, links: Links) -> Links:
         """Return the same `links` with their lengths at `at_s`.
 
-        If SGP4 fails for a satellite, its links keep their old lengths until links are next chosen.
+        If a satellite's orbit is unusable, its links keep their old lengths until links are next chosen.
         """
         now = self._measured(links.isl, links.gsl, self.constellation.positions_itrs_km(at_s))
         return Links(

@@ -1,26 +1,22 @@
 """Select the satellites of a TLE or OMM file that are usable at a scenario's start, and find their planes."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Final
 
 from sgp4.api import Satrec
 
-from quorbit.network.space.constants import DAY_S, EARTH_EQUATORIAL_RADIUS_KM
+from quorbit.network.space.constants import DAY_S
 from quorbit.network.space.element_set import epoch_of
 from quorbit.network.space.elements import read_elements
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.planes import MeanElements, OrbitalPlanes, recognise_planes
-from quorbit.network.space.walker import LOWEST_ALTITUDE_KM
+from quorbit.network.space.usable_orbits import REFUSED, reason_unusable
 from quorbit.network.tables.text_files import Files, cached_by_file, describe_files
 
 STALE_EPOCH_DAYS: Final = 14.0
 """SGP4 elements drift by kilometres a day; beyond two weeks positions are only indicative."""
-
-MAX_AXIS_CHANGE: Final = 0.015
-"""Largest accepted relative change of the semi-major axis since the epoch (100 km in a low orbit). A larger change
-means that SGP4 has extrapolated a raising or lowering manoeuvre for too long."""
 
 MAX_NAMES_SHOWN: Final = 3
 """Number of satellites that a warning lists by name."""
@@ -54,7 +50,7 @@ def fleet_at(file: Files, start: datetime) -> ElementFleet:
     found, name_of_file = read_elements(file), describe_files(file)
     nearest = _nearest_epoch_sets(found.names, found.models, start)
     day, fraction = Epoch(start).utc_days(0.0)
-    reasons = {name: _reason_unusable(found.models[place], day, fraction) for name, place in nearest.items()}
+    reasons = {name: reason_unusable(found.models[place], day, fraction) for name, place in nearest.items()}
     flying = {name: place for name, place in nearest.items() if not reasons[name]}
     if not flying:
         when = f"{start:%Y-%m-%dT%H:%M:%SZ}"
@@ -69,7 +65,7 @@ def fleet_at(file: Files, start: datetime) -> ElementFleet:
         planes=recognise_planes(MeanElements.of(models)),
         left_out=frozenset(nearest.keys() - flying.keys()),
         unused=frozenset(range(len(found.models))) - frozenset(flying.values()),
-        warnings=(*found.warnings, *_warnings(name_of_file, start, models, reasons, len(found.models))),
+        warnings=(*found.warnings, *_selection_warnings(name_of_file, reasons, len(found.models))),
     )
 
 
@@ -87,37 +83,37 @@ def _nearest_epoch_sets(names: tuple[str, ...], models: tuple[Satrec, ...], star
     return dict(sorted(places.items(), key=lambda item: item[1]))
 
 
-def _reason_unusable(model: Satrec, day: float, fraction: float) -> str:
-    """Return why the orbit `model` cannot be used at the Julian date `day` + `fraction`, or "" if it can."""
-    refused = "refused by SGP4"
-    if model.sgp4(model.jdsatepoch, model.jdsatepochF)[0]:
-        return refused
-    once_km = model.am * model.radiusearthkm
-    if model.sgp4(day, fraction)[0]:
-        return refused
-    now_km = model.am * model.radiusearthkm
-    if now_km < EARTH_EQUATORIAL_RADIUS_KM + LOWEST_ALTITUDE_KM:
-        return f"with a mean altitude below {LOWEST_ALTITUDE_KM:g} km"
-    if abs(now_km / once_km - 1) > MAX_AXIS_CHANGE:
-        return "whose orbit cannot be predicted that far"
-    return ""
-
-
-def _warnings(
-    file: str, start: datetime, flown: Sequence[Satrec], reasons: Mapping[str, str], sets: int
-) -> Iterator[str]:
-    if len(flown) < len(reasons):
-        yield f"{file}: {len(reasons) - len(flown)} of {len(reasons)} satellites left out: {_format_reasons(reasons)}"
+def _selection_warnings(file: str, reasons: Mapping[str, str], sets: int) -> Iterator[str]:
+    if left_out := sum(map(bool, reasons.values())):
+        yield f"{file}: {left_out} of {len(reasons)} satellites left out: {_format_reasons(reasons)}"
     if sets > len(reasons):
         yield (
             f"{file}: {sets - len(reasons)} of {sets} element sets are not used: each satellite uses"
             " its set nearest to the start"
         )
-    ages = [abs((epoch_of(model) - start).total_seconds()) / DAY_S for model in flown]
-    if stale := sum(age > STALE_EPOCH_DAYS for age in ages):
+
+
+def flight_warnings(file: Files, epoch: Epoch, end_s: float, down: Iterable[int]) -> Iterator[str]:
+    """Yield the warnings about a run from time 0 of `epoch` until `end_s`: on old elements, and on lost orbits.
+
+    `down` has the places in the fleet of the satellites that have no position at the end.
+    """
+    fleet, name_of_file = fleet_at(file, epoch.start), describe_files(file)
+    since_epochs_s = [(epoch.start - epoch_of(model)).total_seconds() + epoch.flown_s for model in fleet.models]
+    ages_days = [max(abs(since_s), abs(since_s + end_s)) / DAY_S for since_s in since_epochs_s]
+    if stale := sum(age > STALE_EPOCH_DAYS for age in ages_days):
+        begin = epoch.start + timedelta(seconds=epoch.flown_s)
         yield (
-            f"{file}: {stale} of {len(flown)} element sets have an epoch more than 14 days from the start"
-            f" {start:%Y-%m-%dT%H:%M:%SZ}, the farthest {max(ages):.0f} days"
+            f"{name_of_file}: {stale} of {len(ages_days)} element sets have an epoch more than 14 days from the run"
+            f" that begins at {begin:%Y-%m-%dT%H:%M:%SZ}, the farthest {max(ages_days):.0f} days"
+        )
+
+    day, fraction = epoch.utc_days(end_s)
+    reasons = {fleet.names[place]: reason_unusable(fleet.models[place], day, fraction) or REFUSED for place in down}
+    if reasons:
+        yield (
+            f"{name_of_file}: {len(reasons)} of {len(fleet.names)} satellites are down, without a position or links,"
+            f" by {epoch.flown_s + end_s:,.0f} s of flight: {_format_reasons(reasons)}"
         )
 
 

@@ -29,7 +29,7 @@ def link_graph(topology: Topology, at_s: float, links: Links | None = None) -> n
     Nodes have `kind` ("satellite" or "station") and WGS84 `longitude_deg`, `latitude_deg` and `altitude_km`. A
     satellite in a plane also has `plane`, a fault target such as plane/s1/4. Edges have `kind` ("ISL" or "GSL"),
     `length_km` and `delay_ms`, which is the propagation delay plus any `isl_delay_us` or access delay. Satellites
-    for which SGP4 fails are left out.
+    whose orbits are unusable are left out.
     """
     links = topology.links_at(at_s) if links is None else links
     satellites = topology.constellation.endpoints

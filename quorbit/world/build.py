@@ -476,7 +476,7 @@ def _find_warnings(world: World, *, written: Scenario, to_run: bool, of_routes: 
     yield from leader_warnings(scenario, world.leaders)
     yield from file_warnings(scenario, with_traces=to_run or of_routes)
     if world.constellation is not None:
-        yield from of_kind(Kind.SATELLITES, "shell", world.constellation.warnings)
+        yield from of_kind(Kind.SATELLITES, "shell", world.constellation.list_warnings(scenario.run_s))
         yield from plane_warnings(scenario, world.constellation)
     if world.topology is not None:
         yield from of_kind(Kind.SATELLITES, "shell.isl", world.topology.warnings)
