@@ -1,4 +1,4 @@
-"""Decide which element sets describe the same satellite: those with one catalogue number, unless it is a placeholder."""
+"""Decide which element sets describe one satellite: those with one catalogue number, unless several share it."""
 
 from collections import defaultdict
 from collections.abc import Hashable, Sequence

@@ -3,7 +3,7 @@
 import json
 import random
 from collections.abc import Iterable
-from datetime import datetime
+from datetime import datetime, timedelta
 from math import degrees, pi, radians, tau
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -26,6 +26,28 @@ def orbits(start: datetime, planes: int, each: int, phasing: int = 0, **keys: An
     more: dict[str, Any] = {"pattern": "walker_delta", "altitude_km": 550, "inclination_deg": 53} | keys
     shell = WalkerShell("made", planes=planes, satellites_per_plane=each, phasing=phasing, **more)
     return list(walker_models(shell, start))
+
+
+def sets_file(folder: Path, start: datetime, *sets: tuple[Any, ...]) -> Path:
+    """An OMM file of (catalogue number, name, hours after `start`, mean anomaly) and perhaps further fields."""
+    orbit, records = _record(1, start, orbits(start, 1, 1)[0]), []
+    for number, name, hours, anomaly_deg, *more in sets:
+        epoch = (start + timedelta(hours=hours)).isoformat()
+        own = {"NORAD_CAT_ID": number, "OBJECT_NAME": name, "EPOCH": epoch, "MEAN_ANOMALY": anomaly_deg}
+        records.append(orbit | own | dict(*more))
+    file = folder / "sets.json"
+    file.write_text(json.dumps(records))
+    return file
+
+
+FALLING = {"MEAN_MOTION": 15.7, "ECCENTRICITY": 0.0001, "BSTAR": 0.01}
+"""The fields of an orbit that decays within ten days."""
+
+
+def days_until_return(model: Satrec) -> float:
+    """When SGP4 gives a decayed orbit its first size again."""
+    minutes = range(10 * 1440, 60 * 1440, 10)
+    return next(at for at in minutes if not model.sgp4_tsince(at)[0] and model.am >= model.a) / 1440
 
 
 class Orbit(NamedTuple):

@@ -10,12 +10,13 @@ from sgp4.conveniences import jday_datetime
 from sgp4.exporter import export_tle
 
 from quorbit.network.arrays import NO_PLANE
+from quorbit.network.space.constants import DAY_S
 from quorbit.network.space.constellation import Constellation, ElementShell
 from quorbit.network.space.elements import read_elements
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.walker import WalkerShell, kozai_mean_motion_rad_min, walker_models
+from tests.network.element_files import FALLING, days_until_return, orbits, sets_file
 from tests.network.element_files import element_file as omm_file
-from tests.network.element_files import orbits
 from tests.shared import element_sets
 
 START = datetime(2026, 11, 22, tzinfo=UTC)
@@ -83,8 +84,8 @@ def test_real_files_fly_at_their_median_epoch(name, flying, warnings):
     constellation = Constellation([ElementShell("s", element_sets(name))])
     assert len(constellation) == flying
     assert constellation.start.date() == datetime(2022, 9, 14).date()
-    assert len(constellation.warnings) == len(warnings)
-    assert all(text in said for text, said in zip(warnings, constellation.warnings, strict=True))
+    assert len(constellation.list_warnings(0)) == len(warnings)
+    assert all(text in said for text, said in zip(warnings, constellation.list_warnings(0), strict=True))
     assert not np.isnan(constellation.positions_itrs_km(0)).any()
 
 
@@ -92,7 +93,7 @@ def test_generated_files_fly_at_their_median_epoch(decaying_file):
     constellation = Constellation([ElementShell("s", decaying_file)])
     assert len(constellation) == 25
     assert constellation.start == datetime(2022, 9, 14, 12, tzinfo=UTC)
-    (warning,) = constellation.warnings
+    (warning,) = constellation.list_warnings(0)
     assert "2 of 27 satellites left out: 2 with a mean altitude" in warning
     assert not np.isnan(constellation.positions_itrs_km(0)).any()
 
@@ -127,10 +128,10 @@ def test_what_cannot_fly_is_left_out_and_counted_once(tmp_path):
     constellation = Constellation([ElementShell("s", file)], START)
     assert tuple(constellation.endpoints) == ("sat/s/1", "sat/s/4", "sat/s/5")
     assert constellation.index_in_plane.tolist() == [0, 3, 5]
-    assert [warning.replace(str(file), "FILE") for warning in constellation.warnings] == [
+    assert [warning.replace(str(file), "FILE") for warning in constellation.list_warnings(0)] == [
         "FILE: 2 of 5 satellites left out: 1 with a mean altitude below 120 km (2), 1 refused by SGP4 (3)",
         "FILE: 1 of 6 element sets are not used: each satellite uses its set nearest to the start",
-        "FILE: 1 of 3 element sets have an epoch more than 14 days from the start 2026-11-22T00:00:00Z,"
+        "FILE: 1 of 3 element sets have an epoch more than 14 days from the run that begins at 2026-11-22T00:00:00Z,"
         " the farthest 20 days",
     ]
     assert {"sat/s/2", "sat/s/3", "1", "2", "4"} == constellation.left_out[0]
@@ -154,32 +155,32 @@ def test_a_history_starts_with_its_newest_sets(tmp_path):
     assert Constellation([ElementShell("s", file)]).start == START
 
 
-def test_satellites_that_share_a_number_are_several(tmp_path):
-    """By their designators, or by where they are; sets of one satellite say nearly the same."""
-    models = orbits(START, 2, 3)
-    lines = []
-    for model, designator, days in [
-        (models[0], "", 0), (models[1], "", 0), (models[0], "26001A", 0.4), (models[4], "26001B", 0),
-        (models[4], "26001C", 0), (models[1], "", 0.9), (models[2], "26001B", 0),
-    ]:  # fmt: skip
-        later = Satrec()
-        epoch_days = model.jdsatepoch + model.jdsatepochF - 2433281.5 + days
-        drift = days * 1440
-        later.sgp4init(
-            WGS72, "i", 99999, epoch_days, 0, 0, 0, model.ecco, model.argpo, model.inclo,
-            (model.mo + (model.mdot + model.argpdot) * drift) % (2 * np.pi), model.no_kozai,
-            (model.nodeo + model.nodedot * drift) % (2 * np.pi),
-        )  # fmt: skip
-        later.classification, later.intldesg, later.elnum, later.revnum = "U", designator, 1, 1
-        lines += export_tle(later)
-    file = tmp_path / "new.tle"
-    file.write_text("\n".join(lines))
-    assert read_elements(file).names == (
-        "99999", "99999-2", "99999", "99999-3", "99999-4", "99999-2", "99999-5",
-    )  # fmt: skip
+EQUATORIAL = {"INCLINATION": 0.01, "MEAN_MOTION": 1.0027}
+
+
+@pytest.mark.parametrize(
+    ("sets", "names"),
+    [
+        ([(7, "OBJECT A", 0, 0, {"OBJECT_ID": "2026-001"}), (7, "LARK", 5, 90)], "7 7"),
+        ([(7, "LARK", 0, 0), (7, "LARK", 0, 0.1), (7, "LARK", 9, 50)], "7 7 7"),
+        ([(7, "", 0, 0, EQUATORIAL), (7, "", 0, 320, EQUATORIAL | {"RA_OF_ASC_NODE": 40})], "7 7"),
+        ([(7, "A", 0, 0), (7, "B", 0, 2), (7, "A", 9, 50), (8, "A", 0, 4)], "7 7-2 7 8"),
+        ([(7, "", 0, 0), (7, "", 0, 0, {"INCLINATION": 80})], "7 7-2"),
+        ([(99999, "A", 0, 0), (99999, "B", 1, 0), (99999, "A", 2, 0)], "99999 99999-2 99999"),
+        ([(0, "", 0, 0), (0, "", 1, 0), (0, "", 0, 0)], "0 0-2 0"),
+        ([(0, "UNKNOWN", 0, 0), (0, "UNKNOWN", 1, 0)], "0 0-2"),
+        ([(0, "SAT", 0, 0), (0, "SAT", 0, 90)], "0 0-2"),
+    ],
+)
+def test_a_satellite_is_its_catalogue_number_unless_several_share_it(tmp_path, sets, names):
+    assert read_elements(sets_file(tmp_path, START, *sets)).names == tuple(names.split())
+
+
+def test_satellites_that_share_a_number_are_counted(tmp_path):
+    file = sets_file(tmp_path, START, *((99999, f"LARK-{number}", number / 12, 46.5 * number) for number in range(3)))
     constellation = Constellation([ElementShell("s", file)], START)
-    assert sorted(constellation.endpoints) == ["sat/s/99999", *(f"sat/s/99999-{k}" for k in range(2, 6))]
-    assert "5 satellites have the catalogue number 99999" in constellation.warnings[0]
+    assert tuple(constellation.endpoints) == ("sat/s/99999", "sat/s/99999-2", "sat/s/99999-3")
+    assert "3 satellites have the catalogue number 99999" in constellation.list_warnings(0)[0]
 
 
 def test_an_orbit_that_cannot_be_foreseen_is_left_out(tmp_path):
@@ -190,7 +191,7 @@ def test_an_orbit_that_cannot_be_foreseen_is_left_out(tmp_path):
     soon, late = (Constellation([ElementShell("s", file)], START + timedelta(days=days)) for days in (1, 92))
     assert tuple(soon.endpoints) == ("sat/s/1", "sat/s/2")
     assert tuple(late.endpoints) == ("sat/s/2",)
-    assert "1 of 2 satellites left out: 1 whose orbit cannot be predicted that far (1)" in late.warnings[0]
+    assert "1 of 2 satellites left out: 1 whose orbit cannot be predicted that far (1)" in late.list_warnings(0)[0]
 
 
 def test_nothing_left(tmp_path):
@@ -199,11 +200,60 @@ def test_nothing_left(tmp_path):
         Constellation([ElementShell("s", file)], START)
 
 
-@pytest.mark.validate
-def test_a_satellite_that_decays_on_the_way_is_nowhere(decaying_file):
-    constellation = Constellation([ElementShell("s", decaying_file)])
-    later_km = constellation.positions_itrs_km(100 * 86_400.0)
-    assert 0 < np.isnan(later_km).any(axis=1).sum() < len(constellation)
+def falling_and_healthy(folder):
+    return ElementShell("s", sets_file(folder, START, (1, "", 0, 0, FALLING), (2, "", 0, 90, {"BSTAR": 1e-4})))
+
+
+def test_a_decayed_satellite_never_returns(tmp_path):
+    shell = falling_and_healthy(tmp_path)
+    constellation, (falling, _) = Constellation([shell], START), read_elements(shell.file).models
+    times_s = np.sort([*np.arange(0, 60 * DAY_S, 3600), days_until_return(falling) * DAY_S])
+    is_down = np.isnan(constellation.tracks_itrs_km(times_s)).any(axis=2)
+    changes_km = [falling.sgp4_tsince(at_s / 60) and (falling.am - falling.a) * 6378.135 for at_s in times_s]
+    first = next(time for time, change_km in enumerate(changes_km) if change_km < -0.015 * falling.a * 6378.135)
+    assert is_down.tolist() == [[time >= first for time in range(len(times_s))], [False] * len(times_s)]
+    assert falling.sgp4_tsince(60 * 1440)[0] == 0  # SGP4 itself has it far away
+
+
+def test_the_start_a_window_and_a_run_judge_an_orbit_alike(tmp_path):
+    shell = falling_and_healthy(tmp_path)
+    return_days = days_until_return(read_elements(shell.file).models[0])
+    for days, flies in ((0, True), (1, True), (10, False), (return_days, False), (60, False), (-30, False)):
+        at_s = days * DAY_S
+        run, window = Constellation([shell], START), Constellation([shell], START, at_s)
+        assert ("sat/s/1" in Constellation([shell], START + timedelta(days=days)).endpoints) == flies
+        for position_km in (
+            run.positions_itrs_km(at_s)[0],
+            window.positions_itrs_km(0)[0],
+            window.subset(np.array([1, 0])).positions_itrs_km(0)[1],
+        ):
+            assert np.isfinite(position_km).all() == flies
+
+
+def test_an_orbit_that_lasts_only_hours_counts_in_those(tmp_path):
+    shell = ElementShell("s", sets_file(tmp_path, START, (1, "", 0, 0, FALLING | {"BSTAR": 3})))
+    assert np.isfinite(Constellation([shell], START).positions_itrs_km(60)).all()
+
+
+def test_the_warnings_look_at_the_time_of_the_run(tmp_path):
+    shell = falling_and_healthy(tmp_path)
+    assert Constellation([shell], START).list_warnings(60) == []
+    for flown_s, end_s in ((60 * DAY_S, 0), (0, 60 * DAY_S)):
+        old, down = Constellation([shell], START, flown_s).list_warnings(end_s)
+        assert "2 of 2 element sets have an epoch more than 14 days" in old
+        assert old.endswith("the farthest 60 days")
+        assert "1 of 2 satellites are down, without a position or links, by 5,184,000 s of flight" in down
+
+
+@pytest.mark.parametrize(
+    ("revolutions", "eccentricity", "inclination_deg"),
+    [(2.006, 0.72, 63.4), (2.25, 0.72, 27), (1.0027, 0.0002, 0.05), (0.3, 0.85, 60), (12, 0.15, 80)],
+    ids=["Molniya", "transfer", "geostationary", "very high", "low and eccentric"],
+)
+def test_eccentric_and_high_orbits_stay_usable(tmp_path, revolutions, eccentricity, inclination_deg):
+    orbit = {"MEAN_MOTION": revolutions, "ECCENTRICITY": eccentricity, "INCLINATION": inclination_deg, "BSTAR": 1e-4}
+    constellation = Constellation([ElementShell("s", sets_file(tmp_path, START, (1, "", 0, 0, orbit)))], START)
+    assert np.isfinite(constellation.tracks_itrs_km(np.arange(0, 90 * DAY_S, 4000.0))).all()
 
 
 @pytest.mark.parametrize(
