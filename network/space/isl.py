@@ -20,7 +20,7 @@ from quorbit.network.space.endpoint_names import pad_satellite
 from quorbit.network.space.strides import Strides
 from quorbit.network.space.terminals import grant_terminals
 from quorbit.network.space.walker import WalkerShell
-from quorbit.network.tables.pair_files import read_pair_rows
+from quorbit.network.tables.pair_files import NAME_THE_COLUMNS, read_pair_rows
 lazy from quorbit.network.space.constellation import Constellation
 
 STRIDES: Final = "strides"
@@ -379,10 +379,13 @@ def read_pairs(file: Path, constellation: Constellation, shell: int) -> IntArray
     # For element sets, an index is the position in the element file, counting dropped satellites.
     indices = range(len(own)) if walker else constellation.index_in_plane[own].tolist()
     number_at = {str(index): int(number) for index, number in zip(indices, own, strict=True)}
-    mistakes, pairs = [], []
+    example = constellation.endpoints[int(own[0])]
+    forms = f"numbers from {min(indices)} to {max(indices)} or addresses such as {example}"
+    wanted = f"two different satellites, as {forms}"
     rows = read_pair_rows(file).rows
     if not rows:
-        raise ValueError(f'{file}: names no satellites; a shell without links has isl = "none"')
+        raise ValueError(f'{file}: no line has {wanted}; a shell without links has isl = "none"')
+    mistakes, pairs = [], []
     for line, written in rows:
         names = [pad_satellite(name) for name in written]
         if len(names) != 2 or names[0] == names[1]:
@@ -395,8 +398,10 @@ def read_pairs(file: Path, constellation: Constellation, shell: int) -> IntArray
             mistakes.append(f"{file}:{line}: {unknown[0]!r} must be a satellite's endpoint or its index")
         elif not strange:
             pairs.append(numbers)
-    if mistakes and not pairs:  # not a file of pairs at all, so do not echo its content
-        raise ValueError(f"{file}: no line of it names two satellites of this shell")
+    if len(mistakes) == len(rows):  # perhaps no file of pairs at all, so do not echo its content
+        line, written = rows[0]
+        remedy = f", and nothing else; {NAME_THE_COLUMNS}" if len(written) > 2 else ""
+        raise ValueError(f"{file}:{line}: must have {wanted}{remedy}")
     if mistakes:
         rest = [f"and {len(mistakes) - 5} more like these"] if len(mistakes) > 5 else []
         raise ValueError("\n".join(mistakes[:5] + rest))

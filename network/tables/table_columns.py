@@ -157,6 +157,12 @@ class Column:
         return bool(_FOREIGN_WORD.fullmatch(words[-1]) or UNKNOWN_TIME_UNIT.fullmatch(words[-1]))
 
 
+LATITUDE: Final = Column(
+    "latitude_deg", ("latitude", "lat"), ("Breitengrad", "Breite"), units=DEGREES_NORTH, needed=True
+)
+LONGITUDE: Final = Column(
+    "longitude_deg", ("longitude", "lon", "lng", "long"), ("Längengrad", "Länge"), units=DEGREES_EAST, needed=True
+)
 ALTITUDE: Final = Column(
     "altitude_m",
     also=("altitude", "alt", "elevation", "elev"),

@@ -45,6 +45,7 @@ _WITH_UNIT: Final = re.compile(r"(.*[\d.]) *+([a-zA-Zµμ°][a-zA-Z°/ ]*+)")
 _ROUNDING: Final = 1e-3
 """Relative difference that rounding may cause between two columns that give one value in different units."""
 _JSON_ESCAPE: Final = re.compile(r"\\[ubf]")
+_NUMBER: Final = re.compile(r"[-+]?\d+([.,]\d+)?")
 _ROW_NUMBER: Final = re.compile(r'"\d+"')
 _LINE: Final = re.compile(r".*\n|.+")
 _END: Final = "\0"
@@ -191,8 +192,11 @@ class TableFile:
             raise TableError(self.file, line + 1, f"cannot be read as CSV: {error}") from error
 
     def _likeliest_separator(self) -> str:
-        """Return the separator that splits the most rows into equal numbers of cells. A space is the last resort."""
-        alike = {}
+        """Return the separator that splits the most rows into equal numbers of cells. A space is the last resort.
+
+        In `0,Oslo; Norway,59.9`, two separators do so equally well. The one that leaves more numbers whole wins.
+        """
+        alike, numbers = {}, {}
         for separator in (*_SEPARATORS, " "):
             rows = [cells for _, cells in islice(self._split(separator), _SAMPLE)]
             lacks_cell = separator == " " and rows[1:] and len(rows[1]) == len(rows[0]) + 1
@@ -200,10 +204,11 @@ class TableFile:
                 del rows[0]  # R writes no heading over the names or numbers of the rows
             widths = Counter(map(len, rows))
             alike[separator] = max((count for width, count in widths.items() if width > 1), default=0)
+            numbers[separator] = sum(bool(_NUMBER.fullmatch(cell)) for cells in rows for cell in cells)
             if separator == " " and len(widths) > 1:
                 alike[separator] = 0
-        divided = any(alike[separator] for separator in _SEPARATORS)
-        return max(_SEPARATORS, key=alike.__getitem__) if divided else " " if alike[" "] else ","
+        likeliest = max(_SEPARATORS, key=lambda separator: (alike[separator], numbers[separator]))
+        return likeliest if alike[likeliest] else " " if alike[" "] else ","
 
     def find(self, columns: Sequence[Column], layouts: Sequence[Layout] = (), titles: int = 0) -> Header | None:
         """Find the table's header: the first row that names all the required `columns`. Returns None if there is none.
@@ -228,13 +233,19 @@ class TableFile:
     def _layout_headers(
         self, rows: list[Row], columns: Sequence[Column], layouts: Sequence[Layout]
     ) -> Iterator[Header]:
-        """Yield a `Header` for each of `layouts` that matches the first row of a table without a header."""
+        """Yield a `Header` for each of `layouts` that matches the first row of a table without a header.
+
+        That row may have one wrong cell if the next has none, so that the reader can name the cell.
+        """
         titles = sum(1 for _ in takewhile(lambda row: sum(map(bool, row[1])) <= _TITLE_CELLS, rows))
-        for line, cells in rows[titles : titles + 1]:
-            filled = [place for place, cell in enumerate(cells) if cell]
-            for layout in layouts:
-                if self._fits(cells[filled[0] : filled[-1] + 1], layout):
-                    yield Header.of(max(line - 1, 1), [""] * filled[0] + list(layout.names), columns, titles)
+        if titles == len(rows):
+            return
+        line, cells = rows[titles]
+        indent = next(place for place, cell in enumerate(cells) if cell)
+        for layout in layouts:
+            first, *later = (self._count_misfits(cells[indent:], layout) for _, cells in rows[titles : titles + 2])
+            if first == 0 or (first == 1 and later == [0]):
+                yield Header.of(max(line - 1, 1), [""] * indent + list(layout.names), columns, titles)
 
     def header(self, columns: Sequence[Column], layouts: Sequence[Layout] = ()) -> Header:
         """Find and return the table's header row, or raise a TableError that names the missing required `columns`.
@@ -412,10 +423,13 @@ class TableFile:
             pass
         return TableError(self.file, line, f'{column} "{cell}" must be {wanted}{unclear}')
 
-    def _fits(self, cells: list[str], layout: Layout) -> bool:
-        return len(cells) == len(layout.names) and all(
-            self.is_number(cell) != (name in layout.words) for name, cell in zip(layout.names, cells, strict=True)
-        )
+    def _count_misfits(self, cells: list[str], layout: Layout) -> float:
+        """Return how many cells are of another type than `layout` says; infinity for a row of another width."""
+        width = len(layout.names)
+        if len(cells) < width or not cells[width - 1] or any(cells[width:]):
+            return math.inf
+        pairs = zip(layout.names, cells, strict=False)
+        return sum(self.is_number(cell) == (name in layout.words) for name, cell in pairs)
 
 
 SOURCE: Final = Column("source", fallbacks=("from", "src", "origin"), needed=True, holds="text")

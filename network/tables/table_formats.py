@@ -8,6 +8,7 @@ import math
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from itertools import takewhile
 from operator import attrgetter, itemgetter
 from typing import Any, Final
@@ -15,7 +16,7 @@ from typing import Any, Final
 import numpy as np
 
 from quorbit.network.tables.json_and_toml import NestingError, parse_joined_json
-from quorbit.network.tables.table_columns import ALTITUDE, Header
+from quorbit.network.tables.table_columns import ALTITUDE, LATITUDE, LONGITUDE, Header
 
 type Row = tuple[int, list[str]]
 """A line number, from 1, and the cells on that line without surrounding spaces."""
@@ -301,12 +302,40 @@ def _features(features: Iterable[_Object], table: ConvertedTable) -> Iterator[tu
         # Converters write a height of 0 where there is none, and a property may have the real one.
         if position[2:3] == [0] and (not has_heights or _has_altitude(properties)):
             position = position[:2]
+        if position:
+            properties = _without_position(feature.line, position, properties)
         fields = list(zip(("longitude_deg", "latitude_deg", "altitude_m"), position, strict=False))
         if "id" in feature and "id" not in properties:
             fields.append(("id", feature["id"]))
         yield feature.line, [*fields, *properties.items()]
     if skipped:
         table.warnings.append((skipped[0], f"features that are not points are not read: {len(skipped):,} in all"))
+
+
+def _without_position(line: int, position: list[Any], properties: dict[str, Any]) -> dict[str, Any]:
+    """Drop the properties that repeat a point's `position`, often rounded or from an older survey.
+
+    Raises FormatError if they show that the point has its latitude first.
+    """
+    repeated = {column: value for key, value in properties.items() if (column := _coordinate_named(key))}
+    stated = [repeated.get(LONGITUDE.name), repeated.get(LATITUDE.name)]
+    if _is_near(position[:2], stated[::-1]) and not _is_near(position[:2], stated):
+        raise FormatError(line, 'needs "coordinates" as [longitude, latitude], but its properties have them reversed')
+    return {key: value for key, value in properties.items() if not _coordinate_named(key)}
+
+
+@lru_cache(maxsize=1000)
+def _coordinate_named(key: str) -> str:
+    """Return the name of the column of coordinates that a property's `key` stands for, or ""."""
+    return next(iter(Header.of(1, [key], [LATITUDE, LONGITUDE]).places), "")
+
+
+def _is_near(one: Sequence[Any], other: Sequence[Any]) -> bool:
+    """Return True if both are pairs of coordinates, and within a degree of each other."""
+    try:
+        return math.dist([*map(float, one)], [*map(float, other)]) < 1
+    except TypeError, ValueError, OverflowError:
+        return False
 
 
 def _has_altitude(properties: dict[str, Any]) -> bool:

@@ -195,7 +195,7 @@ def test_an_empty_file_of_pairs_is_no_shell_without_links(tmp_path):
     file = tmp_path / "pairs.csv"
     file.write_text("source,target\n")
     constellation = Constellation([shell(2, 3)], START)
-    with pytest.raises(ValueError, match="names no satellites"):
+    with pytest.raises(ValueError, match="no line has two different satellites"):
         Topology(constellation, rules=LinkRules({"s1": IslPolicy("pairs", pairs_file=file)}))
 
 

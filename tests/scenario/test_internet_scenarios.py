@@ -134,7 +134,7 @@ def test_peers_have_blocks_when_the_shipped_scenario_expects_it(key: str) -> Non
 TABLES = {
     "region,up,down,EAST,WEST\nEAST,10,20,30,100\nWEST,5,50,90,40\n": "line 1 needs columns called up_mbps, down_mbps; it has region, up, down, EAST, WEST",
     "region,up_mbps,down_mbps,EAST\nEAST,10,20,30\nWEST,5,50,90\n": "line 1 needs a column for each region, and has none for WEST",
-    "region,up_mbps,down_mbps,EAST,EAST\nEAST,10,20,30,100\nEAST,5,50,90,40\n": "line 1 needs a different name for each region",
+    "region,up_mbps,down_mbps,EAST,EAST\nEAST,10,20,30,100\nEAST,5,50,90,40\n": 'line 3 needs a different name for each region, and has "EAST" a second time',
     TABLE.replace("90,40", "90"): "line 4 has 4 cells under 5 column names",
     TABLE.replace("30,100", "5,100"): 'line 3 EAST "5" must be a number, more than 5',
     TABLE.replace("30,100", "30,far"): 'line 3 WEST "far" must be a number, more than 5',

@@ -160,7 +160,7 @@ def test_delays_of_later_instants_are_read(write):
         (read_stations, "name,lat,lon,alt_m,alt_km\na,1,2,3.6,3.6\n", ':2: has "3.6" under "alt_m" and "3.6 km" under'),
         (read_stations, "name,lat,lon,mask,min_horizon\na,1,2,5,10\n", ":2: .* both mean elevation_mask_deg"),
         (read_stations, "name,lat,lon,Name\na,1,2,b\n", ":2: .* both mean name"),
-        (read_stations, collection(point([2, 1], name="a", lat=9)), ":4: .* both mean latitude_deg"),
+        (read_stations, collection(point([2, 1, 5], name="a", alt=9)), ":4: .* both mean altitude_m"),
         (read_stations, '[\n{"name": "a", "lat": 1, "lon": 2, "lat": 3}]', ':2: has the key "lat" twice'),
         (read_delays, "from,to,rtt_ms,rtt_ms\na,b,4,5\n", ":2: .* both mean rtt_ms"),
         (read_region_table, "region,up_mbps,down_mbps,A,a\nA,1,1,12,13\n", ":2: has different values in two columns"),

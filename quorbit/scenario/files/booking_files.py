@@ -7,6 +7,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from quorbit.network.tables.row_meanings import NOT_IN_USE, RowGuard
 from quorbit.network.tables.table_columns import DEGREES, Column, Header, name_key
 from quorbit.network.tables.table_files import Row, TableError, TableFile, is_error
 from quorbit.network.tables.text_files import Files, cached_by_file, each_file, name_among
@@ -120,11 +121,13 @@ def _read_file(path: Path) -> BookingRows:
     check_time_zone(table)
     header = _find_header(table)
     windows, found, station_names = WindowReader(table, header), [], {}
+    guard = RowGuard(path, header, "a booked pass", NOT_IN_USE)
     for (line, cells), names in _named_rows(table, header):
         status = cells[header.places["status"]] if "status" in header.places else BOOKED
         if name_key(status) not in _UNUSED and (not all(names) or any(map(is_error, names))):
             raise TableError(path, line, f'needs a station and a satellite, and has "{names[0]}" and "{names[1]}"')
         if is_booked(table, line, status):
+            guard.check(line, cells)
             station, satellite = (plain_name(table, name) for name in names)
             found.append(BookingRow(line, station, satellite, *windows.read(line, cells), path))
             if _STATION_NAME.name in header.places:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_MBPS
+from quorbit.network.tables.row_meanings import LINK_DOWN, RowGuard
 from quorbit.network.tables.table_columns import MEGABITS, MILLISECONDS, SECONDS, Column, Header
 from quorbit.network.tables.table_files import SOURCE, TARGET, TableError, TableFile, is_error
 from quorbit.network.tables.table_formats import FORMATS, ION_COMMAND, JSON_START, PLAN_FORMATS
@@ -208,9 +209,11 @@ def _parse_rows(
     def ns_per_byte(cell: str) -> float:
         return _parse_ns_per_byte(table, line, cell, in_bits=_HDTN_RATE.name in places) if cell else 0.0
 
+    guard = RowGuard(table.file, header, "a contact", LINK_DOWN)
     for line, cells in table.below(header):
         cells.extend([""] * (width - len(cells)))
         if status_at is None or is_booked(table, line, cells[status_at]):
+            guard.check(line, cells)
             for at, meaning in ((rate_at, "the rate is unlimited"), (delay_at, "the delay is 0")):
                 if at is not None and not cells[at]:
                     table.note_empty(line, header.names[at], meaning)

@@ -16,7 +16,8 @@ import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.delivery.internet import MS_OFF_THE_MEAN, Regions
-from quorbit.network.tables.pair_files import read_pair_rows
+from quorbit.network.tables.pair_files import NAME_THE_COLUMNS, read_pair_rows
+from quorbit.network.tables.row_meanings import NOT_ONE, RowGuard, RowMeaning
 from quorbit.network.tables.table_columns import (
     BYTES,
     MEGABITS,
@@ -25,6 +26,7 @@ from quorbit.network.tables.table_columns import (
     Column,
     Header,
     Units,
+    name_key,
 )
 from quorbit.network.tables.table_files import Row, TableError, TableFile
 from quorbit.network.tables.text_files import cached_by_file
@@ -48,6 +50,14 @@ _TRACE_STAMP: Final = Column(
 )
 """The time as public exports name it. It is read only in a file without `_TRACE_TIME`."""
 _TRACE_SIZE: Final = Column("bytes", also=("size", "byte"), fallbacks=("length",), units=BYTES, holds="whole numbers")
+_TRANSACTIONS: Final = "(txs?|txns?|transactions?|requests?|reqs?)"
+_AMOUNTS: Final = (
+    "[trq]ps|(total)?(txs|txns|transactions|requests)"
+    f"|(n|num|numberof){_TRANSACTIONS}|(total)?{_TRANSACTIONS}(count|rate|s|sec|per(s|sec|second|min|minute|block))"
+)
+"""Matches the heading of a column that says how many transactions a row stands for."""
+_VAGUE_AMOUNTS: Final = "count|rate|load|throughput"
+"""The same, unless the table has the hashes or the parties of transactions, as with a rate of exchange."""
 _DAY: Final = re.compile(r"\d+[-/.]\w+[-/.]\d+")
 _DAY_NS: Final = 86_400 * 10**9
 _SPREADSHEET_STEP_NS: Final = 1000 * 10**9
@@ -130,11 +140,14 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
     """Return a transaction file's times, sizes and warnings. Rows are streamed, because there may be millions."""
     table = TableFile(path)
     header = table.header((_TRACE_TIME if table.find([_TRACE_TIME]) else _TRACE_STAMP, _TRACE_SIZE))
+    _check_one_time(table, header)
+    guard = RowGuard(path, header, "one transaction", _list_amounts(header))
     at_ns, size_bytes = array("q"), array("q")
     has_unit = header.matches["at_s"][0].unit in SECONDS
     at, size_at = header.places["at_s"], header.places.get("bytes", len(header.names))
     times = TimeReader(table, lambda: table.cells_under(header, [at])[0])
     for line, cells in table.below(header):
+        guard.check(line, cells)
         written = cells[at] if at < len(cells) else ""
         time_ns = times.read_time_ns(line, header.names[at], written)
         if not (times.absolute or has_unit):
@@ -163,6 +176,50 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
     return times_ns, np.frombuffer(size_bytes, np.int64), table.all_warnings()
 
 
+def _list_amounts(header: Header) -> list[RowMeaning]:
+    """Return the kinds of columns that would make a row of this trace stand for several transactions."""
+
+    def has_column(headings: str) -> bool:
+        return any(re.fullmatch(headings, name_key(name)) for name in header.names)
+
+    # A transaction may be listed with the count of its block.
+    if has_column("(tx|txn|transaction)(id|hash|index)"):
+        return []
+    amounts = [_AMOUNTS]
+    if not has_column("hash|signature|from|sender"):
+        amounts.append(_VAGUE_AMOUNTS)
+    if has_column("block(no|number|height)?|height"):  # elsewhere, this is rather a transaction's own number
+        amounts.append("txn")
+    remedy = "write a row for each, or give the client a transactions_per_s in place of its trace"
+    return [RowMeaning(headings, NOT_ONE, remedy) for headings in amounts]
+
+
+def _check_one_time(table: TableFile, header: Header) -> None:
+    """Raise TableError if the times of a trace may be durations, as `time_ms` may be beside `timestamp`."""
+    at = header.places["at_s"]
+    heading = header.names[at]
+    if header.columns["at_s"] is _TRACE_STAMP or not name_key(heading).startswith("time"):
+        return
+    own = {match.place for match in header.matches["at_s"]}
+    others = ["" if place in own else name for place, name in enumerate(header.names)]
+    stamps = Header.of(header.line, others, [_TRACE_STAMP]).matches.get("at_s")
+    if stamps is None:
+        return
+    place, unit = stamps[0]
+    times, other_times = table.cells_under(header, [at, place])
+    # A Unix time is no duration, and a small number without a unit is no time.
+    if times and _is_small_number(table, times[0]) and (unit or not _is_small_number(table, other_times[0])):
+        both = f'has the times "{heading}" and "{header.names[place]}", of which the first may be a duration'
+        raise TableError(table.file, header.line, f"{both}; keep only the one at which transactions are submitted")
+
+
+def _is_small_number(table: TableFile, cell: str) -> bool:
+    """Return True if a cell has neither a date nor a Unix time, but a smaller number."""
+    if table.is_quantity(cell, SECONDS):
+        return table.quantity(cell, SECONDS) < 1e9
+    return table.resembles_quantity(cell, SECONDS)
+
+
 def _parse_size_bytes(table: TableFile, cell: str) -> int:
     """Parse a cell as an integer number of bytes. Return -1 if it is not one."""
     if cell.isdecimal() and len(cell) <= 15:
@@ -182,10 +239,11 @@ def read_peers(path: Path) -> list[tuple[int, int]]:
         numbers = [int(cell) if cell.isdecimal() and len(cell) <= 15 else -1 for cell in cells]
         if len(numbers) != 2 or min(numbers) < 0 or numbers[0] == numbers[1]:
             written = " and ".join(f'"{cell}"' for cell in cells[:3])
-            raise TableError(path, line, f"must be two different replica numbers, and has {written}")
+            remedy = f"; {NAME_THE_COLUMNS}" if len(cells) > 2 else ""
+            raise TableError(path, line, f"must be two different replica numbers, and has {written}{remedy}")
         pairs[min(numbers), max(numbers)] = None
     if not pairs:
-        raise TableError(path, 1, "has no pairs")
+        raise TableError(path, 1, 'has no pairs; each line must have two replica numbers, such as "0 1"')
     return list(pairs)
 
 
@@ -205,14 +263,16 @@ def read_region_table(path: Path) -> tuple[Regions, tuple[str, ...]]:
     rows = list(table.below(header))
     if not rows:
         raise TableError(path, header.line, "has no rows under its header")
+    by_key: dict[str, str] = {}
     for line, cells in rows:
         if len(cells) < len(header.names):
             raise TableError(path, line, f"has {len(cells)} cells under {len(header.names)} column names")
-        if not cells[header.places["region"]]:
+        if not (name := cells[header.places["region"]]):
             raise TableError(path, line, "needs the name of a region")
-    names = [cells[header.places["region"]] for _, cells in rows]
-    if len(set(map(place_key, names))) < len(names):
-        raise TableError(path, header.line, "needs a different name for each region")
+        if (key := place_key(name)) in by_key:
+            raise TableError(path, line, f'needs a different name for each region, and has "{name}" a second time')
+        by_key[key] = name
+    names = list(by_key.values())
     _decide_numbers_of_regions(table, header, names)
     remedy = 'write "Latencies in ms" there, or us, ns or s'
     unit = unit_of_titles(table, [Label.of(row) for row in table.titles(header)], remedy)

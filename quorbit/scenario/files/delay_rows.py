@@ -10,6 +10,7 @@ from operator import itemgetter
 from typing import Final
 
 from quorbit.network.arrays import SECOND_NS, UNREACHABLE
+from quorbit.network.tables.row_meanings import LINK_DOWN, WINDOW, RowGuard, RowMeaning
 from quorbit.network.tables.table_columns import MILLISECONDS, SECONDS, Column, Header, Layout, name_key
 from quorbit.network.tables.table_files import SOURCE, TARGET, TableError, TableFile, is_error
 from quorbit.scenario.files.delay_labels import Label, check_remarks, unit_of_titles
@@ -49,8 +50,13 @@ _PING_COLUMNS: Final = (
     Column("mdev", needed=True),
     Column("timestamp", needed=True, holds="text"),
 )
-_WINDOW: Final = re.compile(r"(start|begin|end|stop|until)(time)?(m?s)?")
-"""Matches the normalised name of a column with the start or end time of a link."""
+_CONTACT_TIMES: Final = RowMeaning(
+    WINDOW,
+    r"\d{1,9}([.,]\d+)?( ?m?s)?",
+    'for links that come and go, set network.model = "contacts"',
+    only_if_varied=True,
+)
+"""A link's start or end in seconds. Dates and Unix times more often say when a delay was measured."""
 _PING_LAYOUT: Final = Layout(("source", "target", "timestamp", "min", "avg", "max", "mdev"), words=("timestamp",))
 """The columns of WonderNetwork's data set of hourly pings between servers."""
 _HOST_NUMBER: Final = re.compile(r"(?:lab/)?(\d{1,9})(?:[.,]0+)?")
@@ -123,6 +129,7 @@ def _parse_rows(table: TableFile, header: Header) -> TabledDelays:
     source_at, target_at = header.places["source"], header.places["target"]
     time_at = header.places.get("at_s")
     found: dict[tuple[str, str, str], _Measured] = {}
+    guard = RowGuard(table.file, header, "a link that exists", (*LINK_DOWN, _CONTACT_TIMES))
     for line, cells in table.below(header):
         if len(cells) < len(header.names):
             raise TableError(table.file, line, f"has {len(cells)} cells under {len(header.names)} column names")
@@ -133,6 +140,7 @@ def _parse_rows(table: TableFile, header: Header) -> TabledDelays:
         if measured.count and not repeated:
             raise _duplicate_pair_error(table, line, pair)
         if cells[columns.centre]:
+            guard.check(line, cells)
             measured.add(1, *columns.delay(table, line, cells))
             if columns.spread is not None and not cells[columns.spread]:
                 table.note_empty(line, header.names[columns.spread], "the delay has no jitter")
@@ -143,7 +151,7 @@ def _parse_rows(table: TableFile, header: Header) -> TabledDelays:
     if not found:
         raise TableError(table.file, header.line, "has no rows under its header")
     for name in table.unread:
-        if _WINDOW.fullmatch(name_key(name)):
+        if re.fullmatch(WINDOW, name_key(name)):
             table.unread[name] = "every link exists for the whole run, unless network.model is contacts"
     return _merge_spellings(table, found, repeated=repeated, round_trips=columns.names[0].startswith("rtt"))
 

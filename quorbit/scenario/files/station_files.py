@@ -9,11 +9,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from quorbit.network.tables.row_meanings import NOT_IN_USE, NOT_ONE, RowGuard, RowMeaning, find_snapshots
 from quorbit.network.tables.table_columns import (
     ALTITUDE,
     DEGREES,
-    DEGREES_EAST,
-    DEGREES_NORTH,
+    LATITUDE,
+    LONGITUDE,
     MEGABITS,
     MILLISECONDS,
     SECONDS,
@@ -21,7 +22,7 @@ from quorbit.network.tables.table_columns import (
     Header,
     Layout,
 )
-from quorbit.network.tables.table_files import TableError, TableFile, is_error
+from quorbit.network.tables.table_files import Row, TableError, TableFile, is_error
 from quorbit.network.tables.written_numbers import UnclearNumberError
 from quorbit.scenario.files.coordinates import COORDINATE_FORMATS, hemisphere_signs, parse_degrees
 from quorbit.scenario.files.hemisphere_columns import is_hemisphere, join_hemispheres, with_hemisphere_columns
@@ -63,10 +64,8 @@ _STATION_COLUMNS: Final = (
         ),
         holds="text",
     ),
-    Column("latitude_deg", ("latitude", "lat"), ("Breitengrad", "Breite"), units=DEGREES_NORTH, needed=True),
-    Column(
-        "longitude_deg", ("longitude", "lon", "lng", "long"), ("Längengrad", "Länge"), units=DEGREES_EAST, needed=True
-    ),
+    LATITUDE,
+    LONGITUDE,
     ALTITUDE,
     Column("elevation_mask_deg", _MASK_NAMES, ("elevation",), perhaps=("elevation",), units=DEGREES),
     Column("antennas", fallbacks=("number of antennas", "antenna count"), holds="whole numbers"),
@@ -84,7 +83,11 @@ _STATION_LAYOUTS: Final = tuple(
     for place in ((), ("x", "y", "z"))
 )
 """The two column layouts of Hypatia's `ground_stations.txt`: without and with Cartesian coordinates."""
-
+_SEVERAL_HOSTS: Final = RowMeaning(
+    "count|(n|num|numberof)?(validators|nodes|replicas|hosts)|(validator|node|replica|host)count",
+    NOT_ONE,
+    "write a row for each host, or call the column weight",
+)
 
 _PLACEHOLDER: Final = re.compile(r"[-–—/~?. ]*|NaN|nan|(?i:n[/.]?a\.?|null|none|unknown)")
 """Matches what people and programs write for "no value". Some of these words are names too."""
@@ -142,7 +145,8 @@ def read_stations(path: Path, use: StationUse = _ANY_USE) -> StationRows:
     """
     table = TableFile(path)
     header = _find_header(table, use)
-    cells = join_hemispheres(table, [(line, _filled_cells(header, row, use)) for line, row in table.below(header)])
+    written = list(table.below(header))
+    cells = join_hemispheres(table, [(line, _filled_cells(header, row, use)) for line, row in written])
     if not cells:
         why = ", but comments; remove the # in front of each" if _commented_stations(table, header) else ""
         raise TableError(path, header.line, f"has no rows under its header{why}")
@@ -160,6 +164,9 @@ def read_stations(path: Path, use: StationUse = _ANY_USE) -> StationRows:
     comments = _commented_stations(table, header)
     rows += [StationRow(line, {}, [Flaw.COMMENT]) for line, _ in comments]
     _add_stakes(table, header, rows, [filled for _, filled in (*cells, *comments)], use)
+    _check_meanings(
+        table, header, [each for each, row in zip(written[: len(cells)], rows, strict=False) if row.is_used], use
+    )
     explains_rates = _add_host_uplinks(table, header, placed, use)
     _check_lost_names(table, [each for each, row in zip(cells, rows, strict=False) if row.is_used])
     table.warnings += _name_stations(path, placed)
@@ -237,6 +244,23 @@ def _mark_rows_at_zero(rows: Sequence[StationRow]) -> None:
     for row, position in zip(rows, positions, strict=True):
         if position == [0, 0]:
             row.flaws.append(Flaw.NO_POSITION if are_real else Flaw.AT_ZERO)
+
+
+def _check_meanings(table: TableFile, header: Header, rows: Sequence[Row], use: StationUse) -> None:
+    """Raise TableError if an unread column says that one of the used `rows` is no station, or is several."""
+    # With stakes, one replica can stand for all validators of its place.
+    needs_counts = use.voters and STAKE.name not in header.places
+    guard = RowGuard(table.file, header, "one station", (*NOT_IN_USE, _SEVERAL_HOSTS) if needs_counts else NOT_IN_USE)
+    for line, cells in rows:
+        guard.check(line, cells)
+
+    places = [header.places[name] for name in ("name", *COORDINATE_FORMATS) if name in header.places]
+    stations = [tuple(*cells[place : place + 1] for place in places) for _, cells in rows]
+    for place, (first, second, *_), later_row in find_snapshots(header, rows, stations):
+        # Stations may also have times of their own, such as that of their last report.
+        repeats_most = len(first & second) > max(1, len(first) / 2)
+        if repeats_most:
+            raise guard.refusal(later_row, place, "keep only the rows of one time")
 
 
 def _check_lost_names(table: TableFile, cells: Sequence[tuple[int, _Cells]]) -> None:
