@@ -3,13 +3,14 @@
 The format is detected from the content, because downloads such as gp.php use one file name for all formats.
 """
 
+import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from math import inf
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 from sgp4.api import Satrec
@@ -37,6 +38,17 @@ FORMS: Final = "TLE with two or three lines for each satellite, and OMM as CSV, 
 MISTAKES_SHOWN: Final = 5
 """Maximum number of errors shown per file. A file in the wrong format often has one on every line."""
 
+ROSTER_SUFFIX: Final = ".roster"
+
+
+class Roster(NamedTuple):
+    """The satellites that a stored run had. A migration may add it to the files of a shell, as JSON."""
+
+    names: Sequence[str]
+    """The satellite of each element set."""
+    kept: Sequence[int]
+    """The places of the sets whose satellites are not left out, even if their orbits are unusable at the start."""
+
 
 @dataclass(frozen=True, eq=False)
 class ElementSets:
@@ -53,6 +65,8 @@ class ElementSets:
     names: tuple[str, ...]
     warnings: tuple[str, ...]
     titles: tuple[str, ...] = ()
+    kept: Sequence[int] = ()
+    """As in `Roster`."""
 
 
 @cached_by_file
@@ -63,7 +77,11 @@ def read_elements(file: Files) -> ElementSets:
     OSError if a file cannot be read.
     """
     models, titles, warnings = list[Satrec](), list[str](), list[str]()
+    roster = None
     for one in each_file(file):
+        if one.suffix == ROSTER_SUFFIX:
+            roster = Roster(*json.loads(one.read_bytes()))
+            continue
         found, about_text = _read_file(one)
         models += found.models
         titles += found.titles
@@ -72,8 +90,10 @@ def read_elements(file: Files) -> ElementSets:
             warnings.append(f"{one}: holds no element set")
     if not models:
         raise ValueError(f"{describe_files(file)}: holds no element set; what is read is {FORMS}")
-    names = satellite_names(models, titles)
-    return ElementSets(tuple(models), names, (*warnings, *_number_warnings(file, names)), tuple(titles))
+    if roster is None or len(roster.names) != len(models):  # the files may have been edited since
+        roster = Roster(satellite_names(models, titles), kept=())
+    warnings += _number_warnings(file, roster.names)
+    return ElementSets(tuple(models), tuple(roster.names), tuple(warnings), tuple(titles), roster.kept)
 
 
 def _read_file(file: Path) -> tuple[ParsedElements, list[str]]:

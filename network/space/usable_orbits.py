@@ -27,7 +27,7 @@ _CACHED_DAYS: Final = 64
 def reason_unusable(model: Satrec, day: float, fraction: float) -> str:
     """Return why the orbit `model` cannot be used at the Julian date `day` + `fraction`, or "" if it can.
 
-    A usable model is left with the mean elements of that time.
+    The model is left with the mean elements of that time, unless SGP4 refuses it.
     """
     if model.sgp4_tsince(0.0)[0]:
         return REFUSED

@@ -51,6 +51,7 @@ def fleet_at(file: Files, start: datetime) -> ElementFleet:
     nearest = _nearest_epoch_sets(found.names, found.models, start)
     day, fraction = Epoch(start).utc_days(0.0)
     reasons = {name: reason_unusable(found.models[place], day, fraction) for name, place in nearest.items()}
+    reasons |= {name: "" for name, place in nearest.items() if place in found.kept}
     flying = {name: place for name, place in nearest.items() if not reasons[name]}
     if not flying:
         when = f"{start:%Y-%m-%dT%H:%M:%SZ}"

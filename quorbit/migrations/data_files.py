@@ -26,18 +26,18 @@ def convert_data_files(tables: dict[str, Any], folder: Path) -> None:
         *outer, key = dotted.split(".")
         for table in tables_at(tables, ".".join(outer)) or [table_at(tables, *outer)]:
             if isinstance(table.get(key), list):
-                table[key] = [_converted(name, folder) for name in table[key]]
+                table[key] = [find_readable(name, folder) for name in table[key]]
             elif key in table:
-                table[key] = _converted(table[key], folder)
+                table[key] = find_readable(table[key], folder)
 
 
-def _converted(name: object, folder: Path) -> object:
+def find_readable(name: object, folder: Path) -> object:
     """Return the path of a converted copy of the stored file `name`, or else `name`. Its reader reports any damage."""
     if not isinstance(name, str) or Path(name).name != name:  # a file elsewhere is the user's, and was not stored
         return name
     try:
         text = _decode_as_guessed((folder / name).read_bytes()) if (folder / name).is_file() else None
-        return name if text is None else str(_write_copy(name, text.encode()))
+        return name if text is None else str(write_cached(name, text.encode()))
     except OSError, ValueError:
         return name
 
@@ -58,7 +58,7 @@ def _decode_as_guessed(data: bytes) -> str | None:
     return None
 
 
-def _write_copy(name: str, content: bytes) -> Path:
+def write_cached(name: str, content: bytes) -> Path:
     """Write a copy whose path depends only on its name and content, because a study reuses runs by their scenarios."""
     try:
         home = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
