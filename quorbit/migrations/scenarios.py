@@ -31,7 +31,8 @@ from quorbit.scenario.merge.layers import list_groups, table_at, tables_at
 from quorbit.scenario.merge.origin import FORMAT_NUMBER, TABLE, hash_consensus
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.name_lookup import DRAWN
-from quorbit.stored_format import StoredFormat
+from quorbit.stored_format import StoredFormat, unchanged
+lazy from quorbit.migrations.satellites import keep_satellites
 
 _FIRST_RANGE_KM: Final = 5016
 _ALWAYS_STORED: Final = frozenset(
@@ -57,6 +58,10 @@ def upgrade_scenario(tables: Mapping[str, Any], place: Path, folder: Path) -> di
         upgraded = SCENARIO.current(deepcopy(dict(tables)), place)
     except ValueError as error:
         raise ScenarioError([str(error)]) from None
+    if SCENARIO.number_of(tables, place) <= 2:
+        for shell in tables_at(upgraded, "shell"):
+            if "file" in shell:
+                keep_satellites(shell, upgraded.get("start"), folder)
     if SCENARIO.number_of(tables, place) == 1:
         convert_data_files(upgraded, folder)
     return upgraded
@@ -146,5 +151,5 @@ def _keep_draws(tables: dict[str, Any]) -> None:
         table_at(tables, TABLE)["independent_draws"] = True
 
 
-SCENARIO: Final = StoredFormat("scenario", FORMAT_NUMBER, {1: _from_first_format})
+SCENARIO: Final = StoredFormat("scenario", FORMAT_NUMBER, {1: _from_first_format, 2: unchanged})
 """The format of the `scenario.toml` of a run or an emulation, and of the files in a study's `first-runs/`."""

@@ -45,7 +45,7 @@ def test_a_limit_on_lateness_is_unused_only_once_the_clock_is_stepped():
 
 
 def test_a_scenario_that_an_earlier_release_stored_stays_in_real_time(tmp_path):
-    text = make_scenario(TABLES).toml().replace("scenario/2", "scenario/1")
+    text = make_scenario(TABLES).toml().replace("scenario/3", "scenario/1")
     (tmp_path / "old.toml").write_text(text.replace("[mqtt]\n", '[mqtt]\ntime_scale = 1.0\nclock = "model"\n'))
     assert with_chosen_clock(load_scenario(tmp_path / "old.toml")).mqtt.clock == "model"
     stepped = with_chosen_clock(load_scenario(tmp_path / "old.toml", ["mqtt.clock=stepped"]))

@@ -34,7 +34,7 @@ DESCRIPTIONS = {
         {"real_chain.preset": "cardano", "origin": {"swapped": True}},
         given={"real_chain": {"name": "Own", "nodes": 100}},
     ),
-    "it names the format of a stored scenario": trials(LAB, {"schema": "quorbit/scenario/2"}),
+    "it names the format of a stored scenario": trials(LAB, {"schema": "quorbit/scenario/3"}),
     "it records which program ran": trials(
         replicas.EXTERNAL, {"consensus.command_files": ["*.py"], "consensus.command_hash": "0" * 16}
     ),

@@ -15,7 +15,7 @@ from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import Layers, find_preset, list_groups, table_at, tables_at, value_at
 from quorbit.scenario.mistakes import key_text
 
-FORMAT_NUMBER: Final = 2
+FORMAT_NUMBER: Final = 3
 """That of the stored scenarios which are written now. `migrations/scenarios.py` reads the earlier ones."""
 TABLE: Final = "origin"
 DURATION: Final = ("duration_s",)
