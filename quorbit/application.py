@@ -7,6 +7,7 @@ writes one into a folder of yours. `Ledger` is the example that ships with Quorb
 
 from quorbit.node.applications.interface import Application, Context, FinalBlock, Reply, transaction_hash
 from quorbit.node.applications.ledger import Ledger, account_key, address_of, sign_transfer
+from quorbit.node.user_files.file_use import watch_files
 
 __all__ = [
     "Application",
@@ -19,3 +20,5 @@ __all__ = [
     "sign_transfer",
     "transaction_hash",
 ]
+
+watch_files()  # a script may import the user's module itself, whose top level may go on to read data files

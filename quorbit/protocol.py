@@ -89,6 +89,7 @@ from quorbit.consensus.replica import (
 )
 from quorbit.consensus.tally import Tally, TimeoutTally, may_open
 from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
+from quorbit.node.user_files.file_use import watch_files
 
 __all__ = [
     "GENESIS",
@@ -165,3 +166,5 @@ __all__ = [
     "timeout_ns",
     "with_body",
 ]
+
+watch_files()  # a script may import the user's module itself, whose top level may go on to read data files

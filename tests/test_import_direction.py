@@ -56,7 +56,7 @@ MIGRATED = {
 }
 """A module of `quorbit/migrations/` stands as high as the package whose files it reads; the others as `scenario`."""
 STUDY_DOWNWARDS = (
-    *("study_result", "demo", "plan", "analysis", "published"),
+    *("study_result", "demo", "resumable", "plan", "analysis", "published"),
     *("output", "sensitivity", "saturation", "verdict", "worlds", "runs", "findings", "design"),
     "published_statistics",  # released study files name a metric in this module, so it cannot move
     "metrics",

@@ -32,6 +32,7 @@ from quorbit.node.process.replica_runner import ReplicaRunner
 from quorbit.node.process.shared_parts import SharedParts
 from quorbit.node.process.signed_frames import LauncherListener, publisher
 from quorbit.node.protocol_source import any_imported
+from quorbit.node.user_files.opened_files import OpenedOnNode
 lazy from quorbit.node.rpc.service import serve_rpc  # it needs an optional package
 
 HEARTBEAT_S = 1.0
@@ -105,6 +106,7 @@ class Node:
         self._runners: dict[int, ReplicaRunner] = {}
         self._clock: RealTimeClock | None = None
         self._dispatcher: Dispatcher | None = None
+        self._opened = OpenedOnNode()
 
     def shut_down(self) -> None:
         """Request a clean shutdown as soon as possible. This is safe to call from a signal handler."""
@@ -244,6 +246,7 @@ class Node:
             offset_ns = self._clock_offset_ns
             counters.outages = [(begin_ns - offset_ns, end_ns - offset_ns) for begin_ns, end_ns in self._link.outages]
             counters.verifications = 0 if self._shared is None else self._shared.notary.verifications
+            counters.opened |= self._opened.take_news()
         if self._clock is not None:
             replica.counters.saved_ns = self._clock.done_ns
         replica.save()

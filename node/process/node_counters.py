@@ -44,6 +44,8 @@ class NodeCounters(msgspec.Struct, kw_only=True):
     gossip: GossipCounters = msgspec.field(default_factory=GossipCounters)
     saved_ns: int = 0
     """The time in the run up to which the trace was complete when these counters were saved."""
+    opened: dict[str, str] = msgspec.field(default_factory=dict)
+    """The data files that the user's modules have opened in the process, from `list_opened`."""
 
     def refuse(self, reason: str) -> None:
         self.refused[reason] = self.refused.get(reason, 0) + 1
@@ -100,6 +102,7 @@ def total(several: Iterable[NodeCounters]) -> NodeCounters:
         refused.update(counters.refused)
         affected.update(counters.affected)
         result.outages += counters.outages
+        result.opened |= counters.opened
         result.peak_rss_mb = max(result.peak_rss_mb, counters.peak_rss_mb)
         result.saved_ns = max(result.saved_ns, counters.saved_ns)
     result.refused, result.affected = dict(refused), dict(affected)

@@ -29,6 +29,7 @@ from quorbit.node.stepped.orders import (
 )
 from quorbit.node.stepped.replicas import SteppedReplicas
 from quorbit.node.stepped.session import REPEAT_S, Session
+from quorbit.node.user_files.opened_files import OpenedOnNode
 from quorbit.node.watchdog import give_up, watched
 
 _REPORT_INTERVAL_S: Final = 0.1
@@ -59,6 +60,7 @@ class SteppedNode:
         self._engine_key: bytes | None = None
         self._refused = Counter[str]()
         self._replies: list[Reply] = []
+        self._opened = OpenedOnNode()
 
     def run(self) -> NoReturn:
         self._session.greet(RetainedRequest({}))
@@ -102,7 +104,7 @@ class SteppedNode:
         """Send the replies so far, and return the engine's next message."""
         peak_bytes = peak_memory_bytes() or 0
         usage = Usage(cpu_s=time.process_time(), peak_rss_mb=peak_bytes / 1e6, refused=dict(self._refused))
-        self._session.send(encode(Report(self._replies, usage)))
+        self._session.send(encode(Report(self._replies, usage, self._opened.take_news())))
         self._replies.clear()
         return self._receive()
 

@@ -129,3 +129,5 @@ class Report(msgspec.Struct, frozen=True, array_like=True):
     replies: list[Reply]
     usage: Usage
     """It comes with every report, so that a run has it however it ends."""
+    opened: dict[str, str] = {}
+    """The data files that the user's modules have opened, from `OpenedOnNode`."""

@@ -10,17 +10,16 @@ from pathlib import Path
 from typing import Final
 
 _MOST_HASHED_BYTES: Final = 2**24
-"""A larger file is stamped by its metadata, because each worker would have to read it."""
+"""A larger file is stamped by its size, because each worker would have to read it."""
 
 
 def stamp(path: str | Path) -> str:
-    """Return a text that changes when the file does. It is empty for a missing file."""
+    """Return a text that changes when the file does, and is equal for a copy. It is empty for a missing file."""
     try:
         found = os.stat(path)
-        metadata = f"{found.st_size} {found.st_mtime_ns} {found.st_ino}"
         if not stat.S_ISREG(found.st_mode) or found.st_size > _MOST_HASHED_BYTES:
-            return metadata
-        return _hash_content(os.fspath(path), metadata, found.st_ctime_ns)
+            return str(found.st_size)
+        return _hash_content(os.fspath(path), found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino)
     except OSError, ValueError:
         return ""
 

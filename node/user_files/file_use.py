@@ -1,6 +1,6 @@
 """Records which files the user's modules read and write, and can keep them from writing.
 
-An audit hook sees what Python opens. `unseen_files` covers what compiled libraries and other programs may open.
+An audit hook sees what Python opens. `unseen_files` covers what compiled libraries and other programs may write.
 """
 
 import os
@@ -16,7 +16,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
-from types import FrameType, ModuleType
+from types import FrameType
 from typing import Any, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
@@ -26,13 +26,12 @@ from quorbit.node.user_files.file_stamps import is_own_output, stamp
 STARTED_NS: Final = time.time_ns()
 """A time before this process started any replica program."""
 LIBRARY_FOLDERS: Final = ("site-packages", "dist-packages")
-_LISTINGS: Final = ("os.listdir", "os.scandir")
 _REMOVALS: Final = ("os.remove", "os.rmdir", "shutil.rmtree")
 _PROGRAMS: Final = ("os.posix_spawn", "os.system", "subprocess.Popen")
 _TEMPORARY: Final = ("tempfile.mkdtemp", "tempfile.mkstemp")
 _CHANGES: Final = ("os.mkdir", "os.rename", "os.truncate", "sqlite3.connect", *_REMOVALS)
 _THREAD_START: Final = "_thread.start_joinable_thread"
-_EVENTS: Final = frozenset({"open", _THREAD_START, *_LISTINGS, *_CHANGES, *_PROGRAMS, *_TEMPORARY})
+_EVENTS: Final = frozenset({"open", _THREAD_START, *_CHANGES, *_PROGRAMS, *_TEMPORARY})
 _IMPORT_SYSTEM: Final = ("importlib._bootstrap", "_frozen_importlib", "zipimport", "quorbit.node.fresh_modules")
 _STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib") + os.sep
 _KERNEL: Final = ("/proc/", "/sys/")
@@ -53,9 +52,7 @@ class FileUse:
     """What a module has done to files, which are named by their absolute paths."""
 
     read: dict[str, str] = field(default_factory=dict)
-    """The `stamp` that each file or listed folder had when it was last opened."""
-    read_on_import: dict[str, str] = field(default_factory=dict)
-    """The stamps of the files that its top level has read in this process, whatever workers have read since."""
+    """The `stamp` that each file had when it was last opened."""
     written: set[str] = field(default_factory=set)
     written_on_import: set[str] = field(default_factory=set)
     discarded_on_import: set[str] = field(default_factory=set)
@@ -63,10 +60,8 @@ class FileUse:
     databases: set[str] = field(default_factory=set)
     """The files that it has given to SQLite, which may read or write them."""
     starts_programs: bool = False
-    has_run: bool = False
-    """True once a whole run has shown which files it reads. The reads of an import before `watch_files` are unknown."""
     output: str | None = None
-    """A file that changed during a run, and that a library or a program may have written."""
+    """A file that changed during a run, and that a library, a program or a worker may have written."""
 
 
 class _Callers(NamedTuple):
@@ -92,7 +87,6 @@ _USES: Final[defaultdict[str, FileUse]] = defaultdict(FileUse)
 """By the file of the module, or by its name if it has none, as in a notebook."""
 _SCRATCH: Final[set[str]] = set()
 """The files and folders that `tempfile` has made for those modules."""
-_LOADED_UNSEEN: Final[set[str]] = set()
 _REFUSAL: Final[ContextVar[_Refusal | None]] = ContextVar("refuses writes", default=None)
 _REFUSALS: Final[list[_Refusal]] = []
 """Those that hold now, in any thread."""
@@ -102,7 +96,6 @@ _THREADS: Final[WeakKeyDictionary[threading.Thread, _ThreadOrigin]] = WeakKeyDic
 @cache
 def watch_files() -> None:
     """Begin to record, once, because an audit hook cannot be removed."""
-    _LOADED_UNSEEN.update(module_key(vars(each)) for each in list(sys.modules.values()) if type(each) is ModuleType)
     sys.addaudithook(_on_audit)
 
 
@@ -117,26 +110,30 @@ def use_of(modules: Collection[str]) -> FileUse:
     total = FileUse()
     for use in (_USES[module] for module in modules if module in _USES):
         total.read |= use.read
-        total.read_on_import |= use.read_on_import
         total.written |= use.written
         total.written_on_import |= use.written_on_import
         total.discarded_on_import |= use.discarded_on_import
         total.databases |= use.databases
         total.starts_programs |= use.starts_programs
-        total.has_run |= use.has_run
         total.output = total.output or use.output
-    total.has_run &= _LOADED_UNSEEN.isdisjoint(modules)
     return total
 
 
-def add_run(
-    module: str, read: Mapping[str, str], written: Collection[str], output: str | None, *, is_whole: bool
-) -> None:
-    """Record that a module has made a run, and what this process has not seen it do to files."""
-    _USES[module].has_run |= is_whole
-    _USES[module].output = output or _USES[module].output
-    _USES[module].read.update(read)
-    _USES[module].written.update(written)
+def count_reads() -> int:
+    """Return a number that grows when a module opens a file for the first time."""
+    return sum(len(use.read) for use in list(_USES.values()))  # another thread may add a module
+
+
+def add_reads(modules: Collection[str], read: Mapping[str, str]) -> None:
+    """Record the files that these modules have read in another process."""
+    for module in modules:
+        _USES[module].read.update(read)
+
+
+def add_output(modules: Collection[str], output: str) -> None:
+    """Record a file that these modules have written where this process's audit hook did not see it."""
+    for module in modules:
+        _USES[module].output = output
 
 
 @contextmanager
@@ -230,18 +227,16 @@ def _record(event: str, arguments: tuple[Any, ...], callers: _Callers) -> None:
     elif _writes(event, arguments, path):
         discards = event in _REMOVALS or (event == "open" and bool(arguments[2] & os.O_TRUNC))
         _record_write(path, callers, discards=discards)
-    elif event in ("open", "sqlite3.connect", *_LISTINGS) and not _is_scratch(path):
+    elif event in ("open", "sqlite3.connect") and not _is_scratch(path):
         for use in uses:
             use.read[path] = stamp(path)
-            if callers.is_import and event == "open":
-                use.read_on_import[path] = use.read[path]
             if event == "sqlite3.connect":
                 use.databases.add(path)
 
 
 def _path_of(event: str, arguments: tuple[Any, ...]) -> str | None:
     """Return the file that an event concerns, or None if it is no file of the user's, or is not given by its path."""
-    name = "." if event in _LISTINGS and arguments[0] is None else arguments[0]
+    name = arguments[0]
     if not isinstance(name, str | bytes | os.PathLike):
         return None
     if event in ("os.mkdir", *_REMOVALS) and arguments[-1] not in (None, -1):  # relative to a descriptor

@@ -1,10 +1,8 @@
-"""Finds the files that the user's code may open where no audit hook sees it: in a compiled library, or in a program.
+"""Finds the files that the user's code may open where no audit hook has seen it, by the names in its source.
 
-A write is noticed only afterwards, and only if the source mentions the file's name or suffix. So a trial run may have
-written the file before its scenario is refused. Nothing notices a write at exit, as by an `atexit` handler.
-
-If the code imports a compiled library, the data files beside the module count as read. So do the files that its source
-names, and those directly in a subfolder that it names. Documents, pictures and `.log` files do not.
+A cluster needs the files that a run will read before that run. A compiled library or a program may write files. That is
+noticed only afterwards, and only if the source mentions the file's name or suffix. So a trial run may have written the
+file before its scenario is refused. Nothing notices a write at exit, as by an `atexit` handler.
 """
 
 import ast
@@ -14,12 +12,11 @@ import sys
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import lru_cache, partial
-from hashlib import blake2b
 from pathlib import Path
 from typing import Final
 
 from quorbit.node.protocol_source import list_imports
-from quorbit.node.user_files.file_stamps import list_own_outputs, stamp
+from quorbit.node.user_files.file_stamps import list_own_outputs
 
 _SEEN_PACKAGES: Final = (sys.stdlib_module_names - {"ctypes", "dbm", "shelve"}) | {
     *("quorbit", "msgspec", "networkx", "numpy"),
@@ -33,12 +30,8 @@ _QUOTED_TEMPLATE: Final = re.compile(_BEGINNING + rb"""(\w[\w./-]{0,200})(?:\$?\
 """The parts of a file's name before and after a placeholder, as in "delays_{region}.csv" and "delays*.csv"."""
 _SOURCE_SUFFIXES: Final = (".py", ".pyc", ".toml")
 """Files that no library reads as data, but that users edit between two runs."""
-_DOCUMENT_SUFFIXES: Final = (".md", ".rst", ".tex", ".ipynb", ".sh", ".log", ".out", ".html", ".pdf", ".png", ".svg")
 _STUDY_FILES: Final = ("runs.jsonl", "runs.parquet", "study.json")
 _MOST_JOINS: Final = 4
-_MOST_STAMPS: Final = 100
-"""A folder with more data files gets one stamp for all, because each run of a study stores its stamps."""
-ALL_FILES: Final = os.sep + "*"
 
 
 def has_compiled_code(modules: Mapping[str, tuple[Path, bytes]]) -> bool:
@@ -64,12 +57,12 @@ def list_named_paths(texts: Mapping[Path, bytes], working_directory: Path) -> se
     return paths
 
 
-def list_templated_paths(texts: Mapping[Path, bytes], working_directory: Path) -> list[set[Path]]:
-    """Return the files that fit each name with a placeholder in these source files."""
+def list_templated_paths(texts: Mapping[Path, bytes], working_directory: Path) -> set[Path]:
+    """Return the files that fit a name with a placeholder in these source files."""
     templates = {*_QUOTED_TEMPLATE.findall(content) for content in texts.values()}
     folders = {working_directory, *_list_folders(texts, working_directory)} if templates else ()
     patterns = [os.fsdecode(before + b"*" + after) for before, after in templates]
-    return [{*folder.glob(pattern) for folder in folders} for pattern in patterns]
+    return {*folder.glob(pattern) for folder in folders for pattern in patterns}
 
 
 def _list_folders(texts: Mapping[Path, bytes], working_directory: Path) -> set[Path]:
@@ -130,38 +123,6 @@ def _list_data_files(folder: str | Path) -> dict[str, os.stat_result]:
                     if entry.is_file() and ((found := entry.stat()).st_dev, found.st_ino) not in outputs:
                         files[entry.path] = found
     return files
-
-
-def list_possible_inputs(texts: Mapping[Path, bytes], working_directory: Path, outputs: Iterable[str]) -> list[str]:
-    """Return the data files beside these source files, and in the subfolders that they name.
-
-    Documents and logs count only if the source mentions their suffix. `FOLDER/*` stands for many files, and for
-    those that a subfolder gains later, unless it has some of the code's `outputs`.
-    """
-    unmentioned = tuple({*_DOCUMENT_SUFFIXES} - _find_mentioned(_DOCUMENT_SUFFIXES, texts.values()))
-    templated = {file.parent for files in list_templated_paths(texts, working_directory) for file in files}
-    # These gain files that are no inputs.
-    growing = {working_directory, *(Path(os.path.abspath(file)).parent for file in (*map(str, texts), *outputs))}
-    inputs = []
-    for folder in _list_folders(texts, working_directory) | templated:
-        files = [file for file in _list_data_files(folder) if not file.endswith(unmentioned)]
-        if len(files) <= _MOST_STAMPS:
-            inputs += files
-        if len(files) > _MOST_STAMPS or folder not in growing:
-            inputs.append(f"{folder}{ALL_FILES}")
-    return inputs
-
-
-def stamp_input(path: str, outputs: Collection[str]) -> str:
-    """Return the `stamp` of a file, or one for the data files that `FOLDER/*` stands for, without the `outputs`."""
-    if not path.endswith(ALL_FILES):
-        return stamp(path)
-    digest, files = blake2b(digest_size=16), _list_data_files(os.path.dirname(path))
-    for file, found in sorted(files.items()):
-        if file not in outputs and not file.endswith(_DOCUMENT_SUFFIXES):
-            state = f"{found.st_size} {found.st_mtime_ns}" if len(files) > _MOST_STAMPS else ""  # or it has a stamp
-            digest.update(os.fsencode(f"{file} {state}\n"))
-    return digest.hexdigest()
 
 
 def list_possible_outputs(texts: Mapping[Path, bytes], working_directory: Path, since_ns: int) -> set[Path]:

@@ -161,7 +161,7 @@ def read_study_in(folder: Path) -> Findings | None:
         raise typer.BadParameter(str(error), param_hint="STUDY") from error
     others = (folder / name for name in ("result.json", "emulation.json"))
     if study is None and (folder / "runs.jsonl").is_file() and not any(file.is_file() for file in others):
-        why = f"{folder}: has runs of a study that is unfinished; the same quorbit sweep resumes it"
+        why = f"{folder}: has runs of a study that is unfinished; the same quorbit sweep with --resume finishes it"
         raise typer.BadParameter(why, param_hint="STUDY")
     return study
 

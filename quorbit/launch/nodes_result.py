@@ -50,6 +50,7 @@ from quorbit.node.random_streams import seed_bytes
 from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import Pool
+from quorbit.node.user_files.opened_files import note_opened
 from quorbit.node.wire import Envelope
 from quorbit.result.build_result import build_result
 from quorbit.result.engine_report import EngineReport
@@ -57,6 +58,7 @@ from quorbit.result.model import Result
 from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario import Mqtt
 from quorbit.scenario.features import Feature
+from quorbit.scenario.files.code_files import own_sources
 from quorbit.time_units import three_digits
 from quorbit.virtual.reruns.sample_monitor import UNMONITORED, SampleMonitor
 from quorbit.virtual.reruns.stale_estimates import with_predicted_losses
@@ -169,6 +171,7 @@ def fold_nodes(setup: Setup, gathered: Gathered, sample_monitor: SampleMonitor =
     watch, usage, early = _observe(setup, gathered, mempool, traces if clients is None else traces | clients.traces)
     accounts = [total(collection.accounts()) for collection in gathered.collections]
     counters = total(accounts if clients is None else [*accounts, clients.counters])
+    note_opened(own_sources(setup.scenario), counters.opened)
     unsaved_ns = round(UNSAVED_S * 1e9 / mqtt.fixed_scale) if gathered.unsent else 0
     missed = undelivered(traces, reached_ns - unsaved_ns)
     down = missed.down + (0 if clients is None else clients.down)

@@ -3,7 +3,8 @@
 A file takes each step from its own format on. This is what it lacks or gains, by format:
 
 - 1 to 8: `unserved_share` and `stranded_share` are 0.
-- 9: `files` is empty; a halted chain has a steady throughput of 0.
+- 9: `opened` is empty; a halted chain has a steady throughput of 0.
+- 10: `series` is 0; `opened` has absolute paths, and `written` is the former `files.output`.
 
 The oldest rows have no lower bound for the median.
 """
@@ -37,9 +38,15 @@ def _with_halted_rates(found: dict[str, Any]) -> dict[str, Any]:
     return {**found, "numbers": dict.fromkeys(STEADY_RATES, 0.0) | found.get("numbers", {})}
 
 
+def _with_opened(found: dict[str, Any]) -> dict[str, Any]:
+    """Take what a run of release 2.0.0 has read and written out of `files`, whose other stamps only decided reuse."""
+    files = found.get("files", {})
+    return {**found, "opened": files.get("read", {}), "written": files.get("output")}
+
+
 ROW: Final = StoredFormat(
     "row",
-    10,
+    11,
     {
         1: lambda found: {"warnings": [], **found},
         2: _with_cause,
@@ -50,9 +57,10 @@ ROW: Final = StoredFormat(
         7: unchanged,
         8: unchanged,
         9: _with_halted_rates,
+        10: _with_opened,
     },
     unnamed=lambda found: 2 if "warnings" in found else 1,
 )
 """The format of a line in `runs.jsonl`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of
-0.2.0 to 1.2.0, 4 that of 1.3.0, 5 that of 1.4.0, 6 that of 1.5.0, 7 that of 1.6.0, 8 that of 1.7.0 to 1.9.0, and 9
-that of 1.10.0."""
+0.2.0 to 1.2.0, 4 that of 1.3.0, 5 that of 1.4.0, 6 that of 1.5.0, 7 that of 1.6.0, 8 that of 1.7.0 to 1.9.0, 9 that
+of 1.10.0, and 10 that of 2.0.0."""

@@ -24,6 +24,7 @@ from quorbit.result.parquet_files import write_parquet
 from quorbit.result.table_checks import find_layout_damage, find_value_damage, stored_committee_size
 from quorbit.scenario import Scenario, ScenarioError, stored_scenario
 from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, SCENARIO_FILE, Portable
+from quorbit.scenario.files.copied_data import list_copied_data, tell_stored_data
 from quorbit.stored_format import StoredFormat, UnreadableRunError, installed_version
 
 LARGE_BYTES: Final = 2**20
@@ -132,7 +133,7 @@ class RunFiles(msgspec.Struct, frozen=True):
 
     def check_folder(self, folder: Path, scenario: Scenario) -> None:
         """Raise OSError if a run of `scenario` could not be stored in `folder` without losing a file of the user's."""
-        # Only the run shows which of the files that its code names are inputs, and which are logs.
+        # Only the run shows which data files its code opens, so their folder stands for them.
         inputs = {
             name if name.endswith(".py") else name.partition("/")[0] for name in self._bundle(folder, scenario).files
         }
@@ -180,6 +181,7 @@ class RunFiles(msgspec.Struct, frozen=True):
                 repeating = [column for column in table.column_names if not column.endswith("_ns")]
                 write_parquet(unfinished / f"{name}.parquet", table, use_dictionary=repeating)
             portable.write(unfinished)
+        tell_stored_data(list_copied_data(scenario, portable))
         return portable
 
     def _own_names(self) -> list[str]:

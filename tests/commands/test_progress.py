@@ -100,7 +100,7 @@ def test_a_long_study_says_once_how_long_it_will_take() -> None:
         for passed_s, made in ((0.0, 0), (14.0, 4), (29.0, 3), (30.0, 4), (60.0, 8)):
             forecast.update(passed_s, made, {"a": 100 - made}, {})
         StudyForecast(ProgressLine("", stream), at_once=4).update(30.0, 4, {"a": 7}, {})
-    resuming = "\n  Ctrl-C stops the study, and the same command resumes it\n"
+    resuming = "\n  Ctrl-C stops the study, and prints how to resume it\n"
     sentence = f"96 more runs, about 12 min{resuming}"
     assert (terminal.lines(), log.getvalue()) == (["", sentence], sentence)
     StudyForecast(ProgressLine("", log), at_once=1).update(120.0, 1, {"a": 1}, {})

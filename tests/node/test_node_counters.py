@@ -85,6 +85,7 @@ FIRST = NodeCounters(
     cpu_s=1.5,
     peak_rss_mb=50.0,
     saved_ns=8,
+    opened={"delays.json": "stamp"},
 )
 SECOND = NodeCounters(
     verifications=1,
@@ -116,6 +117,7 @@ def test_a_total_adds_everything_up_and_takes_the_most_memory() -> None:
         cpu_s=1.75,
         peak_rss_mb=70.0,
         saved_ns=8,
+        opened=FIRST.opened,
     )
     assert total([SECOND, FIRST]).peak_rss_mb == 70.0
 

@@ -29,7 +29,7 @@ from quorbit.cli import main
 from quorbit.launch.dask_client import worker_command
 from quorbit.node.protocol_source import unload_modules
 from quorbit.study.runs import portable_jobs
-from quorbit.study.runs.cluster import _wait_until, on_cluster, split_groups
+from quorbit.study.runs.cluster import SchedulerLostError, _wait_until, on_cluster, split_groups
 from quorbit.study.runs.job_runner import run_jobs
 from quorbit.study.runs.portable_jobs import pack, run_portable_jobs
 from quorbit.study.runs.row import PROCESS_DIED, read_row
@@ -233,7 +233,7 @@ def test_other_source_and_a_lost_scheduler_get_a_sentence_each(tmp_path, monkeyp
             monkeypatch.setattr("quorbit.study.runs.cluster.connect", lambda _: client)
             jobs = Sweep.of({"one": load_scenario("smoke")}).jobs(1)
             threading.Timer(0.5, scheduler.kill).start()
-            with pytest.raises(ValueError, match="the scheduler was lost; restart it"):
+            with pytest.raises(SchedulerLostError):
                 list(on_cluster([jobs], tmp_path / "runs.jsonl", address, print))
 
 

@@ -222,30 +222,6 @@ def test_a_run_in_real_time_is_repeated_at_its_own_scale(real_time, capsys):
     assert load_scenario("again/scenario.toml").mqtt.time_scale == 2
 
 
-READING = """
-from pathlib import Path
-from quorbit.consensus.protocols.pbft import Pbft
-
-class Reading(Pbft):
-    def on_timer(self, *given):
-        if self.seat is None:  # in the stand-in for nodes, the read would be seen
-            Path(__file__).with_name(f"limits_{self}.json").read_text()
-        return super().on_timer(*given)
-"""
-
-
-@pytest.mark.validate
-def test_a_run_is_not_reused_after_an_edit_of_a_file_that_only_nodes_read(real_time):
-    Path("reading_on_nodes.py").write_text(READING)
-    Path("limits_a.json").write_text("1")
-    vary = {"consensus.protocol": ["reading_on_nodes:Reading"]}
-    for content, attempts in ((None, 1), (None, 1), ("22", 2)):
-        if content is not None:
-            Path("limits_a.json").write_text(content)
-        assert study(vary=vary).runs["ok"].to_pylist() == [True]
-        assert len(real_time.attempts) == attempts
-
-
 def digests(folder):
     return load_study(folder).runs["digest"].to_pylist()
 

@@ -94,7 +94,7 @@ def forget():
 
 
 def mean_and_runs(metric, **options):
-    study = run_study("small.toml", metrics=[metric], repeat=1, **options)
+    study = run_study("small.toml", metrics=[metric], repeat=1, resume=True, **options)
     return study.table()["mean"].to_pylist(), len((study.folder / "runs.jsonl").read_text().split('"schema"')) - 1
 
 

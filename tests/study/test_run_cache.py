@@ -30,7 +30,8 @@ def _notebook(tmp_path, monkeypatch):
 
 
 def run(**options):
-    (row,) = run_study("lab.toml", set={"consensus.protocol": "edited:Mine"}, repeat=1, **options).runs.to_pylist()
+    study = run_study("lab.toml", set={"consensus.protocol": "edited:Mine"}, repeat=1, resume=True, **options)
+    (row,) = study.runs.to_pylist()
     return row
 
 

@@ -121,7 +121,7 @@ def test_a_broken_study_is_a_sentence_and_made_anew(folder, capsys, content):
 def test_runs_without_a_comparison_are_a_sentence(folder, capsys):
     (folder / "study.json").unlink()
     assert main(["report", str(folder)]) == 2
-    assert "the same quorbit sweep resumes it" in capsys.readouterr().err
+    assert "the same quorbit sweep with --resume finishes it" in capsys.readouterr().err
 
 
 def test_a_file_of_somebody_else_is_left_alone(folder, capsys):
@@ -194,10 +194,10 @@ def test_only_runs_that_ended_for_a_reason_outside_their_scenario_are_made_again
     Path("mine.toml").write_text(load_scenario("smoke").toml().replace('"pbft"', f'"deadly_{cause}:Deadly"'))
     Path(cause).touch()
     assert main(["sweep", "mine.toml", *SHORT]) == 1
-    hint = "1 run ended for a reason that may lie outside its scenario; the same command repeats it"
+    hint = "1 run ended for a reason that may lie outside its scenario; this command repeats it: quorbit "
     assert (hint in capsys.readouterr().err) == repeated
     Path(cause).unlink()
-    assert main(["sweep", "mine.toml", *SHORT]) == (0 if repeated else 1)
+    assert main(["sweep", "mine.toml", *SHORT, "--resume"]) == (0 if repeated else 1)
     assert hint not in capsys.readouterr().err
 
 

@@ -1,4 +1,4 @@
-"""The files that the user's code reads decide whether a run is reused, and are stored if they lie in its folder."""
+"""A stored run has the data files that the user's modules have opened in their folder, and no others."""
 
 import json
 import shutil
@@ -10,8 +10,10 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from quorbit import Result, load_study
+from quorbit import Result
+from quorbit.node.protocol_source import KEPT
 from quorbit.node.user_files.unseen_files import list_possible_outputs
+from quorbit.scenario.files.bundle_files import WRITTEN_FILE
 from tests.dask_clusters import local_cluster
 from tests.releases.forked_commands import command_server
 from tests.releases.played_commands import run_python
@@ -41,14 +43,20 @@ READERS = {
     "on import": "DELAY = int((HERE / 'delay.txt').read_text())\ndef read(): return DELAY",
     "in a handler": "def read(): return int((HERE / ('del' + 'ay.txt')).read_text())",
     "below": "def read(): return int((HERE / 'data' / 'delay.txt').read_text())",
-    "compiled": "import pyarrow.parquet as pq\nTABLE = pq.read_table(str(HERE / 'delay.parquet'))\n"
+    "for a library": "import pyarrow.parquet as pq\nTABLE = pq.read_table((HERE / 'delay.parquet').open('rb'))\n"
     "def read(): return TABLE['ms'][0].as_py()",
-    "compiled, below": "import pyarrow.parquet as pq\nTABLE = pq.read_table(HERE / 'data' / 'delay.parquet')\n"
-    "def read(): return TABLE['ms'][0].as_py()",
-    "compiled, after a placeholder": "import pyarrow.parquet as pq\n"
-    "TABLE = pq.read_table(f'{HERE}/data/del{chr(97)}y.parquet')\ndef read(): return TABLE['ms'][0].as_py()",
     "from a template": "def read(): return int((HERE / 'data' / f'del{chr(97)}y.txt').read_text())",
 }
+COMPILED = "import pyarrow.parquet as pq\nTABLE = pq.read_table(HERE / 'delay.parquet')\ndef read(): return 10"
+ON_NODES = """
+import sys
+def read():
+    is_node = sys.modules["__main__"].__spec__ and sys.modules["__main__"].__spec__.name == "quorbit.node.__main__"
+    return int((HERE / "data" / "delay.txt").read_text()) if is_node else 10
+"""
+UNOPENED = "\nimport pyarrow\ndef upload(): return open('credentials.json'), open('keys/validator.txt')"
+"""With a compiled library, whose reads no audit hook would see."""
+STORED = "data files stored with your code: "
 STUDY = "quorbit sweep lab.toml --over chance --repeat 2 --workers 1 --out study"
 
 
@@ -63,90 +71,62 @@ def folder(tmp_path, monkeypatch):
     (tmp_path / "mine/data").mkdir(parents=True)
     monkeypatch.chdir(tmp_path / "mine")
     Path("lab.toml").write_text(SCENARIO)
-    set_delay(10)
-
-
-def set_delay(delay_ms):
     for file in ("delay.txt", "data/delay.txt"):
-        Path(file).write_text(str(delay_ms))
-    for file in ("delay.parquet", "data/delay.parquet"):
-        pq.write_table(pa.table({"ms": [delay_ms]}), file)
+        Path(file).write_text("10")
+    pq.write_table(pa.table({"ms": [10]}), "delay.parquet")
+    Path("keys").mkdir()
+    for file in ("credentials.json", "keys/validator.txt"):
+        Path(file).write_text("secret")
 
 
 def write_attack(reader):
     Path("late.py").write_text(ATTACK.format(reader=reader))
 
 
-def count_blocks():
-    return load_study("study").runs["consensus.committed_blocks"].to_pylist()
+def stored_data(folder):
+    """List the data files in the copies of the code below `folder`."""
+    files = ((root, file) for root in Path(folder).rglob("protocol") for file in root.rglob("*") if file.is_file())
+    names = (file.relative_to(root).as_posix() for root, file in files)
+    return sorted(name for name in names if name != "late.py" and not name.startswith(KEPT))
 
 
-def assert_reused_until_the_edit(play, study):
-    assert "reused" not in play(study)[2]
-    before = count_blocks()
-    assert "reused 2 of 2 runs" in play(study)[2]
-    set_delay(300)
-    assert "2 ran again, because " in play(study)[2]
-    assert 0 < max(count_blocks()) < min(before) / 2
+@pytest.mark.parametrize(
+    ("command", "reader"),
+    [
+        ("run lab.toml --no-cross-check", READERS["below"]),
+        ("sweep lab.toml --repeat 1 --workers 1", READERS["below"]),
+        ("run lab.toml --no-cross-check --bus mqtt --clock stepped", ON_NODES),
+        ("run lab.toml --no-cross-check --bus mqtt --time-scale 1 --set mqtt.lateness_budget_ms=2000", ON_NODES),
+        ("sweep lab.toml --repeat 1 --workers 1 --bus mqtt --set mqtt.clock=stepped", ON_NODES),
+    ],
+    ids=["run", "study", "stepped", "real time", "study on nodes"],
+)
+@pytest.mark.ci_cases("run", "study", "stepped", "real time")
+def test_a_file_is_stored_and_named_if_it_was_opened_and_not_because_the_source_names_it(play, command, reader):
+    write_attack(reader + UNOPENED)
+    _, _, err = play(f"quorbit {command} --out out")  # a busy machine may make a run in real time invalid
+    assert stored_data("out") == ["data/delay.txt"], err
+    assert err.count(f"{STORED}data/delay.txt\n") == 1
 
 
-@pytest.mark.ci_cases("in a handler", "compiled, below", "compiled, after a placeholder")
-@pytest.mark.parametrize("reader", READERS)
-def test_a_run_is_reused_only_while_the_files_that_it_read_are_unchanged(play, reader):
-    write_attack(READERS[reader])
-    assert_reused_until_the_edit(play, STUDY)
-
-
-def test_so_is_one_whose_input_has_the_name_of_a_studys_file(play):
-    Path("study.json").symlink_to("delay.txt")
-    write_attack(READERS["on import"].replace("delay.txt", "study.json"))
-    assert_reused_until_the_edit(play, STUDY)
-
-
-def test_so_is_one_that_has_created_its_file(play):
-    Path("delay.txt").unlink()
-    write_attack("""
-def read():
-    if not (HERE / "delay.txt").exists():
-        (HERE / "delay.txt").write_text("10")
-    return int((HERE / "delay.txt").read_text())
-""")
-    assert_reused_until_the_edit(play, STUDY)
-
-
-def test_many_files_beside_a_compiled_library_share_one_stamp(play):
-    write_attack(READERS["compiled"].replace("'delay.parquet'", "('delay' + '.parquet')") + "\nopen('log.csv', 'a')")
-    for number in range(300):
-        Path(f"sample{number}.csv").touch()
-    assert_reused_until_the_edit(play, STUDY)
-    assert "sample7" not in Path("study/runs.jsonl").read_text()
-
-
-def test_so_is_one_from_a_cluster(play):
-    write_attack(READERS["from a template"])
+def test_a_cluster_gets_the_named_files_and_the_study_stores_only_the_opened_one(play):
+    write_attack(READERS["from a template"] + UNOPENED)
     with local_cluster(n_workers=1, threads_per_worker=1) as cluster:
-        assert_reused_until_the_edit(play, STUDY.replace("--workers 1", f"--scheduler {cluster.scheduler_address}"))
-    assert [file.name for file in Path("study/first-runs").rglob("*.txt")] == ["delay.txt"]
+        study = STUDY.replace("--workers 1", f"--scheduler {cluster.scheduler_address}")
+        code, _, err = play(study)
+        assert "reused 2 of 2 runs" in play(f"{study} --resume")[2]
+    sent = "sent to the cluster with your code: credentials.json, data/delay.txt, delay.txt, keys/validator.txt\n"
+    assert (code, err.count(sent)) == (0, 1), err
+    assert stored_data("study") == ["data/delay.txt"]
 
 
-def test_a_new_file_in_a_folder_that_a_library_reads_is_a_change(play):
-    Path("data/delay.txt").unlink()
-    write_attack(READERS["compiled, below"].replace(" / 'delay.parquet'", "").replace("[0]", "[-1]"))
+def test_a_study_that_makes_no_run_stores_the_files_of_those_that_it_reuses(play):
+    write_attack(READERS["in a handler"])
     assert play(STUDY)[0] == 0
-    set_delay(10)
-    Path("data/delay.txt").unlink()
-    assert "reused 2 of 2 runs" in play(STUDY)[2]
-    pq.write_table(pa.table({"ms": [300]}), "data/later.parquet")
-    assert "2 ran again, because a file in " in play(STUDY)[2]
-
-
-def test_the_logs_of_other_workers_in_a_named_folder_are_no_change(play):
-    Path("logs").mkdir()
-    log = "\nimport uuid\n(HERE / 'logs' / f'{uuid.uuid4()}.csv').touch()"
-    write_attack(READERS["compiled"] + log)
-    study = STUDY.replace("--repeat 2 --workers 1", "--repeat 4 --workers 2")
-    assert play(study)[0] == 0
-    assert "reused 4 of 4 runs" in play(study)[2]
+    Path("rows").mkdir()
+    shutil.copy("study/runs.jsonl", "rows")
+    assert "reused 2 of 2 runs" in play(STUDY.replace("--out study", "--out rows --resume"))[2]
+    assert stored_data("rows") == ["delay.txt"]
 
 
 def test_stored_code_that_logs_beside_itself_leaves_its_folder_usable(play):
@@ -162,32 +142,30 @@ def test_a_command_does_not_reuse_runs_that_shared_their_modules(play):
     Path("script.py").write_text("""
 from quorbit import run_study
 for _ in range(2):
-    run_study("lab.toml", repeat=2, workers=1, out="study")
+    run_study("lab.toml", repeat=2, workers=1, out="study", resume=True)
 """)
     assert run_python("script.py")[0] == 0
     assert Path("study/runs.jsonl").read_text().count('"digest"') == 2
-    study = STUDY.replace("--over chance ", "")
+    study = STUDY.replace("--over chance", "--resume")
     assert "reused" not in play(study)[2]
     assert "reused 2 of 2 runs" in play(study)[2]
     lines = filter(None, Path("study/runs.jsonl").read_text().splitlines())
     assert len({json.loads(line)["key"] for line in lines}) == 2
 
 
-def test_the_reads_of_workers_do_not_stand_for_those_of_the_script():
+def test_a_file_that_was_edited_after_the_run_read_it_is_not_stored():
     write_attack(READERS["on import"])
     Path("script.py").write_text("""
 from pathlib import Path
-from quorbit import run_study, simulate
-if __name__ == "__main__":
-    simulate("lab.toml")
-    Path("delay.txt").write_text("300")
-    run_study("lab.toml", repeat=1, workers=2, out="fresh")
-    print(run_study("lab.toml", repeat=1, workers=1, out="stale").runs["error"])
-    simulate("lab.toml").write("run")
+from quorbit import simulate
+result = simulate("lab.toml")
+result.write("before")
+Path("delay.txt").write_text("300")
+result.write("after")
 """)
-    code, out, err = run_python("script.py")
-    assert (code, "delay.txt was edited after your module read it" in out) == (0, True), err
-    assert not Path("run/protocol/delay.txt").exists()
+    code, _, err = run_python("script.py")
+    assert (code, err) == (0, f"{STORED}delay.txt\n")
+    assert (stored_data("before"), stored_data("after")) == (["delay.txt"], [])
 
 
 def test_another_commands_output_with_the_suffix_of_an_input_is_not_the_codes():
@@ -198,52 +176,21 @@ def test_another_commands_output_with_the_suffix_of_an_input_is_not_the_codes():
     assert Path("theirs.txt").absolute() in list_possible_outputs(source, Path.cwd(), 0)
 
 
-def test_other_files_and_the_codes_own_log_do_not_cost_a_study_its_runs(play):
-    write_attack(READERS["on import"] + "\nopen('log.txt', 'a').close()")
-    assert play(STUDY)[0] == 0
-    for file in ("notes.txt", "log.txt"):
-        Path(file).write_text("edited")
-    assert "reused 2 of 3 runs" in play(STUDY.replace("--repeat 2", "--repeat 3"))[2]
-
-
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows which file tee writes")
-def test_documents_a_log_of_the_command_and_the_studys_own_files_are_no_input():
-    write_attack(READERS["compiled"] + "\nSUFFIX = '.txt'")
+def test_a_log_of_the_command_and_the_studys_own_files_are_not_the_codes_output():
+    write_attack(COMPILED + "\nSUFFIXES = '.txt', '.jsonl'")
     study = f"{sys.executable} -m {STUDY.replace('--out study', '--out .')} 2>&1 | tee out.txt"
-    for text in ("first", "second"):
-        Path("README.md").write_text(text)
-        set_delay(10)  # the same content is no change
-        subprocess.run(study, shell=True, check=True, capture_output=True)
-    assert "reused 2 of 2 runs" in Path("out.txt").read_text()
-    assert '"output"' not in Path("runs.jsonl").read_text()
+    subprocess.run(study, shell=True, check=True, capture_output=True)
+    assert Path("runs.jsonl").read_text().count('"written":null') == 2
 
 
-@pytest.mark.parametrize(
-    ("reader", "told"),
-    [
-        (READERS["on import"], "delay.txt was edited after your module read it"),
-        (
-            "import functools\n@functools.cache\n" + READERS["in a handler"],
-            "delay.txt has changed since your code read",
-        ),
-    ],
-    ids=["on import", "cached"],
-)
-def test_a_script_whose_module_still_has_the_earlier_content_is_told(reader, told):
-    write_attack(reader)
-    Path("script.py").write_text("""
-from pathlib import Path
-from quorbit import run_study
-run_study("lab.toml", repeat=1, workers=1, out="study")
-Path("delay.txt").write_text("300")
-study = run_study("lab.toml", repeat=1, workers=1, out="study")
-print(study.warnings, study.runs["error"])
-""")
-    code, out, err = run_python("script.py")
-    assert (code, told in out) == (0, True), err
+def test_a_studys_first_run_is_not_repeated_unasked_if_a_worker_wrote_a_file(play):
+    write_attack("def read(): open('log.txt', 'a').close(); return 10")
+    assert play(STUDY)[0] == 0
+    assert [file.read_text() for file in Path("study/first-runs").glob(f"*/protocol/{WRITTEN_FILE}")] == ["log.txt"]
 
 
-@pytest.mark.ci_cases("in a handler", "compiled")
+@pytest.mark.ci_cases("in a handler")
 @pytest.mark.parametrize("reader", READERS)
 def test_a_stored_run_repeats_without_the_original_files(play, reader, tmp_path, monkeypatch):
     write_attack(READERS[reader])
@@ -255,27 +202,20 @@ def test_a_stored_run_repeats_without_the_original_files(play, reader, tmp_path,
     assert Result.read("again").digest == Result.read("run").digest
 
 
-def test_no_file_from_elsewhere_is_stored_nor_a_hidden_or_unread_one(play, tmp_path):
-    for file in ("../secret.txt", ".env", "notes.txt"):
+def test_no_file_from_elsewhere_is_stored_nor_a_hidden_one_or_a_link(play, tmp_path):
+    for file in ("../secret.txt", ".env"):
         Path(file).write_text("secret")
     Path("link.txt").symlink_to(tmp_path / "secret.txt")
-    reads = "for name in ('../secret.txt', '.env', 'link.txt'): (HERE / name).read_text()\n"
-    write_attack(reads + READERS["on import"] + "\ndef upload(): open('notes.txt')")
+    Path("linked").symlink_to("keys")
+    names = "../secret.txt", ".env", "link.txt", "linked/validator.txt"
+    write_attack(f"for name in {names}: (HERE / name).read_text()\n" + READERS["on import"])
     assert play("quorbit run lab.toml --no-cross-check --out run")[0] == 0
-    assert sorted(file.name for file in Path("run/protocol").iterdir() if file.is_file()) == ["delay.txt", "late.py"]
-
-
-def test_beside_a_compiled_library_a_comment_or_the_part_for_scripts_stores_no_file(play):
-    Path("notes.txt").write_text("secret")
-    write_attack(READERS["compiled, below"] + "  # see 'notes.txt'\nif __name__ == '__main__': open('notes.txt')")
-    assert play("quorbit run lab.toml --no-cross-check --out run")[0] == 0
-    assert Path("run/protocol/data/delay.parquet").is_file()
-    assert not Path("run/protocol/notes.txt").exists()
+    assert stored_data("run") == ["delay.txt"]
 
 
 def test_trace_does_not_repeat_a_run_that_wrote_through_a_compiled_library(play):
     write = "def read(): pq.write_table(TABLE, 'count.parquet'); return 10"
-    write_attack(f"{READERS['compiled']}\n{write}")
+    write_attack(f"{COMPILED}\n{write}")
     assert play("quorbit run lab.toml --out run")[0] == 0
     written_ns = Path("count.parquet").stat().st_mtime_ns
     code, _, err = play("quorbit trace run")
@@ -299,16 +239,4 @@ result.write("run")
 """)
     assert run_python("script.py")[0] == 0
     assert not list(Path("run").rglob("written"))
-    write_attack(READERS["on import"])
-    assert run_python("script.py")[0] == 0
-    assert Path("run/protocol/delay.txt").is_file()
-
-
-def test_of_the_files_that_fit_a_template_only_the_read_one_is_stored_and_so_is_a_flag(play):
-    for name in ("data/delby.txt", "slow.flag"):
-        Path(name).touch()
-    for more in ("", "\nimport pyarrow"):
-        write_attack(READERS["from a template"] + "\n(HERE / 'slow.flag').exists()" + more)
-        assert play("quorbit run lab.toml --no-cross-check --out run")[0] == 0
-        assert [file.name for file in Path("run/protocol/data").iterdir()] == ["delay.txt"]
-        assert Path("run/protocol/slow.flag").exists()
+    assert stored_data("run") == ["delay.txt"]

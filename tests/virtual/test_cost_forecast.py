@@ -282,7 +282,7 @@ def test_a_study_says_its_cost_before_its_first_run_ends():
     assert stream.getvalue().splitlines() == [
         "19 more runs, about 10 h",
         '  a run of "big" takes about 2 h and 30 GB, but will be stopped at the limit of 16 GB',
-        "  Ctrl-C stops the study, and the same command resumes it",
+        "  Ctrl-C stops the study, and prints how to resume it",
     ]
 
 

@@ -58,6 +58,8 @@ class NodeHandle:
     """The value of `Order.writes` in the node's next order."""
     usages: dict[int, Usage] = field(default_factory=dict)
     """The latest usage of each incarnation."""
+    opened: dict[str, str] = field(default_factory=dict)
+    """The data files that the user's modules have opened in any incarnation."""
 
     def start(self) -> None:
         self.child = self.program.start()
@@ -72,6 +74,7 @@ class NodeHandle:
             return None
         report = _decode_report(self.session.inbox.popleft())
         self.usages[self.incarnation] = report.usage
+        self.opened |= report.opened
         return report.replies
 
     def check_alive(self) -> None:

@@ -14,6 +14,7 @@ from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import ENTRY_POINT_GROUP, entry_point_of, files_of, is_kept_in, source_of
 from quorbit.node.protocol_source import KEPT, Source
 from quorbit.node.user_files.file_use import use_of
+from quorbit.node.user_files.opened_files import list_opened, select_shareable
 from quorbit.scenario.checks.protocol import attacks_of
 from quorbit.scenario.files.code_files import CodeFiles, sources_beside_protocol
 from quorbit.scenario.models import Scenario
@@ -142,16 +143,16 @@ def _kept_files(folder: Path) -> dict[str, bytes]:
 
 def _modules(source: Source, for_other_runs: bool) -> dict[str, bytes]:
     """Return the modules of `source` and the data files that they read, as {relative path: content}."""
-    root = os.path.abspath(source.root)
-    shareable = CodeFiles([source]).list_shareable(for_other_runs=for_other_runs)
-    data = {file.relative_to(root).as_posix(): file.read_bytes() for file in shareable}
+    opened = list_opened([source])
+    named = select_shareable(source, CodeFiles([source]).list_named()) if for_other_runs else {}
+    data = {name: (source.root / name).read_bytes() for name in sorted(opened.keys() | named.keys())}
     return data | {file.relative_to(source.root).as_posix(): content for file, content in source.files.values()}
 
 
 def input_files(scenario: Scenario) -> list[Path]:
     """List the files that a scenario's outcome depends on: its data, its code, and what that has read so far."""
     others = sorted(file for source in sources_beside_protocol(scenario) for file, _ in source.files.values())
-    read = sorted(filter(os.path.isfile, CodeFiles.of(scenario).list_read()))
+    read = CodeFiles.of(scenario).list_read()
     return [*scenario.files(), *files_of(scenario.consensus.protocol), *others, *map(Path, read)]
 
 

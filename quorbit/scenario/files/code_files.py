@@ -3,7 +3,7 @@
 import io
 import os
 import sys
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -12,15 +12,13 @@ from quorbit.node.attack_registry import attack_source
 from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import BUILT_IN, source_of
 from quorbit.node.protocol_source import Source, is_ours, is_script
-from quorbit.node.user_files.file_stamps import is_own_output, stamp
-from quorbit.node.user_files.file_use import LIBRARY_FOLDERS, STARTED_NS, add_run, module_key, use_of
+from quorbit.node.user_files.file_stamps import is_own_output
+from quorbit.node.user_files.file_use import STARTED_NS, add_output, module_key, use_of
 from quorbit.node.user_files.unseen_files import (
     has_compiled_code,
     list_named_paths,
-    list_possible_inputs,
     list_possible_outputs,
     list_templated_paths,
-    stamp_input,
     strip_unused_text,
 )
 from quorbit.scenario.checks.protocol import attacks_of
@@ -85,19 +83,10 @@ class CodeFiles:
         """True if a function may still import one of the modules."""
         return any(name not in sys.modules for name in self._modules)
 
-    def note_run(
-        self,
-        output: str | None,
-        read: Mapping[str, str] | None = None,
-        written: Collection[str] = (),
-        *,
-        is_whole: bool,
-    ) -> None:
-        """Record that the code has made a run, with its `find_written`, and with its files if that was in a worker."""
-        if read is None:
-            read = use_of(self.modules).read_on_import
-        for key in self._keys:
-            add_run(key, read, written, output, is_whole=is_whole)
+    def note_output(self, output: str | None) -> None:
+        """Record a file that a run has written through a library or a program, or in a worker."""
+        if output is not None:
+            add_output(self._keys, output)
 
     def find_output_of_runs(self) -> str | None:
         """Return a file that the code has written. Unlike `find_written`, this ignores changes between its runs."""
@@ -117,9 +106,9 @@ class CodeFiles:
             folder = Path(self._program.command.folder)
             texts = {folder / name: content for name, content in self._program.command.snapshot().items()}
             files |= list_possible_outputs(texts, folder, since_ns) - texts.keys()
-        return min({*map(str, files)} | self.list_written_databases(since_ns), default=None)
+        return min({*map(str, files)} | self._list_written_databases(since_ns), default=None)
 
-    def list_written_databases(self, since_ns: int) -> set[str]:
+    def _list_written_databases(self, since_ns: int) -> set[str]:
         databases = use_of(self.modules).databases
         changed = {path for path in databases if _has_changed(Path(path), since_ns)}
         logged = {path for path in databases if _has_changed(Path(f"{path}-wal"), since_ns)}
@@ -132,53 +121,17 @@ class CodeFiles:
         held = (value.name for variables in modules for value in variables.values() if _is_log(value))
         return min((*use_of(self.modules).written_on_import, *map(os.path.abspath, held)), default=None)
 
-    def list_inputs(self) -> dict[str, str]:
-        """Return the stamp of each file on which a run may depend, also of a missing one that the code looks for."""
-        use = use_of(self.modules)
-        files = {str(path) for path in self._list_named() if path.suffix and not os.path.isdir(path)}
-        if self._acts_unseen():
-            files.update(
-                list_possible_inputs(self._texts, _working_directory(), filter(None, (*use.written, use.output)))
-            )
-        stamps = {file: stamp_input(file, use.written) for file in files} | use.read
-        return {path: each for path, each in stamps.items() if path not in use.written and path not in self.modules}
-
-    def list_read(self) -> dict[str, str]:
-        """Return the stamp that each file had when Python last opened it for the code, unless that also writes it."""
+    def list_read(self) -> list[str]:
+        """List the files that Python has opened for the code, unless that also writes them."""
         use = use_of(self.modules)
         others = use.written | use.databases | self.modules
-        return {path: each for path, each in use.read.items() if path not in others and not os.path.isdir(path)}
+        return sorted(filter(os.path.isfile, use.read.keys() - others))
 
-    def find_outdated_import(self) -> str | None:
-        """Return a file that a loaded module has read at its top level, and that has been edited since."""
-        read, on_import = self.list_read(), use_of(self.modules).read_on_import
-        return min((path for path in on_import.keys() & read if stamp(path) != on_import[path]), default=None)
-
-    def list_shareable(self, *, for_other_runs: bool) -> list[Path]:
-        """List the files that the code has read, and that may be copied with it.
-
-        If its reads were not seen, or if `for_other_runs`, the files that it names count too.
-
-        They lie in a module's folder or below it. Any other file may be a secret, and so may a hidden one, such as
-        `.env`, or the target of a link. A file that was edited after it was read is not the run's any more.
-        """
-        use = use_of(self.modules)
-        named = self._list_named()
-        if for_other_runs or not use.has_run or self._acts_unseen():
-            for fitting in list_templated_paths(self._texts, _working_directory()):
-                if for_other_runs or use.read.keys().isdisjoint(map(str, fitting)):
-                    named |= fitting
-        else:  # no event shows a test of whether a file exists, and an empty one has no secret
-            named = {path for path in named if os.path.isfile(path) and not os.path.getsize(path)}
-        stamps = {str(path): stamp(path) for path in named} | use.read
-        unchanged = (Path(path) for path, each in stamps.items() if each == stamp(path) and path not in use.written)
-        files = (file for file in unchanged if os.path.isfile(file) and str(file) not in self.modules)
-        folders = {Path(os.path.abspath(file.parent)) for file in self._texts}
-        return sorted(file for file in files if any(_is_plainly_below(file, folder) for folder in folders))
-
-    def _list_named(self) -> set[Path]:
-        named = list_named_paths(self._texts, _working_directory())
-        return {path for path in named if not (os.path.isfile(path) and is_own_output(os.stat(path)))}
+    def list_named(self) -> list[str]:
+        """List the files that the source names, or that fit a name with a placeholder. A run may never open them."""
+        folder = _working_directory()
+        named = list_named_paths(self._texts, folder) | list_templated_paths(self._texts, folder)
+        return [str(path) for path in named if os.path.isfile(path) and not is_own_output(os.stat(path))]
 
     def _acts_unseen(self) -> bool:
         return use_of(self.modules).starts_programs or has_compiled_code(self._modules)
@@ -199,15 +152,3 @@ def _is_log(value: object) -> bool:
         return False
     name = getattr(value, "name", None)
     return isinstance(name, str) and os.path.isfile(name) and not is_own_output(os.stat(name))
-
-
-def _is_plainly_below(file: Path, folder: Path) -> bool:
-    """Return True if `file` lies below `folder`, also after following links, and is neither hidden nor a library's."""
-    for path, root in ((file, folder), (file.resolve(), folder.resolve())):
-        if not path.is_relative_to(root) or _has_private_part(path.relative_to(root).parts):
-            return False
-    return True
-
-
-def _has_private_part(parts: Collection[str]) -> bool:
-    return any(part.startswith(".") or part in ("__pycache__", *LIBRARY_FOLDERS) for part in parts)

@@ -49,6 +49,11 @@ class MetricFunction:
             return cls(name, secrets.token_hex(16), held=found)
         return cls(name, _hash_of(source, source.files), folder, modules=tuple(source.files))
 
+    @property
+    def is_own(self) -> bool:
+        """True for a function of the user's, and False for one of Quorbit's."""
+        return not is_ours(self.name.partition(":")[0])
+
     def __call__(self, result: Result) -> float | None:
         """Return the function's value. Raises ValueError with a sentence for the user if there is something wrong."""
         if self.held is None and self._was_edited():

@@ -16,6 +16,7 @@ from quorbit.migrations.run_tables import upgrade_runs
 from quorbit.migrations.studies import STUDY
 from quorbit.result.output_folder import check_folder, storing
 from quorbit.result.parquet_files import read_parquet, read_parquet_metadata, write_parquet
+from quorbit.scenario.files.copied_data import tell_stored_data
 from quorbit.stored_format import NewerFormatError, installed_version
 from quorbit.study.findings import Findings
 from quorbit.study.runs.first_runs import FIRST_RUNS, write_first_runs
@@ -107,8 +108,9 @@ def write_study(
         write_parquet(unfinished / TABLE_FILE, runs.replace_schema_metadata(about))
         for name, scenario in scenarios.items():
             (unfinished / name).write_text(scenario, encoding="utf-8")
-        write_first_runs(unfinished, runs, jobs)
+        data = write_first_runs(unfinished, runs, jobs)
         write_draws(unfinished, runs, jobs)
+    tell_stored_data(data)
 
 
 def _is_continued(folder: Path, study: Findings, runs: Table) -> bool:

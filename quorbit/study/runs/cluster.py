@@ -31,13 +31,17 @@ _ROWS_TOPIC: Final = "quorbit-rows"
 """The topic of the events in which workers send rows. All studies share it, because a scheduler keeps each topic."""
 
 
+class SchedulerLostError(ValueError):
+    """The connection to the scheduler has ended during a study."""
+
+
 def on_cluster(
     groups: Sequence[Sequence[Job]], file: Path, address: str, warn: Callable[[str], None] = warnings.warn
 ) -> Iterator[None]:
     """Run groups of jobs on a Dask cluster, append each job's result to `file` when its run ends, and then yield.
 
     `address` is the scheduler's address, such as tls://host:8786. A job that repeatedly crashes its worker is recorded
-    as an error. Raises ValueError if the cluster cannot be used, or is lost.
+    as an error. Raises ValueError if the cluster cannot be used, and `SchedulerLostError` if it is lost.
 
     A cluster without workers is waited for, because it may start them on demand. `warn` is told so once, and
     also if workers have several threads.
@@ -89,7 +93,7 @@ def _run_groups(
     except Exception as error:
         if client.status == "running" and not isinstance(error, CancelledError | CommClosedError):
             raise
-        raise ValueError(f"{address}: the scheduler was lost; restart it, and the same command resumes") from error
+        raise SchedulerLostError(f"{address}: the scheduler was lost") from error
 
 
 class _Tasks:

@@ -19,6 +19,7 @@ from quorbit.report.replay import check_other_code_loaded, loaded_protocol
 from quorbit.result.model import Result
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.bundle_files import SCENARIO_FILE, Portable
+from quorbit.scenario.files.copied_data import list_copied_data
 from quorbit.virtual.event_loop import Progress
 from quorbit.virtual.simulation import simulate
 from quorbit.world.resource_estimate import check_needs
@@ -49,11 +50,16 @@ def kept_keys(runs: Table) -> dict[str, str]:
     return keys
 
 
-def write_first_runs(folder: Path, runs: Table, jobs: Sequence[Job]) -> None:
-    """Write the scenario of each variant's first run into a study's `folder`. Raises OSError."""
+def write_first_runs(folder: Path, runs: Table, jobs: Sequence[Job]) -> set[str]:
+    """Write the scenario of each variant's first run into a study's `folder`. Raises OSError.
+
+    Returns the names of the data files that were stored with the user's modules.
+    """
+    data: set[str] = set()
     firsts = set(kept_keys(runs).values()) if jobs else set()
     for job in {(job.variant, job.key): job for job in jobs if job.key in firsts}.values():
         portable = Portable.of(job.scenario)
+        data |= list_copied_data(job.scenario, portable)
         place = folder / FIRST_RUNS / _hash_files(portable)
         file = place / _file_name(job.variant, job.key)
         if place.is_dir():
@@ -61,6 +67,7 @@ def write_first_runs(folder: Path, runs: Table, jobs: Sequence[Job]) -> None:
         else:
             portable.write(place)
             (place / SCENARIO_FILE).replace(file)
+    return data
 
 
 def _hash_files(portable: Portable) -> str:

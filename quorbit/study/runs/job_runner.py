@@ -1,6 +1,7 @@
 """Runs a study's jobs. Local and cluster workers both use this module."""
 
 import os
+import time
 from collections.abc import Callable, Iterable
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import nullcontext, suppress
@@ -19,10 +20,11 @@ from quorbit.node.isolated_calls import flush_logs, isolated
 from quorbit.node.protocol_source import loaded_source
 from quorbit.node.run_isolation import is_isolating, isolating_runs
 from quorbit.node.user_files.file_use import use_of
+from quorbit.node.user_files.opened_files import list_opened
 from quorbit.node.worker_process import call_in_new_process
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
-from quorbit.scenario.files.code_files import CodeFiles, named_code
+from quorbit.scenario.files.code_files import CodeFiles, named_code, own_sources
 from quorbit.study.metrics.functions import MetricFunction
 from quorbit.study.runs.failure_causes import is_outside
 from quorbit.study.runs.row import (
@@ -38,7 +40,6 @@ from quorbit.study.runs.row import (
 )
 from quorbit.study.runs.run_costs import CostReporter
 from quorbit.study.runs.run_key import user_code
-from quorbit.study.runs.used_files import FileWatch
 from quorbit.virtual.simulation import simulate
 from quorbit.virtual.unasked_runs import short_path
 from quorbit.world.build import World, build_world, world_for
@@ -84,8 +85,6 @@ class _Runner:
     def __init__(self, file: Path | None, *, uses_first_import: bool = False) -> None:
         self._file, self._uses_first_import = file, uses_first_import
         self._world: World | None = None
-        self._reported: set[str] = set()
-        """The written files that its rows list already. Each run may write one more."""
 
     def run(self, job: Job) -> Row:
         """Return a job's row, from a new process if its modules allow only one import."""
@@ -100,27 +99,24 @@ class _Runner:
             return error_row(job, PROCESS_DIED, outside=True)
 
     def _run_here(self, job: Job) -> Row:
-        watch = None
+        began_ns = None
         try:
             _load_code(job)
             if (module := _edited_module(job)) is not None:
                 why = f"{module} was edited after it was loaded; reload it, or start again"
                 return error_row(job, why, outside=True)
-            if not is_isolating() and (file := code_of(job).find_outdated_import()) is not None:
-                why = f"{short_path(file)} was edited after your module read it; reload that, or use several workers"
-                return error_row(job, why, outside=True)
-            watch = FileWatch(code_of(job), on_nodes=job.on_nodes)
+            began_ns = time.time_ns()
             row = self._simulate(job)
         except (ScenarioError, ProtocolError, TimeStandsStillError, LaunchError, MemoryError, OSError) as error:
             why = " ".join(str(error).split()) or type(error).__name__
             # A node reports only the text of an error, which may stand for a slow handler or a missing file.
             is_unknown = job.on_nodes and isinstance(error, ProtocolError)
             row = error_row(job, why, outside=is_unknown or is_outside(error, job.scenario))
-        if watch is None or (code := code_of(job)).is_empty:
+        row = replace(row, series=job.series)
+        if began_ns is None or (code := _code_of(job)).is_empty:
             return row
-        files = watch.finish(code, self._reported)
-        self._reported.update(files.written)
-        row = replace(row, files=files, shares_modules=not is_isolating())
+        opened, written = list_opened(own_sources(job.scenario)), code.find_written(began_ns)
+        row = replace(row, opened=opened, written=written, shares_modules=not is_isolating())
         return with_warnings(row, _overwrite_warnings(code))
 
     def _simulate(self, job: Job) -> Row:
@@ -143,7 +139,7 @@ def _load_code(job: Job) -> None:
                 MetricFunction.load(function.name, function.folder)
 
 
-def code_of(job: Job) -> CodeFiles:
+def _code_of(job: Job) -> CodeFiles:
     sources = (loaded_source(function.name.partition(":")[0]) for function in job.functions)
     return CodeFiles.of(job.scenario, more=list(filter(None, sources)))
 

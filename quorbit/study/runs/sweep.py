@@ -10,17 +10,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.node.user_files.unseen_files import ALL_FILES
+from quorbit.node.user_files.opened_files import note_opened
 from quorbit.scenario import Scenario
-from quorbit.scenario.files.code_files import CodeFiles
+from quorbit.scenario.files.code_files import CodeFiles, own_sources
 from quorbit.scenario.name_lookup import DRAWN, LABORATORY
 from quorbit.scenario.unused.keys import excuse_among, without_nodes
 from quorbit.study.design.repetition import OVER, repetition, with_epochs
 from quorbit.study.design.shared_clock import with_shared_clock
-from quorbit.study.runs.row import Job, Row, at_time_scale, read_row, with_warnings
+from quorbit.study.runs.row import Job, Row, at_time_scale, read_row
 from quorbit.study.runs.run_key import digest_of, run_key, user_code
-from quorbit.study.runs.used_files import EditFinder
-from quorbit.virtual.unasked_runs import short_path
 from quorbit.world.build import start_of
 
 Execute = Callable[[Sequence[Sequence[Job]], Path], Iterator[None]]
@@ -110,32 +108,45 @@ def _is_variable(what: str, scenario: Scenario) -> bool:
 class Rows:
     """A cache of a study's finished runs, read from its `runs.jsonl` file.
 
+    Runs of the user's own code are reused only with `resume`, and only those of the newest series. Otherwise, the study
+    begins a new series, which is the newest once it has a row. So runs from before and after an edit never mix.
+
     Runs that shared the user's modules are reused only by a study that `shares_modules` too.
     Raises `NewerFormatError` if a later release wrote the file, and ValueError if the file does not hold run results.
     """
 
     # Results are indexed by cache key, and truncated lines are skipped. Earlier runs that failed for an external
-    # reason, such as a killed process, are ignored so that they are retried. So are those whose files have changed.
-    def __init__(self, file: Path, *, shares_modules: bool = False) -> None:
+    # reason, such as a killed process, are ignored so that they are retried.
+    def __init__(self, file: Path, *, resume: bool = False, shares_modules: bool = False) -> None:
         self.file = file
+        self._shares_modules = shares_modules
         self._rows: dict[str, Row] = {}
         self._read_bytes = 0
+        self._newest_series = 0
+        self.series = 0
+        """The `Job.series` of this study's runs of the user's code."""
         self.read_new_rows()
+        self.series = max(self._newest_series, 1) if resume else self._newest_series + 1
         self._rows = {key: row for key, row in self._rows.items() if shares_modules or not row.shares_modules}
-        finder = EditFinder([row.files for row in self._rows.values()])
-        edits = {key: finder.find_edit({**row.files.read, **row.files.unseen}) for key, row in self._rows.items()}
-        self._edits = {key: file for key, file in edits.items() if file is not None}
-        self._rows = {key: row for key, row in self._rows.items() if not row.outside and key not in self._edits}
+        self._rows = {key: row for key, row in self._rows.items() if not row.outside and not self._is_outdated(row)}
         self._reusable = set(self._rows)
 
+    def _is_outdated(self, row: Row) -> bool:
+        return 0 < row.series < self.series
+
+    @property
+    def would_resume_earlier(self) -> bool:
+        """True if `resume` would continue an earlier series, because this study's has no row yet."""
+        return 0 < self._newest_series < self.series
+
+    def resumed(self) -> Rows:
+        """Return the runs that a study with `resume` would find now."""
+        return Rows(self.file, resume=True, shares_modules=self._shares_modules)
+
     def describe_reuse(self, jobs: Sequence[Job]) -> str:
-        """Say how many runs of `jobs` were stored before this study began, and what made others outdated; or ""."""
+        """Say how many runs of `jobs` were stored before this study began; "" if none was."""
         reused = sum(job.key in self._reusable for job in jobs)
-        edits = [self._edits[job.key] for job in jobs if job.key in self._edits]
-        if not reused and not edits:
-            return ""
-        outdated = f"; {len(edits):,} ran again, because {_name_edit(edits[0])} has changed" if edits else ""
-        return f"reused {reused:,} of {len(jobs):,} runs from {self.file}{outdated}"
+        return f"reused {reused:,} of {len(jobs):,} runs from {self.file}" if reused else ""
 
     def read_new_rows(self) -> None:
         """Read the complete lines that were appended since the last call."""
@@ -150,8 +161,11 @@ class Rows:
         self._read_bytes += len(lines)
         for line in lines.splitlines():
             row = read_row(line, self.file)
+            if row is None or self._is_outdated(row):
+                continue
+            self._newest_series = max(self._newest_series, row.series)
             # If two concurrent studies ran the same job, an external failure must not replace the other's result.
-            if row is not None and not (row.outside and row.key in self._rows):
+            if not (row.outside and row.key in self._rows):
                 self._rows[row.key] = row
 
     def __contains__(self, key: object) -> bool:
@@ -167,10 +181,6 @@ class Rows:
         ]
 
 
-def _name_edit(path: str) -> str:
-    return f"a file in {path.removesuffix(ALL_FILES)}" if path.endswith(ALL_FILES) else short_path(path)
-
-
 def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> Generator[int]:
     """Run all jobs that have no stored result yet, and yield the number of jobs that are done.
 
@@ -180,6 +190,7 @@ def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execu
     def missing() -> list[list[Job]]:
         return [[job for job in group if job.key not in rows] for group in groups]
 
+    groups = [[replace(job, series=rows.series) if job.has_own_code else job for job in group] for group in groups]
     total = sum(map(len, groups))
     yield total - sum(map(len, missing()))
     distinct = [list({job.key: job for job in group}.values()) for group in missing() if group]
@@ -192,9 +203,15 @@ def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execu
         yield total - sum(map(len, missing()))
     for job in (*group for group in groups):
         for row in rows.of([job]):
-            if row.digest or row.files.read or row.files.written:
-                used = row.files
-                CodeFiles.of(job.scenario).note_run(used.output, used.read, used.written, is_whole=bool(row.digest))
+            _note_files(job.scenario, row)
+
+
+def _note_files(scenario: Scenario, row: Row) -> None:
+    """Record the files of a worker's run in this process, which stores the scenario."""
+    if row.opened:
+        note_opened(own_sources(scenario), row.opened)
+    if row.written is not None:
+        CodeFiles.of(scenario).note_output(row.written)
 
 
 def _run_in_turn(jobs: Sequence[Job], rows: Rows, execute: Execute) -> Iterator[None]:
@@ -211,19 +228,6 @@ def _run_in_turn(jobs: Sequence[Job], rows: Rows, execute: Execute) -> Iterator[
         for row in rows.of([job]):
             if row.time_scale is not None and not row.is_late:
                 scales[job.variant] = row.time_scale
-
-
-def with_edit_warnings(rows: Sequence[Row]) -> list[Row]:
-    """Add a warning to each run that has read an earlier version of a file, as after an edit during the study."""
-    finder = EditFinder([row.files for row in rows])
-
-    def warned(row: Row) -> Row:
-        if (file := finder.find_edit(row.files.read)) is None:
-            return row
-        warning = f"{short_path(file)} has changed since your code read it; run the study again, in a new process"
-        return with_warnings(row, [warning])
-
-    return list(map(warned, rows))
 
 
 def _by_window(jobs: Sequence[Job]) -> Iterable[list[Job]]:

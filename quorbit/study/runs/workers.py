@@ -37,7 +37,7 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
     """
     sizer, modules = PoolSizer(groups, workers), _modules_for(groups)
     while firsts := sizer.choose_first_runs(groups):
-        rows = Rows(file)
+        rows = Rows(file, resume=True)
         yield from _run_with_retries([[job] for job in firsts], file, len(firsts), modules)
         rows.read_new_rows()
         sizer.measure(firsts, rows.of(firsts))
