@@ -40,7 +40,7 @@ lazy from quorbit.fuzz.engine import DETERMINISM, HASH_SEEDS, run_engine_campaig
 lazy from quorbit.fuzz.twins.enumeration import has_schedules
 lazy from quorbit.node.protocol_registry import PROTOCOLS, load_protocol, protocol_names
 lazy from quorbit.scenario import load_scenario
-lazy from quorbit.scenario.load import advise_on_folder
+lazy from quorbit.scenario.files.scenario_file import advise_on_folder
 
 _MOST_RUNS: Final = 10_000_000
 _MOST_SCHEDULES: Final = 100_000_000

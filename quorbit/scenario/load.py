@@ -1,8 +1,5 @@
 """Loading of a `Scenario` from a TOML file or from dictionaries. All mistakes are reported together."""
 
-import os
-import re
-import unicodedata
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy, replace
@@ -10,21 +7,16 @@ from functools import partial
 from os import PathLike
 from pathlib import Path
 from tomllib import TOMLDecodeError
-from typing import TypeGuard
-
-from pydantic import TypeAdapter, ValidationError
 
 from quorbit.consensus.replica import Replica
-from quorbit.escaping import command_line
-from quorbit.example_menu import FOLDER, Example, example_names, shipped_study
+from quorbit.example_menu import FOLDER
 from quorbit.migrations.scenarios import is_stored, upgrade_scenario
 from quorbit.network.tables.json_and_toml import NestingError, parse_toml
-from quorbit.network.tables.text_files import EncodingError, read_text
 from quorbit.node.protocol_registry import BUILT_IN, built_in_base
 from quorbit.scenario.access_presets import fill_in_access
-from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES, fill_in_abci_name
+from quorbit.scenario.application import fill_in_abci_name
 from quorbit.scenario.base import UnreadableError
-from quorbit.scenario.chains import advice_on_name, join_hosts_to_satellites
+from quorbit.scenario.chains import join_hosts_to_satellites
 from quorbit.scenario.checks.across_keys import check_across_keys
 from quorbit.scenario.checks.protocol import (
     convert_integer_parameters,
@@ -36,8 +28,12 @@ from quorbit.scenario.command_keys import bind_stored_command, resolve_command
 from quorbit.scenario.compute import fill_in_compute
 from quorbit.scenario.constellations import expand_all_shells
 from quorbit.scenario.dishes import expand_dishes
-from quorbit.scenario.files.contact_files import read_contacts
-from quorbit.scenario.files.time_windows import datetime_of
+from quorbit.scenario.files.scenario_file import (
+    find_scenario_file,
+    read_scenario_text,
+    study_message,
+    syntax_error_message,
+)
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.conflicts import PROTOCOL, advise_on_relays, settle_conflicts
@@ -52,6 +48,7 @@ from quorbit.scenario.merge.default_network import (
 from quorbit.scenario.merge.default_placement import fill_in_placement
 from quorbit.scenario.merge.layers import Input, Layers, list_groups, name_shells, tables_at, value_at
 from quorbit.scenario.merge.moved_hosts import keep_host_values
+from quorbit.scenario.merge.named_endpoints import resolve_names
 from quorbit.scenario.merge.origin import (
     DELTA,
     DURATION,
@@ -66,35 +63,21 @@ from quorbit.scenario.merge.origin import (
 from quorbit.scenario.merge.protocol_swap import adapt_to_protocol
 from quorbit.scenario.merge.run_length import convert_duration
 from quorbit.scenario.merge.scaled_peers import with_scaled_peers
+from quorbit.scenario.merge.simple_defaults import fill_in_contact_defaults, fill_in_limits, fill_in_masks
 from quorbit.scenario.merge.stored_defaults import choices_for, mark_unwritten, put_back
 from quorbit.scenario.merge.stored_layer import open_times, reopen
 from quorbit.scenario.merge.unshared_transactions import fill_in_misses
 from quorbit.scenario.merge.unsigned_times import zero_signature_times
 from quorbit.scenario.mistakes import ScenarioError, Sources, printable_text
 from quorbit.scenario.models import DEFAULT_START, Scenario
-from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.scenario.overrides import Setting, join_settings, settings_of
-from quorbit.scenario.place_names import PlaceNames, city_key, without_number
 from quorbit.scenario.programs import expand_scenario_folder
-from quorbit.scenario.quantities import Horizon, did_you_mean, existing_file, in_short
 from quorbit.scenario.station_table import expand_station_table
 from quorbit.scenario.toml_line_numbers import index_lines
 from quorbit.scenario.unused.keys import SHORTHANDS, copied_keys
 from quorbit.scenario.validation.key_validation import Reader
 from quorbit.scenario.validation.misnamed_tables import correct_headers
-
-_ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
-"""Matches the first line of a two-line element set (TLE)."""
-_MOST_FILES_NAMED = 3
-_ENDPOINT_KEYS = {
-    "committee": ("select",),
-    "follower": ("select",),
-    "client": ("at",),
-    "fault": ("target", "victims"),
-    "program": ("at",),
-}
-"""For each array of tables, the keys whose values can name endpoints."""
 
 
 def load_scenario(
@@ -113,16 +96,16 @@ def load_scenario(
     The path `"smoke"` means the file `smoke`, else `smoke.toml`, else the built-in example. Relative paths in the file
     start from its folder. With `to_run=False` the scenario needs no committee.
     """
-    path = _find_scenario_file(scenario_path(path))
-    text = _read_text(path)
+    path = find_scenario_file(scenario_path(path))
+    text = read_scenario_text(path)
     try:
         tables, lines = parse_toml(text), index_lines(text)
     except NestingError as error:
         raise ScenarioError([f"{path}: {error}"]) from None
     except TOMLDecodeError as error:
-        raise ScenarioError([_syntax_error_message(path, text, error)]) from None
+        raise ScenarioError([syntax_error_message(path, text, error)]) from None
     if isinstance(tables.get("study"), dict) and "committee" not in tables:
-        raise ScenarioError([_study_message(path)])
+        raise ScenarioError([study_message(path)])
     if not to_run:
         tables.setdefault("committee", [])
     settings = [*_read_settings(overrides), *settings_of(set or {}, seed)]
@@ -146,12 +129,12 @@ def stored_scenario(path: Path) -> Scenario:
     Its data files and its protocol may be missing. Raises ScenarioError if the file is not valid TOML.
     """
     try:
-        tables = parse_toml(_read_text(path))
+        tables = parse_toml(read_scenario_text(path))
     except ValueError:
         raise ScenarioError([f"{path}: is incomplete or damaged"]) from None
     tables = upgrade_scenario(tables, path, path.parent)
     origin = take_origin(tables)
-    _fill_in_limits(tables)
+    fill_in_limits(tables)
     scenario = Reader(path.parent, stored=True).scenario(tables)
     scenario._origin = origin
     mark_unwritten(scenario, open_times(tables, origin or Origin()))
@@ -220,10 +203,12 @@ def _build(given: Input) -> Scenario:
     layers, stored_origin = _merge(tables, given)
     placed = layers.overrides
     copied = copied_keys(tables, placed)
-    station_tables = len(stations) if _is_list(stations := stored_stations or tables.get("ground_station")) else 0
+    station_tables = (
+        len(stations) if isinstance(stations := stored_stations or tables.get("ground_station"), list | tuple) else 0
+    )
     shells = name_shells(tables)
     expand_all_shells([*tables_at(tables, "committee"), *tables_at(tables, "follower")], shells)
-    _fill_in_contact_defaults(tables, folder)
+    fill_in_contact_defaults(tables, folder)
     if all(shell.get("pattern") != "elements" for shell in shells):
         tables.setdefault("start", DEFAULT_START)
     command = resolve_command(tables, folder, placed)
@@ -253,7 +238,7 @@ def _build(given: Input) -> Scenario:
     mistakes += expand_sites(tables)
     unsigned = zero_signature_times(tables, None if protocol is None else protocol.facts)
     _fill_in_defaults(tables, protocol)
-    _resolve_names(tables)
+    resolve_names(tables)
     reader = Reader(folder, given.to_run, overridden=placed)
     draft = reader.scenario(tables)
     command.bind(draft)
@@ -278,12 +263,6 @@ def _build(given: Input) -> Scenario:
     draft._origin = record if repeats_a_run else record.with_derived(_filled_in(draft, layers, origin) | unsigned)
     draft = draft if repeats_a_run else with_scaled_peers(draft, layers)
     return with_model_of_preset(draft if has_length else with_default_length(draft))
-
-
-def _resolve_names(tables: dict[str, object]) -> None:
-    _add_named_cities(tables)
-    _normalise_endpoints(tables)
-    _complete_targets(tables)
 
 
 def _adapt(layers: Layers, protocol: type[Replica] | None, stored: Origin) -> Origin:
@@ -367,7 +346,7 @@ def _merge(tables: dict[str, object], given: Input) -> tuple[Layers, Origin]:
 
 def _fill_in_all(tables: dict[str, object], protocol: type[Replica] | None, folder: Path) -> None:
     """Make all of `_build`'s choices of defaults at once, to see which of them an override changes."""
-    _fill_in_contact_defaults(tables, folder)
+    fill_in_contact_defaults(tables, folder)
     # `_build` reports the mistakes of these steps.
     _ = [*expand_cities(tables, folder), expand_station_table(tables, folder, protocol), *expand_sites(tables)]
     fill_in_network(tables)
@@ -381,10 +360,10 @@ def _fill_in_defaults(tables: dict[str, object], protocol: type[Replica] | None)
     fill_in_placement(tables)
     fill_in_access(tables)
     fill_in_misses(tables, None if protocol is None else protocol.facts)
-    _fill_in_limits(tables)
+    fill_in_limits(tables)
     expand_dishes(tables, tables_at(tables, "ground_station"))
     join_hosts_to_satellites(tables)
-    _fill_in_masks(tables)
+    fill_in_masks(tables)
 
 
 def with_cities(scenario: Scenario, names: Sequence[str]) -> Scenario:
@@ -429,187 +408,3 @@ def with_drawn_leader(scenario: Scenario, first_leader: int) -> Scenario:
 def load_warnings(scenario: Scenario) -> tuple[str, ...]:
     """Return the warnings from loading a scenario: about its station file, its protocol and unused parameters."""
     return scenario._sources.warnings
-
-
-def _fill_in_limits(tables: dict[str, object]) -> None:
-    """Limit blocks to their fixed size, and an application's mempools, unless the parsed `tables` give these limits."""
-    workload = tables.setdefault("workload", {})
-    if not isinstance(workload, dict):
-        return
-    size = workload.get("block_bytes")
-    if isinstance(size, int | float) and 1 <= size <= 1e12 and size == int(size):
-        workload.setdefault("block_max_bytes", int(size))
-    if "application" in tables:
-        workload.setdefault("mempool_max_bytes", APPLICATION_MEMPOOL_BYTES)
-
-
-def _fill_in_contact_defaults(tables: dict[str, object], folder: Path) -> None:
-    """Set the defaults for a scenario whose links come from a contact plan (model = "contacts").
-
-    Store-and-forward is turned on. If the plan has dates, the run starts at its first contact.
-    """
-    network = tables.get("network")
-    if not isinstance(network, dict) or network.get("model") != "contacts":
-        return
-    network.setdefault("store_and_forward", True)
-    if "start" not in tables and isinstance(file := network.get("file"), str | Path):
-        with suppress(ValueError):  # a missing or invalid file is reported later
-            plan = read_contacts(existing_file(Path(file), {"folder": folder}))
-            if plan.absolute:
-                tables["start"] = datetime_of(min(each.begin_ns for each in plan.contacts))
-
-
-def _fill_in_masks(tables: dict[str, object]) -> None:
-    """Default the elevation mask of a station with `horizon_deg` to 0 degrees, or to the skyline's lowest point."""
-    for station in tables_at(tables, "ground_station"):
-        if "horizon_deg" in station:
-            lowest_deg = 0.0
-            with suppress(ValidationError):  # `Reader` reports it
-                lowest_deg = min(
-                    0.0, *(height for _, height in TypeAdapter(Horizon).validate_python(station["horizon_deg"]))
-                )
-            station.setdefault("elevation_mask_deg", lowest_deg)
-
-
-def _add_named_cities(tables: dict[str, object]) -> None:
-    """Add a ground station for each known city in which the scenario places a replica, a client or a program.
-
-    Nothing is added if a committee selects its replicas from all stations, because a new station would change that
-    selection.
-    """
-    stations, committees = (
-        tables.get("ground_station", []),
-        tables_at(tables, "committee") + tables_at(tables, "follower"),
-    )
-    chooses = any(each.get("on") in (GROUND, TERRESTRIAL) and not _is_list(each.get("select")) for each in committees)
-    if chooses or not isinstance(stations, list):
-        return
-    written = [each.get("select") for each in committees]
-    written += [each.get("at") for array in ("client", "program") for each in tables_at(tables, array)]
-    endpoints = [name for value in written for name in (value if _is_list(value) else [value])]
-    if added := cities_among(endpoints, (str(table.get("name")) for table in tables_at(tables, "ground_station"))):
-        tables["ground_station"] = [*stations, *added]
-
-
-def _is_list(value: object) -> TypeGuard[Sequence[object]]:
-    return isinstance(value, list | tuple)
-
-
-def _normalise_endpoints(tables: dict[str, object]) -> None:
-    """Rewrite references such as gs/new-york and sat/s1/2/7 to the spellings of their endpoints."""
-    names = PlaceNames(str(table.get("name")) for table in tables_at(tables, "ground_station"))
-
-    def each(value: object) -> object:
-        if isinstance(value, list):
-            return [each(item) for item in value]
-        return names.spell(value) if isinstance(value, str) else value
-
-    for array, keys in _ENDPOINT_KEYS.items():
-        for table in tables_at(tables, array):
-            table.update({key: each(table[key]) for key in keys if key in table})
-
-
-def _complete_targets(tables: dict[str, object]) -> None:
-    """Rewrite a fault's target that is only the name of a table or a city to committee/NAME or city/NAME."""
-    faults = tables_at(tables, "fault")
-    names = [table.get("name") for table in tables_at(tables, "committee")]
-    stations = tables_at(tables, "ground_station") if faults else []
-    cities = {city_key(str(each.get("city") or without_number(str(each.get("name"))))) for each in stations}
-
-    def complete(value: object) -> object:
-        if isinstance(value, list):
-            return [complete(item) for item in value]
-        if not isinstance(value, str) or "/" in value or value in ("all", "ground"):
-            return value
-        if value in names:
-            return f"committee/{value}"
-        return f"city/{value}" if city_key(value) in cities else value
-
-    for fault in faults:
-        fault.update({key: complete(fault[key]) for key in _ENDPOINT_KEYS["fault"] if key in fault})
-
-
-def _find_scenario_file(path: Path) -> Path:
-    """Resolve a path or an example's name to a scenario file. Return the path unchanged if nothing matches."""
-    if path.is_file() or path.suffix == ".toml" or not path.name:
-        return path
-    written = path.with_name(f"{path.name}.toml")
-    if written.is_file():
-        return written
-    name = path.as_posix()
-    return Example(name).file if name in example_names() else path
-
-
-def _study_message(path: Path) -> str:
-    return f"{path}: is a study of many runs: {command_line('quorbit', 'sweep', path)}"
-
-
-def _missing_file_message(path: Path) -> str:
-    if shipped_study(path) is not None:
-        return _study_message(path)
-    names = tuple(example_names())
-    name = path.as_posix().removesuffix(".toml")
-    hint = did_you_mean(name, names) or did_you_mean(path.stem, names)
-    if path.suffix != ".toml" and (advice := advice_on_name(name)):
-        hint = f"; {advice}"
-    if not hint and path.suffix != ".toml":  # probably meant as an example's name
-        hint = "; quorbit scenarios lists the examples"
-    return f"{path}: no such file{hint}"
-
-
-def advise_on_folder(folder: Path) -> str:
-    """Return a clause that says which file to name in place of `folder`."""
-    scenario, study = folder / "scenario.toml", folder / "study.toml"
-    if os.path.isfile(scenario):
-        or_study = f", or {command_line('quorbit', 'sweep', study)}" if os.path.isfile(study) else ""
-        return f"use {command_line(scenario)}{or_study}"
-    if os.path.isfile(folder / "study.json"):
-        return f"it holds a study's results: {command_line('quorbit', 'report', folder)}"
-    files = sorted(file for file in folder.glob("*.toml") if file.name != "pyproject.toml")
-    if not files:
-        return "it has no scenario, and quorbit scenarios lists the examples"
-    return f"use {'one of ' if files[1:] else ''}{in_short(files, _MOST_FILES_NAMED, command_line)}"
-
-
-def _read_text(path: Path) -> str:
-    try:
-        return read_text(path, keep_blanks=True).text  # do not alter quoted strings
-    except FileNotFoundError:
-        raise ScenarioError([_missing_file_message(path)]) from None
-    except IsADirectoryError:
-        raise ScenarioError([f"{path}: must be a TOML file, this is a folder; {advise_on_folder(path)}"]) from None
-    except OSError as error:
-        raise ScenarioError([f"{path}: cannot be read: {error.strerror}"]) from None
-    except EncodingError as error:
-        raise ScenarioError([f"{path}:{error.line}: not TOML: it is not UTF-8 text; save the file as UTF-8"]) from None
-    except ValueError as error:
-        raise ScenarioError([f"{path}: not TOML: it {error}"]) from None
-
-
-def _syntax_error_message(path: Path, text: str, error: TOMLDecodeError) -> str:
-    """Format the error message for a TOML syntax error, or say what else the file is."""
-    if _ELEMENT_SET.search(text):
-        how = f'[[shell]] with pattern = "elements" and file = "{path.name}"'
-        return f"{path}: holds element sets, not a scenario; a scenario can name them: {how}"
-    if path.suffix == ".py":
-        scenario = path.with_name("scenario.toml")
-        how = f"use {command_line(scenario)}" if scenario.is_file() else "a scenario names it in consensus.protocol"
-        return f"{path}: is Python, not a scenario; {how}"
-    why = error.msg[:1].lower() + error.msg[1:]
-    at_end = error.pos >= len(error.doc)
-    where = "at the end of the file" if at_end else f"column {error.colno}"
-    odd = _odd_character(text, error.lineno, 1 if at_end else error.colno)
-    return f"{path}:{error.lineno}: not TOML: {why} ({where}){odd}"
-
-
-def _odd_character(text: str, line: int, column: int) -> str:
-    """Name the character that probably causes a TOML syntax error, if it is invisible or only looks like ASCII."""
-    written = text.split("\n")[line - 1]
-    rest = written[column - 1 :].partition("#")[0]
-    found = [sign for sign in rest[:1] if not sign.isascii() and not sign.isalnum()]
-    found += [sign for sign in rest if not sign.isprintable() and sign != "\t"]
-    if not found:
-        return ""
-    name = unicodedata.name(found[0], "control character").lower()
-    remedy = "type the plain character instead" if found[0].isprintable() else "delete it, or type a plain space"
-    return f"; the line has the character U+{ord(found[0]):04X} ({name}): {remedy}"

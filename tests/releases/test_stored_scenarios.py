@@ -14,11 +14,10 @@ from quorbit.consensus.protocols.tendermint import Tendermint
 from quorbit.migrations.scenario_defaults import PARAMETERS
 from quorbit.migrations.scenarios import SCENARIO, upgrade_scenario
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.scenario import load
 from quorbit.scenario.compute import Compute
 from quorbit.scenario.files.bundle_files import Portable
 from quorbit.scenario.load import changed_scenario, stored_scenario
-from quorbit.scenario.merge import default_network
+from quorbit.scenario.merge import default_network, named_endpoints
 from quorbit.scenario.models import Consensus
 from quorbit.scenario.transport_keys import TransportTable
 from quorbit.scenario.unused.keys import idle_keys
@@ -152,13 +151,13 @@ def imply_links(monkeypatch):
 
 def derive_the_load(monkeypatch):
     """The declared default stays, and a new step of loading, unaware of stored scenarios, chooses another."""
-    complete_targets = load._complete_targets
+    complete_targets = named_endpoints._complete_targets
 
     def with_load(tables):
         tables.setdefault("workload", {}).setdefault("transactions_per_s", 7.0)
         complete_targets(tables)
 
-    monkeypatch.setattr(load, "_complete_targets", with_load)
+    monkeypatch.setattr(named_endpoints, "_complete_targets", with_load)
 
 
 CHANGES = {
