@@ -20,6 +20,8 @@ from quorbit.consensus.replica import Checkpoints, Dag, Lockstep, Lottery, Proto
 from quorbit.measure.statistics import reached_at
 from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
 from quorbit.network.model import DAY_NS
+from quorbit.scenario.merge.key_sources import is_default
+from quorbit.scenario.merge.origin import DELTA
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.world.bookings import epoch_advice
@@ -56,7 +58,7 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
     parameters = protocol_parameters(world.scenario, protocol)
     facts = protocol.facts_with(parameters)
     found: dict[str, float] = {}
-    if "delta_ms" not in consensus.model_fields_set:
+    if is_default(world.scenario, DELTA):
         if longest_s is None and world.scenario.network.bookings is not None:
             text = f"{describe_disconnected_replicas(world)}; book more passes, or give consensus.delta_ms"
             raise world.scenario.error([Mistake(("network", "bookings"), text + epoch_advice(world.scenario))])
@@ -90,10 +92,8 @@ def _leaders_interval_s(world: World, finality_blocks: float) -> float | None:
     A block is then final within half of the shortest pass, so that no reply misses its pass. Without any interval,
     hours of blocks would take too long to simulate.
     """
-    pass_s, origin = median_pass_s(world), world.scenario._origin
-    if (
-        not pass_s or (origin and origin.one_block_per_pass) or longest_wait_s(world) != 1
-    ):  # 1 s is only what is added for the route
+    pass_s = median_pass_s(world)
+    if not pass_s or longest_wait_s(world) != 1:  # 1 s is only what is added for the route
         return pass_s
     finality_s = min(list_passes_ns(world)) / SECOND_NS / 2
     finality_s = min(max(finality_s, pass_s / MOST_FINALITIES), pass_s / FEWEST_FINALITIES)

@@ -29,7 +29,8 @@ from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS
-from quorbit.scenario.merge.derived_delta import derives_delta, is_derived, with_derived_delta
+from quorbit.scenario.merge.derived_delta import derives_delta, with_derived_delta
+from quorbit.scenario.merge.key_sources import is_derived
 from quorbit.scenario.merge.origin import TIMEOUT
 from quorbit.scenario.quantities import MAX_TIME_S
 from quorbit.world.build import World, build_world, world_for
@@ -111,7 +112,7 @@ class _Views:
             slot_ms = shape.slot_ns(round(delta_ms * 1e6)) / 1e6
             return self._spread_ms(self._block_bytes(slot_ms), slowest_ms) / ORPHAN_DELTAS
         written_ms = self._scenario.consensus.timeout_ms
-        if not facts.timeout_deltas or (written_ms and not is_derived(self._scenario, TIMEOUT, written_ms)):
+        if not facts.timeout_deltas or (written_ms and not is_derived(self._scenario, TIMEOUT)):
             return 0.0
         timeout_ms = facts.timeout_deltas * delta_ms
         size_bytes = self._block_bytes(max(timeout_ms, self._interval_ms))

@@ -13,8 +13,8 @@ from quorbit.network.model import DAY_NS
 from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario import Scenario
 from quorbit.scenario.key_path import KeyPath
-from quorbit.scenario.load import with_derived
-from quorbit.scenario.merge.origin import LATENESS
+from quorbit.scenario.merge.key_sources import is_default, with_derived
+from quorbit.scenario.merge.origin import DELTA, LATENESS
 from quorbit.scenario.models import Consensus
 from quorbit.time_units import format_duration
 from quorbit.world.build import World
@@ -75,10 +75,10 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
     derived: dict[KeyPath, object] = {("consensus", key): value for key, value in others.items()}
     derived |= {("consensus", "parameters", key): value for key, value in found.items() if key not in others}
     mqtt = scenario.mqtt
-    if "lateness_budget_ms" not in mqtt.model_fields_set:
+    if is_default(scenario, LATENESS):
         mqtt = replace(mqtt, lateness_budget_ms=consensus.delta_ms / LATENESS_DIVISOR)
         derived[LATENESS] = mqtt.lateness_budget_ms
-    scenario = with_derived(replace(scenario, consensus=consensus, mqtt=mqtt), derived)
+    scenario = with_derived(scenario, derived, consensus=consensus, mqtt=mqtt)
     return Setup(replace(world, scenario=scenario, warnings=warnings), protocol)
 
 
@@ -107,7 +107,7 @@ def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[RunWa
             f"duration_s = {duration_s:g} is short for this network: the first view lasts"
             f" {format_duration(timeout_ms / 1e3)}, so that nothing becomes final if its leader fails",
         )
-    if "delta_ms" in consensus.model_fields_set and consensus.delta_ms < longest_s * 1e3:
+    if not is_default(world.scenario, DELTA) and consensus.delta_ms < longest_s * 1e3:
         yield RunWarning(
             Kind.CONTACT_WAITS,
             "consensus.delta_ms",
@@ -164,7 +164,7 @@ def contact_row(world: World, protocol: type[Replica]) -> dict[str, object]:
     """
     longest_s, plan = longest_wait_s(world), contacts_until(world, wait_horizon_ns(world))
     consensus, delta_s = world.scenario.consensus, None
-    if longest_s is not None or "delta_ms" in consensus.model_fields_set:
+    if longest_s is not None or not is_default(world.scenario, DELTA):
         consensus = setup_of(world, protocol).scenario.consensus
         delta_s = consensus.delta_ms / 1e3
     pace = scenario_pace(replace(world.scenario, consensus=consensus), protocol)

@@ -13,13 +13,15 @@ from typing import Final
 
 import typer
 
-from quorbit.commands.terminal import check_writable, report_write_errors
+from quorbit.commands.terminal import check_writable, report_write_errors, warn
 from quorbit.escaping import command_line
 lazy from quorbit.emulate.emulation_result import EMULATION_FILE, EmulationResult
+lazy from quorbit.report.replay import same_run
 lazy from quorbit.result.model import FILES, Result
 lazy from quorbit.result.output_folder import check_output_file
 lazy from quorbit.scenario import Scenario
-lazy from quorbit.scenario.files.bundle_files import input_files
+lazy from quorbit.scenario.files.bundle_files import SCENARIO_FILE, input_files
+lazy from quorbit.scenario.models import values_toml
 lazy from quorbit.study.findings import Findings
 lazy from quorbit.study.metrics.metric import split_metrics
 lazy from quorbit.study.output.stored_study import STUDY_FILE, read_stored_study
@@ -37,7 +39,7 @@ def run_folder(name: str, scenario: Scenario, bus: str) -> Path:
     # The hash covers the resolved scenario, the files that it refers to, the code that it names, and the bus.
     contents = [file.read_bytes() for file in input_files(scenario)]
     digest = blake2b(digest_size=4)
-    for part in (bus.encode(), scenario.toml().encode(), *contents):
+    for part in (bus.encode(), values_toml(scenario).encode(), *contents):
         digest.update(blake2b(part).digest())
     return RUNS / f"{name}-seed{scenario.seed}-{digest.hexdigest()}"
 
@@ -61,6 +63,18 @@ def store_run(result: Result, folder: Path) -> None:
             result.write(aside := Path(mkdtemp(prefix="run-", dir=folder)))
             where = f"this run is in {folder / aside.name}"
             raise typer.BadParameter(f"{where}, because {error.strerror}", param_hint="--out") from None
+
+
+def warn_if_not_repeated(file: Path, result: Result) -> None:
+    """Warn if `file` is the scenario of a stored run, and has now given another `result`."""
+    if file.name != SCENARIO_FILE or not result.scenario._sources.is_stored or result.engine.in_real_time:
+        return
+    with suppress(OSError, ValueError):  # a damaged run may be recreated in this way
+        stored = Result.read(file.parent)
+        if not stored.engine.in_real_time and not same_run(stored, result):
+            digests = f"its digest is {result.digest[:16]}, and the stored one is {stored.digest[:16]}"
+            why = "Quorbit or the run's files have changed since, or the protocol is not deterministic"
+            warn([f"this is not the run that was stored in {file.parent}: {digests}; {why}"])
 
 
 def check_output(file: Path | None, option: str, inputs: Iterable[Path] = ()) -> None:

@@ -4,6 +4,7 @@ from copy import replace
 
 from quorbit.launch.supported_on_nodes import in_real_time
 from quorbit.scenario import Scenario
+from quorbit.scenario.merge.key_sources import with_derived
 
 
 def with_chosen_clock(scenario: Scenario, *, needs_real_time: bool = False) -> Scenario:
@@ -14,5 +15,5 @@ def with_chosen_clock(scenario: Scenario, *, needs_real_time: bool = False) -> S
     """
     mqtt = scenario.mqtt
     clock = mqtt.clock or ("model" if needs_real_time or mqtt.time_scale is not None else "stepped")
-    chosen = replace(scenario, mqtt=replace(mqtt, clock=clock))
+    chosen = with_derived(scenario, mqtt=replace(mqtt, clock=clock))
     return chosen if clock == "stepped" else in_real_time(chosen)

@@ -45,6 +45,7 @@ from quorbit.node.user_files.file_use import RefusedWriteError
 from quorbit.result.model import Result
 from quorbit.run_warnings import RunWarning
 from quorbit.scenario import Scenario
+from quorbit.scenario.merge.key_sources import with_derived
 from quorbit.virtual.leader_search import find_leaders
 from quorbit.virtual.reruns.sample_monitor import SampleMonitor
 from quorbit.virtual.unasked_runs import describe_write
@@ -203,7 +204,7 @@ def _estimate(setup: Setup, grouping: Grouping, options: Options) -> tuple[float
 def _with_time_scale(setup: Setup, scale: float) -> Setup:
     """Return `setup` with `mqtt.time_scale` set, so that the saved scenario repeats the run at this speed."""
     scenario = setup.scenario
-    scenario = replace(scenario, mqtt=replace(scenario.mqtt, time_scale=scale))
+    scenario = with_derived(scenario, mqtt=replace(scenario.mqtt, time_scale=scale))
     return replace(setup, world=replace(setup.world, scenario=scenario))
 
 

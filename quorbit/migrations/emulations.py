@@ -5,6 +5,7 @@ A file takes each step from its own format on. This is what it lacks or gains, b
 - 1, 2: `log_events` is empty.
 - 3 to 6: `congestion_control` is null.
 - 7 to 9: its `scenario.toml` has no `schema`.
+- 10: its `scenario.toml` has no `[input]`.
 """
 
 from typing import Final
@@ -14,7 +15,7 @@ from quorbit.stored_format import StoredFormat, unchanged
 
 EMULATION: Final = StoredFormat(
     "emulation",
-    10,
+    11,
     {
         1: unchanged,
         2: lambda found: {**found, "log_events": log_events_table(())},
@@ -25,7 +26,8 @@ EMULATION: Final = StoredFormat(
         7: unchanged,
         8: unchanged,
         9: unchanged,
+        10: unchanged,
     },
 )
 """The format of an emulation's folder. Version 2 added a digest that detects another run's tables; 3 added
-log events, 4 to 6 and 8 to 10 new keys of the scenario, and 7 the congestion control."""
+log events, 4 to 6 and 8 to 11 new keys of the scenario, and 7 the congestion control."""

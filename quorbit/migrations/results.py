@@ -30,6 +30,7 @@ A file takes each step from its own format on. This is what it lacks or gains, b
 - 15: `workload.stable` is null if it was false beside the caveat `stranded_load`; its `scenario.toml` has no `schema`.
 - 16: `transactions.parquet` is read as `latency_windows`, and the table `transactions` is empty; repeat the run to fill
   it.
+- 17: its `scenario.toml` has no `[input]`.
 """
 
 import re
@@ -285,6 +286,7 @@ _MIGRATIONS: Final[Mapping[int, Migration]] = {
     14: unchanged,
     15: _without_stranded_overload,
     16: _with_latency_windows,
+    17: unchanged,
 }
-RESULT: Final = StoredFormat("result", 17, _MIGRATIONS)
+RESULT: Final = StoredFormat("result", 18, _MIGRATIONS)
 """The format of a run's folder."""

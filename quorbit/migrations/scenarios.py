@@ -1,52 +1,48 @@
-"""Migrations that upgrade a stored `scenario.toml`, so that it repeats its run whatever the defaults are today.
+"""Migrations that upgrade a stored `scenario.toml`, so that it has the values with which it ran.
 
-In a scenario without `schema`, a key or parameter that it lacks gets the value with which it ran, and not today's
-default. Host groups and faults draw independently of each other, dishes keep their phase, leaders make one block per
-pass, a `share` is one of replicas, and a fault on the messages of a laser names the replicas at its ends. Data files
-beside it in Windows-1252, UTF-32 or UTF-16 without a byte-order mark are read from copies in UTF-8, which Quorbit makes
-in `~/.cache/quorbit/`.
+A file takes each step from its own format on. This is what it lacks or gains, by format:
+
+- 1, which has no `schema`: a key or parameter that it lacks gets the value with which it ran, and not today's default.
+  Its host groups keep their hosts, and a fault on the messages of a laser names the replicas at its ends. Data files
+  beside it in Windows-1252, UTF-32 or UTF-16 without a byte-order mark are read from copies in UTF-8, which Quorbit
+  makes in `~/.cache/quorbit/`.
+- 2: `[input]` is absent, so its values count as written under an override. Its element sets keep their satellites.
 """
 
 from collections.abc import Mapping
 from copy import deepcopy
-from math import inf
 from pathlib import Path
 from typing import Any, Final
 
 from quorbit.consensus.key_roles import list_parameters
 from quorbit.migrations.data_files import convert_data_files
-from quorbit.migrations.faults import keep_victims
-from quorbit.migrations.scenario_choices import (
-    drop_idle_execution,
-    drop_idle_node_keys,
-    drop_idle_replacement,
-    keep_dish_phase,
-    keep_pace,
-    record_inherited_peers,
-)
 from quorbit.migrations.scenario_defaults import ADDED_KEYS, PARAMETERS
-from quorbit.migrations.scenario_origins import guess_origin
+from quorbit.network.space.link_names import between_replicas, joins_satellites
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.scenario.merge.layers import list_groups, table_at, tables_at
-from quorbit.scenario.merge.origin import FORMAT_NUMBER, TABLE, hash_consensus
+from quorbit.scenario.chains import preset_name_of
+from quorbit.scenario.merge.layers import list_groups, table_at, tables_at, value_at
+from quorbit.scenario.merge.origin import FORMAT_NUMBER, TABLE, Origin, hash_consensus
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.name_lookup import DRAWN
-from quorbit.stored_format import StoredFormat, unchanged
+from quorbit.stored_format import StoredFormat
 lazy from quorbit.migrations.satellites import keep_satellites
 
-_FIRST_RANGE_KM: Final = 5016
+_FIRST_DEFAULTS: Final = {"network.isl_max_range_km": 5016, "mqtt.time_scale": 1}
+"""Defaults of the first format that have changed since, apart from those in `ADDED_KEYS`."""
 _ALWAYS_STORED: Final = frozenset(
     {"seed", "shell", "ground_station", "network", "workload", "compute", "fault", "expect", "mqtt"}
 )
 
 
 def is_stored(tables: Mapping[str, Any]) -> bool:
-    """Return True for a file that `Scenario.toml` wrote.
+    """Return True for a file that `Scenario.toml` wrote."""
+    return "schema" in tables or "consensus_hash" in table_at(tables, TABLE) or _has_first_format(tables)
 
-    Those of 1.10.0 and earlier name no format. But no person writes all their tables, and all keys of [mqtt].
-    """
+
+def _has_first_format(tables: Mapping[str, Any]) -> bool:
+    """Files of 1.10.0 and earlier name no format. But no person writes all their tables, and all keys of [mqtt]."""
     has_mqtt = table_at(tables, "mqtt").keys() >= {"time_scale", "lateness_budget_ms"}
-    return "schema" in tables or (has_mqtt and tables.keys() >= _ALWAYS_STORED)
+    return has_mqtt and tables.keys() >= _ALWAYS_STORED
 
 
 def upgrade_scenario(tables: Mapping[str, Any], place: Path, folder: Path) -> dict[str, Any]:
@@ -69,34 +65,24 @@ def upgrade_scenario(tables: Mapping[str, Any], place: Path, folder: Path) -> di
 
 def _from_first_format(tables: dict[str, Any]) -> dict[str, Any]:
     """Migrate a scenario of 1.10.0 or earlier."""
-    if TABLE not in tables:
-        tables[TABLE] = guess_origin(tables)
+    tables.setdefault(TABLE, {})
     origin = table_at(tables, TABLE)
     is_unedited = origin.get("consensus_hash") == hash_consensus(tables)
     _add_keys(tables)
-    drop_idle_execution(tables)
-    drop_idle_replacement(tables)
-    drop_idle_node_keys(tables)
     _add_parameters(tables)
-    record_inherited_peers(tables)
-    _record_network(tables)
+    _record_old_defaults(tables)
+    _name_preset(tables)
     _fix_default_times(tables)
-    keep_pace(tables)
-    keep_dish_phase(tables)
-    keep_victims(tables)
-    _drop_unused_range(tables)
-    _keep_draws(tables)
+    _keep_hosts(tables)
+    _keep_targets(tables)
     if is_unedited:
         origin["consensus_hash"] = hash_consensus(tables)
     return tables
 
 
 def _add_keys(tables: dict[str, Any]) -> None:
-    implied = table_at(tables, TABLE, "implied_transport")
     for dotted, value in ADDED_KEYS.items():
         *outer, key = dotted.split(".")
-        if outer == ["network", "transport"] and key in implied:  # the user has deleted it, and the model gives it
-            continue
         for table in tables_at(tables, ".".join(outer)) or [table_at(tables, *outer)]:
             table.setdefault(key, deepcopy(value))
 
@@ -114,19 +100,19 @@ def _add_parameters(tables: dict[str, Any]) -> None:
             table_at(consensus, "parameters").setdefault(parameter.name, before)
 
 
-def _record_network(tables: dict[str, Any]) -> None:
-    """Record for which model the transport was stored, and which of its keys had the defaults of that time.
+def _record_old_defaults(tables: dict[str, Any]) -> None:
+    """Record the defaults of that time as Quorbit's choices. Otherwise they would be reported as unused keys."""
+    defaults = {**ADDED_KEYS, **_FIRST_DEFAULTS}.items()
+    table_at(tables, TABLE)["filled_in"] = {
+        key: value for key, value in defaults if value_at(tables, tuple(key.split("."))) == value
+    }
 
-    Only "full" implied a transport, so an edit to or from it shows.
-    """
-    origin, model = table_at(tables, TABLE), str(table_at(tables, "network").get("model"))
-    if origin.get("implied_transport"):
-        origin["transport_model"] = "full"
-    elif model != "full":
-        origin["transport_model"] = model
-    unwritten = [key for key in ("kind", "warm", "give_up_s") if key not in origin.get("stated_transport", ())]
-    defaults = {key: ADDED_KEYS[f"network.transport.{key}"] for key in unwritten}
-    origin["implied_transport"] = defaults | table_at(origin, "implied_transport")
+
+def _name_preset(tables: dict[str, Any]) -> None:
+    """Recognise a preset by its displayed name, which is all that 1.2.0 and earlier stored."""
+    real = table_at(tables, "real_chain")
+    if name := preset_name_of(real.get("name")):
+        real.setdefault("preset", name)
 
 
 def _fix_default_times(tables: dict[str, Any]) -> None:
@@ -136,20 +122,45 @@ def _fix_default_times(tables: dict[str, Any]) -> None:
             table_at(tables, TABLE, "derived").pop(key, None)
 
 
-def _drop_unused_range(tables: dict[str, Any]) -> None:
-    """Delete the former default range of lasers where no shell has any. It would be reported as unused."""
-    network = table_at(tables, "network")
-    has_lasers = any(shell.get("isl") != "none" or shell.get("links_to") for shell in tables_at(tables, "shell"))
-    if not has_lasers and network.get("isl_max_range_km") == _FIRST_RANGE_KM:
-        network["isl_max_range_km"] = inf
-
-
-def _keep_draws(tables: dict[str, Any]) -> None:
-    """Let each group draw regardless of the others. Lists would keep one run's hosts, but not a study's draws."""
+def _keep_hosts(tables: dict[str, Any]) -> None:
+    """Let each group draw regardless of the others. Its hosts follow from the geometry, and are not stored."""
     _, *later = [group.get("select") for _, group in list_groups(tables)] or [None]
     if any(select in DRAWN for select in later):
         table_at(tables, TABLE)["independent_draws"] = True
 
 
-SCENARIO: Final = StoredFormat("scenario", FORMAT_NUMBER, {1: _from_first_format, 2: unchanged})
+def _keep_targets(tables: dict[str, Any]) -> None:
+    for fault in tables_at(tables, "fault"):
+        if fault.get("kind") in ("loss", "slow", "duplicate") and "target" in fault:
+            fault["target"] = _without_lasers(fault["target"])
+
+
+def _without_lasers(target: object) -> object:
+    """Name the replicas at the ends of lasers, because these faults spared what a laser relays."""
+    if isinstance(target, list):
+        return [_without_lasers(name) for name in target]
+    return between_replicas(target) if isinstance(target, str) and joins_satellites(target) else target
+
+
+def _from_second_format(tables: dict[str, Any]) -> dict[str, Any]:
+    """Give the chosen network and a drawn leader their places in `derived`, and drop the records that nothing reads."""
+    origin = table_at(tables, TABLE)
+    derived = table_at(origin, "derived")
+    derived |= {f"network.transport.{key}": value for key, value in table_at(origin, "implied_transport").items()}
+    if origin.get("implied_model"):
+        derived["network.model"] = origin.get("transport_model")
+    if "drawn_leader" in origin:
+        derived["consensus.first_leader"] = origin["drawn_leader"]
+    if origin.get("stated_leader"):
+        origin.setdefault("stated_zeros", []).append("consensus.first_leader")
+    kept = {key: value for key, value in origin.items() if key in Origin.__struct_fields__}
+    return tables | {TABLE: kept | {"derived": derived}}
+
+
+SCENARIO: Final = StoredFormat(
+    "scenario",
+    FORMAT_NUMBER,
+    {1: _from_first_format, 2: _from_second_format},
+    unnamed=lambda tables: 1 if _has_first_format(tables) else 2,
+)
 """The format of the `scenario.toml` of a run or an emulation, and of the files in a study's `first-runs/`."""

@@ -11,8 +11,9 @@ from quorbit.scenario.cities import find_city
 from quorbit.scenario.host_sites import apportion
 from quorbit.scenario.host_values import StationHost, station_hosts
 from quorbit.scenario.key_path import KeyPath
+from quorbit.scenario.merge.key_sources import is_derived
 from quorbit.scenario.merge.layers import tables_at
-from quorbit.scenario.merge.origin import Origin
+from quorbit.scenario.merge.origin import MODEL, TRANSPORT
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.name_lookup import place_of
 from quorbit.world.run_settings import Setup
@@ -61,11 +62,12 @@ def _settings(scenario: Scenario) -> dict[str, Any]:
 
 def _without_default_network(scenario: Scenario, tables: dict[str, Any]) -> dict[str, Any]:
     """Drop the model and the transport where they follow from other changes."""
-    origin, network = scenario._origin or Origin(), tables["network"]
-    if origin.implied_model:
+    network = tables["network"]
+    if is_derived(scenario, MODEL):
         del network["model"]
-    for key in origin.implied_transport:
-        del network["transport"][key]
+    for key in list(network["transport"]):
+        if is_derived(scenario, (*TRANSPORT, key)):
+            del network["transport"][key]
     return tables
 
 

@@ -94,7 +94,7 @@ def own_values(scenario: Scenario, members: Sequence[str], blocks: Sequence[Comm
 
 def avoids_others(scenario: Scenario, block: CommitteeTable) -> bool:
     """Return True if a group keeps off the endpoints of earlier groups."""
-    return block.select in DRAWN and not (scenario._origin and scenario._origin.independent_draws)
+    return block.select in DRAWN and not scenario._origin.independent_draws
 
 
 def select_indices(

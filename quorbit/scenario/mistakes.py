@@ -108,6 +108,12 @@ class Sources:
     """The numbers of the host groups that `count = 0` has dropped, in ascending order."""
     file_name: str | None = None
     """The name of the scenario's file without its folder, if it has one."""
+    is_stored: bool = False
+    """True if the file has the values of a stored scenario."""
+
+    def is_overridden(self, path: KeyPath) -> bool:
+        """Return True if an override has set this key, or a table that has it."""
+        return any(path[:length] in self.overrides for length in range(1, len(path) + 1))
 
     def error(self, mistakes: Iterable[Mistake], sentences: Iterable[str] = ()) -> ScenarioError:
         """Build a ScenarioError that lists the `mistakes` in file order, and then the extra messages `sentences`."""

@@ -8,6 +8,7 @@ file name is resolved against the working directory if the file exists there.
 import os
 import re
 from collections.abc import Mapping, Sequence
+from copy import deepcopy
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -22,7 +23,7 @@ FILE_KEYS = frozenset(
     {"file", "isl", "terrestrial", "ground_stations", "trace", "regions_file", "peers_file", "bookings"}
 )
 """Keys that can name a file."""
-_FOLDER_KEYS = frozenset({"file", "bookings"})
+FOLDER_KEYS = frozenset({"file", "bookings"})
 """Those that can also name a folder, or list several files."""
 _ARRAYS: Final = frozenset({"committee", "follower", "shell", "ground_station", "client", "fault", "program"})
 
@@ -37,6 +38,8 @@ class Setting(NamedTuple):
     is_text: bool = False
     is_quiet: bool = False
     """True if Quorbit made the override on purpose, so that the keys which it replaces are not reported."""
+    is_change: bool = False
+    """True if it stands for a change after loading, such as a study's draw. The user has not written such a key."""
     list_number: int = 0
     """The same for overrides that were given together, as in one `--set`."""
 
@@ -107,14 +110,22 @@ def apply_override(tables: dict[str, object], setting: Setting) -> KeyPath:
     last = _resolve_key_part(holder, names[-1], path)
     if isinstance(holder, list) and last == len(holder):
         holder.append(None)
-    value = setting.value
-    if setting.is_text and not _is_file(value, last):
-        value = parse_value(str(value))
-    if isinstance(value, list) and last in _FOLDER_KEYS:
-        holder[last] = [_absolute_if_file(item, last) for item in value]
-    else:
-        holder[last] = _absolute_if_file(value, last)
+    holder[last] = _value_of(setting, last)
     return (*path, last)
+
+
+def parsed_setting(setting: Setting) -> Setting:
+    """Return a valid override with its value parsed, and with the absolute paths of files in the working directory."""
+    return setting._replace(value=_value_of(setting, key_parts(setting.key)[-1]), is_text=False)
+
+
+def _value_of(setting: Setting, key: str | int) -> object:
+    """Return an override's value as an object of its own, which loading may change. `key` is its key's last part."""
+    is_toml = setting.is_text and not _is_file(setting.value, key)
+    value = parse_value(str(setting.value)) if is_toml else deepcopy(setting.value)
+    if isinstance(value, list) and key in FOLDER_KEYS:
+        return [_absolute_if_file(item, key) for item in value]
+    return _absolute_if_file(value, key)
 
 
 def _resolve_key_part(holder: object, name: str, path: KeyPath) -> str | int:
@@ -167,7 +178,7 @@ def _is_file(value: object, key: str | int) -> bool:
     """Return True if `key` can name a file and `value` is an existing file, relative to the working directory."""
     if key not in FILE_KEYS or not isinstance(value, str):
         return False
-    return os.path.isfile(value) or (key in _FOLDER_KEYS and os.path.isdir(value))
+    return os.path.isfile(value) or (key in FOLDER_KEYS and os.path.isdir(value))
 
 
 def _absolute_if_file(value: object, key: str | int) -> object:

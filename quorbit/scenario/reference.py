@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from quorbit.scenario.merge.kept_input import INPUT
 from quorbit.scenario.merge.origin import TABLE
 from quorbit.scenario.models import Scenario
 
@@ -9,6 +10,7 @@ type JsonSchema = dict[str, Any]
 """A JSON Schema, or a part of one: keywords and their values."""
 _FORMAT: Final = "The format in which Quorbit has stored this scenario. Only a stored scenario has this key."
 _ORIGIN: Final = "The values that Quorbit, and not the user, has chosen. Only a stored scenario has this table."
+_INPUT: Final = "What was written, from which an override starts. Only a stored scenario has this table."
 
 
 def scenario_schema() -> JsonSchema:
@@ -16,6 +18,7 @@ def scenario_schema() -> JsonSchema:
     schema: JsonSchema = _simplify_schema(Scenario.model_json_schema())
     schema["properties"]["schema"] = {"type": "string", "description": _FORMAT}
     schema["properties"][TABLE] = {"type": "object", "description": _ORIGIN}
+    schema["properties"][INPUT] = {"type": "object", "description": _INPUT}
     for table in ("Network", "GroundStationTable"):  # loading expands the number before the models see it
         rates = schema["$defs"][table]["properties"]["gsl_rate_mbps"]
         rates["anyOf"] = [{"$ref": rates.pop("$ref")}, {"type": "number", "exclusiveMinimum": 0}]

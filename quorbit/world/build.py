@@ -30,6 +30,7 @@ from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenari
 from quorbit.scenario.cities import cities, suggest_city
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.merge.derived_delta import derives_delta
+from quorbit.scenario.merge.key_sources import with_derived
 from quorbit.scenario.merge.run_length import joins_flight
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
@@ -498,7 +499,7 @@ def _find_warnings(world: World, *, written: Scenario, to_run: bool, of_routes: 
 
 def _with_start(scenario: Scenario, constellation: Constellation | None) -> Scenario:
     """Record the start time, which may come from the element sets, so that the run can be repeated."""
-    return scenario if constellation is None else replace(scenario, start=constellation.start)
+    return scenario if constellation is None else with_derived(scenario, start=constellation.start)
 
 
 def _delay_maps(
@@ -550,7 +551,7 @@ def world_for(scenario: Scenario, world: World) -> World:
 def _as_if_built(scenario: Scenario, world: World) -> Scenario:
     """Fill in what `build_world` would, if it gave `world`: the start time and the faults' drawn targets."""
     start = world.scenario.start if scenario.start is None else scenario.start
-    dated = replace(scenario, start=start)
+    dated = with_derived(scenario, start=start)
     drawn = with_drawn_targets(dated, world.directory, partial(_isls_at_start, world.topology))
     return with_lossy_lasers(drawn, Lasers(world.directory, world.topology))
 

@@ -16,6 +16,7 @@ from quorbit.node.random_streams import numpy_random
 from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.merge.key_sources import with_derived
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import LEADER
 from quorbit.world.fault_targets import Directory
@@ -41,12 +42,12 @@ def with_drawn_targets(scenario: Scenario, directory: Directory, isls: Callable[
             nobody = {"target": written.target, "among": written.among, "count": 0}
             fault = replace(fault, **({"target": hosting} if hosting else nobody))
         faults.append(fault)
-    return replace(scenario, fault=(*faults, *blackholes))
+    return with_derived(scenario, fault=(*faults, *blackholes))
 
 
 def _draw_all(scenario: Scenario, directory: Directory, isls: Callable[[], IntArray]) -> list[Fault]:
     """Draw the victims of all faults, so that simultaneous ones have different victims where their targets allow it."""
-    faults, origin = list(scenario.fault), scenario._origin
+    faults = list(scenario.fault)
     candidates = {number: _candidates(each, directory, isls) for number, each in enumerate(faults) if _draws(each)}
     settled = [number for number, each in enumerate(faults) if not (each.idle or _draws(each)) and _takes_out(each)]
     # In this order, a fault that has a choice does not take the victims that a later one needs.
@@ -59,9 +60,8 @@ def _draw_all(scenario: Scenario, directory: Directory, isls: Callable[[], IntAr
             faults[number] = replace(fault, count=0, share=None)
             continue
         order: list[int] = numpy_random(scenario.seed, f"fault/{number}").permutation(len(names)).tolist()
-        if not (origin and origin.independent_draws):
-            others = [faults[each] for each in settled if _avoids(fault, scenario.fault[each])]
-            order = _put_victims_last(order, names, others, directory)
+        others = [faults[each] for each in settled if _avoids(fault, scenario.fault[each])]
+        order = _put_victims_last(order, names, others, directory)
         keys = {"count": None, "share": None, "among": None} if fault.among or fault.share is not None else {}
         faults[number] = replace(fault, **{"target": tuple(names[i] for i in sorted(order[:count])), **keys})
         settled.append(number)

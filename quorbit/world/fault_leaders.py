@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from quorbit.run_warnings import Kind, RunWarning
 from quorbit.scenario import Fault, Scenario
+from quorbit.scenario.merge.key_sources import with_derived
 from quorbit.scenario.models import LEADER
 
 
@@ -30,7 +31,7 @@ def with_named_leaders(scenario: Scenario, leaders: FaultLeaders) -> Scenario:
     if not any(fault.is_on_leader for fault in scenario.fault):
         return scenario
     faults = tuple(_named(fault, leaders.get(number)) for number, fault in enumerate(scenario.fault))
-    return replace(scenario, fault=faults)
+    return with_derived(scenario, fault=faults)
 
 
 def _named(fault: Fault, leader: Leader | None) -> Fault:

@@ -14,6 +14,7 @@ from quorbit.network.space.links import Topology
 from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS, is_loss_on_lasers
 from quorbit.scenario.features import Feature, features_of
+from quorbit.scenario.merge.key_sources import with_derived
 from quorbit.scenario.mistakes import Mistake
 from quorbit.world.fault_targets import Directory
 
@@ -63,7 +64,7 @@ def with_lossy_lasers(scenario: Scenario, lasers: Lasers) -> Scenario:
         further += others
     # Loading puts the dishes' faults last, and a stored scenario must keep the numbers of the others.
     dishes = next((number for number, fault in enumerate(faults) if fault.of_dish), len(faults))
-    return replace(scenario, fault=(*faults[:dishes], *further, *faults[dishes:]))
+    return with_derived(scenario, fault=(*faults[:dishes], *further, *faults[dishes:]))
 
 
 def _split(loss: Fault, lasers: Lasers) -> list[Fault]:

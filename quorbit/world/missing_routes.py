@@ -15,6 +15,8 @@ from quorbit.scenario.assumptions.alternatives import has_queues
 from quorbit.scenario.checks.protocol import is_lottery
 from quorbit.scenario.constellations import find_covering_range_km
 from quorbit.scenario.load import changed_scenario
+from quorbit.scenario.merge.key_sources import is_derived
+from quorbit.scenario.merge.origin import MODEL, TRANSPORT_KIND
 from quorbit.scenario.quantities import in_short
 from quorbit.world.gossip_peers import with_relays
 from quorbit.world.network_objects import build_delay_map, rules_of
@@ -99,10 +101,10 @@ def explain_missing_isls(
 
 def keys_for_waiting(scenario: Scenario) -> str:
     """Return the settings that switch on store and forward, or "" if the scenario would be refused with them."""
-    keys, origin = ["network.store_and_forward = true"], scenario._origin
-    if scenario.network.transport.kind != "none" and not (origin and "kind" in origin.implied_transport):
+    keys = ["network.store_and_forward = true"]
+    if scenario.network.transport.kind != "none" and not is_derived(scenario, TRANSPORT_KIND):
         keys.append('network.transport.kind = "none"')
-    if has_queues(scenario) and not (origin and origin.implied_model):
+    if has_queues(scenario) and not is_derived(scenario, MODEL):
         keys.append('network.model = "latency"')
     if scenario.network.gsl_acquisition_s:
         keys.append("network.gsl_acquisition_s = 0")

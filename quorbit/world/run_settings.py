@@ -28,8 +28,9 @@ from quorbit.node.run_config import RunConfig
 from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS, harm_of
 from quorbit.scenario.features import Features, features_of
-from quorbit.scenario.load import has_written_leader
 from quorbit.scenario.merge.default_network import least_give_up_s
+from quorbit.scenario.merge.key_sources import is_given
+from quorbit.scenario.merge.origin import FIRST_LEADER
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.quantities import milliseconds, seconds
 from quorbit.scenario.shared_parameters import keys_of_parameter, shared_parameters
@@ -90,7 +91,7 @@ class Setup:
     def config(self) -> RunConfig:
         """The protocol and run settings that all replicas share."""
         config = run_config_of(self.world, self.protocol)
-        if not (self.scenario.flown_s and self.facts.has_leaders) or has_written_leader(self.scenario):
+        if not (self.scenario.flown_s and self.facts.has_leaders) or is_given(self.scenario, FIRST_LEADER):
             return config
         return replace(config, first_leader=self.first_leader.choose())
 

@@ -59,7 +59,6 @@ ELSEWHERE = {
     "study/verdict/transports.py",  # test_default_network.py follows its advice
     "study/verdict/caveats.py",  # it repeats that advice
     "diagnosis/run_length.py",  # test_block_counts.py follows its advice
-    "scenario/load.py",  # test_layers.py follows its advice
     "report/answer/chain_sentences.py",  # test_advice_and_blame.py follows its advice
     "commands/study.py",  # test_placements.py runs its command
     "commands/repeated_options.py",  # test_repeated_options.py gives both tables in one list
@@ -323,4 +322,4 @@ def test_an_example_with_another_protocol_or_committee_loses_its_description():
     assert described("orbit_pbft", "consensus.protocol=raft") == (variant, variant, "")
     assert described("orbit_pbft", "committee.count=7", "title=Seven", "question=Why?") == ("Seven", "Why?", "")
     Path("mine.toml").write_text(load_scenario("orbit_pbft").toml())
-    assert described("mine.toml", "consensus.protocol=raft") == written
+    assert described("mine.toml", "consensus.protocol=raft") == (variant, variant, "")

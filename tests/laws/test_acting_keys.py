@@ -31,10 +31,13 @@ DESCRIPTIONS = {
     ),
     "it records where values came from, which only a later change asks": trials(
         LAB,
-        {"real_chain.preset": "cardano", "origin": {"swapped": True}},
+        {"real_chain.preset": "cardano"},
         given={"real_chain": {"name": "Own", "nodes": 100}},
     ),
     "it names the format of a stored scenario": trials(LAB, {"schema": "quorbit/scenario/3"}),
+    "it is a stored scenario's record, which only a later change asks": trials(
+        LAB, {"origin": {"derived": {}}, "input": {"tables": {}}}, given={"schema": "quorbit/scenario/3"}
+    ),
     "it records which program ran": trials(
         replicas.EXTERNAL, {"consensus.command_files": ["*.py"], "consensus.command_hash": "0" * 16}
     ),

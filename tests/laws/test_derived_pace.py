@@ -11,7 +11,6 @@ from quorbit import load_scenario, simulate
 from quorbit.bounds import contact_timeouts
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.world.contact_waits import contacts_until, median_pass_s
-from tests.first_format import first_format_tables
 from tests.ideal import make_scenario
 
 pytestmark = pytest.mark.validate
@@ -96,12 +95,6 @@ def test_a_client_on_fibre_is_told_of_the_pace_and_does_not_wait_without_it():
     )
     assert [[each.kind for each in run.caveats].count("derived_pace") for run in (paced, advised)] == [1, 0]
     assert advised.workload.confirmation_ms.p50 < 2000 < paced.workload.confirmation_ms.p50
-
-
-def test_a_scenario_in_the_first_format_derives_one_block_per_pass():
-    tables = first_format_tables(make_scenario(SHORT))
-    result = simulate(make_scenario(tables, seed=2))
-    assert result.scenario.consensus.parameters["block_interval_ms"] == 1e3 * median_pass_s(result.sky)
 
 
 def test_a_stored_run_keeps_its_pace(tmp_path, monkeypatch):

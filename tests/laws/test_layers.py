@@ -71,8 +71,6 @@ def ways_to_change(name, change, folder):
         "study": lambda: merged.scenario_of(merged.variants()[0]),
         "stored": lambda: load_scenario(folder / "stored.toml", options),
     }
-    if "ground_stations" in change and "ground_stations" in Example(name).tables:  # as the warning advises
-        ways["stored"] = lambda: load_scenario(folder / "stored.toml", [*options, "ground_station=[]"])
     # Only a preset can lie under a file. A file is one layer, so it cannot set a parameter and then swap the protocol.
     old_parameters = {
         f"consensus.parameters.{key}" for key in parameters_of(Example(name).tables["consensus"]["protocol"])
@@ -100,16 +98,12 @@ def compare_ways(name, changes, folder):
     tally = Tally()
     (folder / "stored.toml").write_text(load_scenario(name).toml())
     for change in changes:
-        # A stored file has no other record of its base than `real_chain.preset`.
+        # A file cannot name a second base, nor a station that loading adds.
         if change.keys() & {"chain", "real_chain.preset"} or any(key.startswith("ground_station.") for key in change):
             tally["names another base, or a station that loading adds"] += 1
             continue
         found = {way: meaning(load) for way, load in ways_to_change(name, change, folder).items()}
         for way, each in found.items():
-            if way == "stored" and name not in chain_names() and "warnings" in each:
-                # A stored example's values are the user's own, so dropping one is reported too.
-                kept = tuple(text for text in each["warnings"] if text in found["--set"].get("warnings", ()))
-                each = each | {"warnings": kept}
             assert each == found["--set"], f"{way}, in {folder}, differs from: {Case(name, change)}"
         tally["refused" if "refused" in found["--set"] else "compared"] += 1
     tally.check()
@@ -288,26 +282,18 @@ def transport_of(scenario):
     return scenario.network.transport.kind, scenario.network.transport.warm
 
 
-def edited(file, old, new):
-    text = file.read_text()
-    assert text.count(old) == 1
-    file.write_text(text.replace(old, new))
-    return file
-
-
 @pytest.mark.parametrize(("own", "expected"), [TRANSPORTS[0], *validated(TRANSPORTS[1:])], ids=str)
 def test_full_brings_its_transport_and_takes_it_away_again(own, expected, tmp_path):
     plain, full = (load_scenario("smoke", set=own | model) for model in ({MODEL: "latency"}, FULL))
     assert transport_of(full) == expected
     assert any('"none" is not used' in each for each in load_warnings(full)) == (own.get(KIND) == "none")
     for before, after in ((plain, full), (full, plain)):
-        old, new = (f'model = "{each.network.model}"' for each in (before, after))
+        new = f'model = "{after.network.model}"'
         stored = store(before, tmp_path / "stored.toml")
         assert load_scenario(stored).toml() == before.toml()
         changed = load_scenario(stored, [f"network.{new}"])
         assert (changed, load_warnings(changed)) == (after, load_warnings(after))
         assert changed_scenario(stored_scenario(stored), [f"network.{new}"]) == after
-        assert load_scenario(edited(stored, f"\n{old}", f"\n{new}")) == after
 
 
 @pytest.mark.validate
@@ -316,23 +302,3 @@ def test_full_and_the_way_back_mean_the_same_whatever_came_between(own, tmp_path
     compare_two_changes("smoke", own, FULL, tmp_path)
     compare_two_changes("smoke", own | FULL, {MODEL: "links"}, tmp_path)
     compare_two_changes("smoke", own | FULL, {WARM: False}, tmp_path)
-
-
-def test_a_stored_default_without_a_record_is_not_the_users(tmp_path):
-    file = tmp_path / "old.toml"
-    file.write_text(load_scenario("smoke").toml().partition("\n")[2].partition("[origin")[0])  # without `schema`
-    full = load_scenario(file, set=FULL)
-    assert (transport_of(full), load_warnings(full)) == (("tcp", True), ())
-
-
-def test_edits_of_a_stored_full_scenario_act_or_are_named(tmp_path):
-    file = store(load_scenario("smoke", set=FULL), tmp_path / "stored.toml")
-    edited(file, "first_leader = 0", "first_leader = 1")
-    assert transport_of(load_scenario(file, set={MODEL: "links"})) == ("none", True)
-    assert transport_of(load_scenario(edited(file, "warm = true\nlanes", "warm = false\nlanes"))) == (
-        "tcp",
-        False,
-    )
-    edited(file, "warm = false\nlanes", "warm = true\nlanes")  # a key of the user's would keep the transport
-    (warning,) = load_warnings(load_scenario(edited(file, '\nmodel = "full"', '\nmodel = "links"')))
-    assert warning.startswith("the stored network.transport.kind came with")

@@ -142,8 +142,8 @@ def test_additions_under_the_same_number_are_found(stored, tmp_path):
     found = misread(WORKING, later, tmp_path / "copies")
     assert found.pop("study_of_preset")
     assert found == {
-        "run_of_preset": ["scenario.toml.new_table", "scenario.toml.real_chain.new_key"],
+        "run_of_preset": ["scenario.toml.input", "scenario.toml.new_table", "scenario.toml.real_chain.new_key"],
         "run_on_satellites": ["result.json.engine.new_key"],
-        "emulation": ["scenario.toml.real_chain.new_key"],
+        "emulation": ["scenario.toml.input", "scenario.toml.real_chain.new_key"],
         "rows_of_study_of_preset": ["runs.jsonl.new_key"],
     }

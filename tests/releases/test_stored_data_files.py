@@ -14,6 +14,7 @@ from quorbit.report.page.emulation_page import emulation_page
 from quorbit.report.page.run_page import report_page
 from quorbit.scenario.files.bundle_files import Portable
 from quorbit.scenario.load import stored_scenario
+from quorbit.scenario.merge.kept_input import INPUT_COMMENT
 from tests.releases.folders import copy_upgraded, find
 
 MATRIX = "RTT (µs),Zürich,Malmö\r\nZürich,0,20000\r\nMalmö,20000,0\r\n"
@@ -32,7 +33,7 @@ def _own_cache(tmp_path_factory, monkeypatch):
 
 
 def in_first_format(portable):
-    text = re.sub(r"(?m)^schema = .*\n", "", portable.text)
+    text = re.sub(r"(?m)^schema = .*\n", "", portable.text.partition(INPUT_COMMENT)[0])
     return portable._replace(text=text.replace("[mqtt]\n", "[mqtt]\ntime_scale = 1.0\n"))
 
 

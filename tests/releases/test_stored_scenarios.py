@@ -18,6 +18,7 @@ from quorbit.scenario.compute import Compute
 from quorbit.scenario.files.bundle_files import Portable
 from quorbit.scenario.load import changed_scenario, stored_scenario
 from quorbit.scenario.merge import default_network, named_endpoints
+from quorbit.scenario.merge.layers import table_at
 from quorbit.scenario.models import Consensus
 from quorbit.scenario.transport_keys import TransportTable
 from quorbit.scenario.unused.keys import idle_keys
@@ -28,7 +29,8 @@ from tests.releases.store_scenarios import parameters_of
 
 VERSIONS = list_versions()
 ANOTHER_SEED = {"seed": 77}
-"""An override makes loading choose anew what follows from other keys."""
+"""An override must not bring in a default of today."""
+OLD_DEFAULTS = {("compute", "execute"), ("network", "isl_max_range_km")}
 
 
 def values_of(tree, key=""):
@@ -45,11 +47,19 @@ def keys_from_todays_defaults(file):
 
 
 def acting_values(scenario):
+    """Leave out the keys that cannot act, because a stored scenario has the old defaults for those too."""
     tables = scenario.resolved()
+    network = tables["network"]
     if scenario.network.transport.rules is None:
-        tables["network"]["transport"] = {"kind": scenario.network.transport.kind}
-    if ("compute", "execute") in idle_keys(scenario) or not UsedParts(scenario).may_execute_on_arrival:
+        network["transport"] = {"kind": scenario.network.transport.kind}
+    if not UsedParts(scenario).may_execute_on_arrival:
         tables["compute"].pop("execute", None)
+    network["gossip"]["replace_ms"] = default_network.replacement_ns(scenario) / 1e6
+    tables["mqtt"].setdefault("time_scale", 1.0)
+    if scenario.program:  # an emulation has no nodes
+        tables["mqtt"].pop("clock", None)
+    for path in idle_keys(scenario) & OLD_DEFAULTS:
+        table_at(tables, *path[:-1]).pop(path[-1], None)
     return values_of(tables) | values_of(parameters_of(scenario), "parameters")
 
 

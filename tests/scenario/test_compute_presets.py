@@ -120,7 +120,7 @@ def test_a_users_protocol_can_aggregate_too(tmp_path: Any) -> None:
     )
     (tmp_path / "combining_protocol.py").write_text(source)
     file = tmp_path / "s.toml"
-    file.write_text(scenario("consensus.protocol=simplex", verification="single").toml())
+    file.write_text(scenario("consensus.protocol=simplex").toml())
     with_own = ["consensus.protocol=combining_protocol:Combined"]
     assert load_scenario(file, [*with_own, "compute.verification=single"]).compute.verification == "single"
     assert load_scenario(file, with_own).compute.verification == "aggregate"

@@ -1,10 +1,10 @@
-"""A scenario in the first format keeps an old default where it acted. Elsewhere, an override gets today's."""
+"""A scenario in the first format keeps the defaults of its time, and is not warned of them."""
 
 import pytest
 import tomli_w
 
 from quorbit import load_scenario, make_scenario
-from quorbit.scenario.merge.default_network import USUAL_REPLACEMENT_NS, replacement_ns
+from quorbit.scenario.merge.default_network import replacement_ns
 from quorbit.scenario.unused.keys import unused_keys
 from tests.first_format import first_format_tables
 
@@ -39,11 +39,6 @@ def test_miners_go_on_executing_after_the_commit(reload, time):
         assert reload([MINERS, time], changes).compute.execute == "on_commit"
 
 
-@pytest.mark.parametrize(("stored", "change"), [(SLOW, MINERS), (MINERS, SLOW)])
-def test_an_override_that_makes_miners_execute_means_what_it_does_in_a_file(reload, stored, change):
-    assert reload([stored], [change]).compute == make_scenario(TABLES, [stored, change]).compute
-
-
 def test_tendermint_goes_on_waiting_after_a_restart(reload):
     for changes in ([], ["seed=2"]):
         assert reload(["consensus.protocol=tendermint"], changes).consensus.parameters["fetch_on_restart"] is False
@@ -51,8 +46,3 @@ def test_tendermint_goes_on_waiting_after_a_restart(reload):
 
 def test_gossip_over_connections_keeps_its_peers(reload):
     assert replacement_ns(reload([GOSSIP, TCP])) == replacement_ns(reload([GOSSIP, TCP], ["seed=2"])) == 0
-
-
-@pytest.mark.parametrize(("stored", "change"), [(GOSSIP, TCP), (TCP, GOSSIP)])
-def test_an_override_that_brings_gossip_over_connections_replaces_peers(reload, stored, change):
-    assert replacement_ns(reload([stored], [change])) == USUAL_REPLACEMENT_NS

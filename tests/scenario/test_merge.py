@@ -8,7 +8,8 @@ import tomli_w
 from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.example_menu import Example, chain_names, example_names
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
-from quorbit.scenario.load import changed_scenario, load_warnings, with_derived
+from quorbit.scenario.load import changed_scenario, load_warnings
+from quorbit.scenario.merge.key_sources import with_derived
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.study.verdict.paces import note_capacities, note_paces
@@ -47,9 +48,18 @@ def test_a_chain_names_the_keys_of_the_file_that_it_replaces():
     assert load_warnings(scenario) == (f"{keys} are not used: replaced by chain",)
 
 
-def test_stations_that_join_those_of_a_stored_scenario_are_reported(tmp_path):
+def test_listed_stations_replace_those_of_a_stored_scenario(tmp_path):
     file = stored(load_scenario("cosmos_hub", ["ground_stations=['Lima']"]), tmp_path)
-    assert "adds to the stored stations" in load_warnings(load_scenario(file, ["ground_stations=['Perth']"]))[0]
+    assert load_scenario(file, ["ground_stations=['Perth']"]) == load_scenario(
+        "cosmos_hub", ["ground_stations=['Perth']"]
+    )
+
+
+@pytest.mark.parametrize(("earlier", "later"), [("share", "count"), ("count", "share")])
+def test_a_later_count_or_share_of_a_fault_replaces_the_other(earlier, later):
+    crash = {"kind": "crash", "target": "all"}
+    changed = make_scenario(LABORATORY | {"fault": [crash | {earlier: 1}]}, [f"fault.0.{later}=0"])
+    assert changed == make_scenario(LABORATORY | {"fault": [crash | {later: 0}]})
 
 
 def test_inherited_weights_follow_the_count_and_the_users_own_do_not():
@@ -194,9 +204,8 @@ def test_the_times_of_a_swapped_preset_still_follow_once_it_is_stored(tmp_path, 
 @pytest.mark.validate
 def test_a_stored_preset_keeps_its_number_of_blocks_at_another_pace(tmp_path):
     preset = load_scenario("bitcoin", ["committee.1.count=2"])
-    for store in (stored, as_in_1_2):
-        faster = load_scenario(store(preset, tmp_path), ["consensus.parameters.block_interval_s=60"])
-        assert faster.duration_s == preset.duration_s / 10
+    faster = load_scenario(stored(preset, tmp_path), ["consensus.parameters.block_interval_s=60"])
+    assert faster.duration_s == preset.duration_s / 10
 
 
 @pytest.mark.validate
@@ -292,8 +301,8 @@ def test_a_swap_does_not_shorten_a_run_whose_delays_may_change(tmp_path):
 
 def test_a_stored_scenario_repeats_its_times_unless_it_is_changed(tmp_path):
     swapped = load_scenario("cosmos_hub", ["committee.0.count=4", "consensus.protocol=hotstuff"])
-    other = swapped.model_copy(update={"consensus": swapped.consensus.model_copy(update={"timeout_ms": 77777.0})})
-    file = stored(with_derived(other, {("consensus", "timeout_ms"): 77777.0}), tmp_path)  # as by another release
+    consensus = swapped.consensus.model_copy(update={"timeout_ms": 77777.0})
+    file = stored(with_derived(swapped, {("consensus", "timeout_ms"): 77777.0}, consensus=consensus), tmp_path)
     assert load_scenario(file).consensus.timeout_ms == 77777
     assert load_scenario(file, seed=2).consensus.timeout_ms == swapped.consensus.timeout_ms
 
@@ -320,30 +329,11 @@ def test_a_study_of_throughput_says_that_each_replica_of_a_dag_has_the_whole_lim
     assert not note_capacities(scenarios[:1])
 
 
-def as_in_1_2(scenario, folder):
-    tables = first_format_tables(scenario)
-    del tables["origin"], tables["real_chain"]["preset"], tables["workload"]["block_bytes_of"]
-    (folder / "old.toml").write_text(tomli_w.dumps(tables))
-    return folder / "old.toml"
-
-
-@pytest.mark.parametrize(
-    ("chain", "first", "second"),
-    [
-        ("cosmos_hub", [], "committee.0.count=6"),
-        ("cosmos_hub", ["consensus.protocol=hotstuff"], "consensus.parameters.block_interval_ms=30000"),
-        ("cardano", ["committee.0.count=4"], "consensus.parameters.block_interval_s=5"),
-    ],
-)
-def test_a_file_without_the_records_can_still_be_changed(chain, first, second, tmp_path):
-    old = as_in_1_2(load_scenario(chain, first), tmp_path)
-    changed, direct = load_scenario(old, [second]), load_scenario(chain, [*first, second])
-    assert changed.model_copy(update={"workload": direct.workload, "mqtt": direct.mqtt}) == direct
-
-
-def test_a_dag_that_1_2_stored_passes_on_the_load_of_its_preset(tmp_path):
-    old = as_in_1_2(load_scenario("cardano", ["committee.0.count=4", "consensus.protocol=mysticeti"]), tmp_path)
-    assert load_scenario(old, [PBFT]).workload.block_bytes_of == "round"
+def test_a_preset_that_was_stored_without_its_records_is_recognised(tmp_path):
+    tables = first_format_tables(load_scenario("cardano", ["committee.0.count=4"]))
+    del tables["origin"], tables["real_chain"]["preset"]
+    (tmp_path / "old.toml").write_text(tomli_w.dumps(tables))
+    assert load_scenario(tmp_path / "old.toml").real_chain.preset == "cardano"
 
 
 def test_a_loaded_scenario_can_be_changed_after_its_files_are_gone(tmp_path):

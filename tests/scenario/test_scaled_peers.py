@@ -84,11 +84,6 @@ def test_a_resized_preset_in_the_first_format_keeps_its_peers(tmp_path):
     assert peers_in(load_scenario(stored)) == peers_in(load_scenario(stored, seed=2)) == 8
 
 
-def test_a_preset_in_the_first_format_can_be_resized(tmp_path):
-    stored = store_in_first_format(load_scenario("cosmos_hub"), tmp_path)
-    assert peers_in(load_scenario(stored, ["committee.0.count=10"])) == 6
-
-
 @pytest.mark.parametrize(
     ("name", "count", "too_few"), [("ethereum", 16, True), ("ethereum", 60, False), ("cardano", 20, False)]
 )

@@ -218,7 +218,7 @@ def test_a_preset_never_gives_up():
 
 @pytest.mark.parametrize("transport", [IDEAL, "network.transport.kind=tcp"])
 def test_a_scenario_of_the_first_format_keeps_both_times_without_a_warning(transport):
-    tables = first_format_tables(scenario(transport))
-    world = build_world(make_scenario(tables, [SLOW]))
+    tables = first_format_tables(scenario(transport, SLOW))
+    world = build_world(make_scenario(tables))
     assert (delta_ms(world.scenario), give_up_s_of(world)) == (500, inf)
     assert [each.kind for each in world.warnings] == [Kind.SHORT_DELTA]

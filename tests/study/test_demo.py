@@ -9,6 +9,7 @@ from quorbit import run_study, simulate
 from quorbit.cli import main
 from quorbit.commands.demo import NEXT
 from quorbit.example_menu import STUDIES
+from quorbit.scenario.models import values_toml
 from quorbit.study.demo import compare_on_nodes, describe_comparison, plan_demo, shown_case
 from quorbit.study.output.stored_study import read_stored_study
 from quorbit.study.plan import plan_study
@@ -55,7 +56,7 @@ def test_on_starlink_as_flown_the_answer_reverses(repeat, tmp_path):
 def test_the_next_study_differs_from_the_demo_only_in_its_satellites():
     assert "quorbit sweep flown_or_fibre " in NEXT
     filed, flown = plan_demo().sweep.variants, plan_study(STUDIES / "flown_or_fibre.toml", {}).sweep.variants
-    assert flown["Worldwide fibre"].toml() == filed["Worldwide fibre PBFT"].toml()
+    assert values_toml(flown["Worldwide fibre"]) == values_toml(filed["Worldwide fibre PBFT"])
     own, demos = flown["In orbit"], filed["In orbit PBFT"]
     for key in ("consensus", "workload", "compute", "duration_s"):
         assert getattr(own, key) == getattr(demos, key)

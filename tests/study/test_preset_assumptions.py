@@ -8,6 +8,8 @@ import pytest
 from quorbit import load_scenario, simulate
 from quorbit.example_menu import Example, chain_names
 from quorbit.scenario.assumptions import list_assumptions
+from quorbit.scenario.load import load_for_study
+from quorbit.scenario.overrides import Setting
 from quorbit.scenario.toml_line_numbers import index_lines
 from tests.laws.harness import SMALL_PRESETS, as_options, value_of
 
@@ -98,7 +100,8 @@ def test_a_chain_that_is_partly_in_orbit_tries_more_gateways(stations, tmp_path)
     settings = as_options(stations | {"constellation": "iridium", "committee.1": {"on": "orbit", "count": 3}})
     (stored := tmp_path / "stored.toml").write_text(load_scenario("cardano", settings).toml())
     for source, given in (("cardano", settings), (stored, [])):
-        (more,) = (each for each in alternatives(load_scenario(source, given)) if each.name == "more gateways")
+        studied = load_for_study(source, [*map(Setting.read, given)])
+        (more,) = (each for each in alternatives(studied) if each.name == "more gateways")
         changed = load_scenario(source, [*given, *more.settings])
         gateways = [station.name for station in changed.ground_station if station.is_gateway]
         assert len(gateways) == 7

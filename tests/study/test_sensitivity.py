@@ -13,6 +13,7 @@ from quorbit import load_scenario
 from quorbit.cli import main
 from quorbit.report.figures.canvas import FULL_IN
 from quorbit.scenario.assumptions import list_assumptions
+from quorbit.scenario.models import values_toml
 from quorbit.scenario.unused.missing_load import BLOCKS_WERE_EMPTY
 from quorbit.study.findings import Findings
 from quorbit.study.output.chart import PHONE_IN, chart
@@ -77,7 +78,7 @@ def test_each_large_effect_in_the_docs_is_declared_with_an_alternative():
 def test_every_alternative_loads_and_changes_the_scenario(words):
     plan = planned(*words)
     assert [(each.name, each.refused) for each in plan.changes if each.refused or not each.source] == []
-    assert len({each.toml() for each in plan.sweep.variants.values()}) == len(plan.changes) + 1 > 2
+    assert len({values_toml(each) for each in plan.sweep.variants.values()}) == len(plan.changes) + 1 > 2
 
 
 def test_a_preset_replaces_the_scenarios_own_times():

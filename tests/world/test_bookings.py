@@ -37,7 +37,7 @@ IRIDIUM 137
 
 
 def changed(scenario, settings, folder):
-    (folder / "scenario.toml").write_text(re.sub(r"(?m)^delta_ms = .*\n", "", scenario.toml()))
+    (folder / "scenario.toml").write_text(scenario.toml())
     return load_scenario(folder / "scenario.toml", set=settings)
 
 

@@ -14,7 +14,6 @@ from quorbit.study.design.repetition import OVER, repetition
 from quorbit.study.metrics.defaults import choose_metrics
 from quorbit.world.build import build_world
 from quorbit.world.host_rates import host_limits_of
-from tests.first_format import first_format_tables
 from tests.ideal import make_scenario
 from tests.laboratory import constant, run_matrix
 
@@ -219,12 +218,10 @@ def test_repetitions_keep_a_written_phase(offset_s):
         assert repeated(each, 1).fault == scenario.fault
 
 
-def test_a_stored_scenario_has_its_phase_drawn_unless_it_is_in_the_first_format():
+def test_a_stored_scenario_has_its_phase_drawn():
     scenario = with_dish()
     tables = tomllib.loads(scenario.toml())
     assert repeated(make_scenario(tables), 1).fault == repeated(scenario, 1).fault != scenario.fault
-    tables = first_format_tables(scenario)
-    assert repeated(make_scenario(tables, seed=2), 1).fault == scenario.fault
 
 
 @pytest.mark.parametrize("interval_s", [15, 2, inf])

@@ -32,6 +32,7 @@ from quorbit.report.number_format import (
 from quorbit.report.page.run_page import build_if_possible, page_template, report_style
 from quorbit.report.run_tables import BAD
 from quorbit.report.summary import status_marks
+from quorbit.scenario.models import values_toml
 from quorbit.time_units import TimeUnit, column_unit, format_duration
 from quorbit.world.build import build_world
 lazy from quorbit.emulate.emulation_result import EmulationResult
@@ -75,7 +76,7 @@ def emulation_page(result: EmulationResult, folder: Path) -> str:
         header=HEADER,
         pairs=pair_rows(result),
         facts=list(emulation_facts(result)),
-        scenario=scenario.toml(),
+        scenario=values_toml(scenario),
         repeat=command_line("quorbit", "emulate", folder / "scenario.toml"),
         version=result.quorbit,
     )

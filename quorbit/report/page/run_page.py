@@ -44,6 +44,7 @@ from quorbit.result.outcome import FINISHED, SPLIT, UNEVEN
 from quorbit.scenario import ScenarioError
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.assumptions.alternatives import Assumption
+from quorbit.scenario.models import values_toml
 from quorbit.virtual.event_loop import Progress
 
 _HERE: Final = Path(__file__).parent
@@ -224,7 +225,7 @@ def _table_context(result: Result) -> dict[str, Any]:
         "facts": cells(facts_table(result)),
         "checks": result.safety.checks,
         "kinds": result.network.by_kind,
-        "scenario": result.scenario.toml(),
+        "scenario": values_toml(result.scenario),
     }
 
 

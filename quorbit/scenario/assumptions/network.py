@@ -29,7 +29,8 @@ from quorbit.scenario.constellations import (
 )
 from quorbit.scenario.dishes import GOOD, OTHER_LOSS, POOR, SLOT_S
 from quorbit.scenario.merge.default_network import least_give_up_s
-from quorbit.scenario.merge.origin import Origin
+from quorbit.scenario.merge.key_sources import is_derived, is_given
+from quorbit.scenario.merge.origin import MODEL, TRANSPORT, TRANSPORT_KIND
 from quorbit.scenario.models import Scenario, label_of
 from quorbit.scenario.name_lookup import TERRESTRIAL, committee_key
 from quorbit.scenario.network_keys import Shell, Walker, WalkerDelta
@@ -285,8 +286,7 @@ def _with_retransmission(scenario: Scenario, lossy: Alternative) -> Alternative:
 
 def _keep_model(scenario: Scenario) -> list[str]:
     """Return the setting that keeps the model of a scenario without a transport, to which TCP would add queues."""
-    is_implied = (scenario._origin or Origin()).implied_model
-    return [f"network.model={scenario.network.model}"] if is_implied else []
+    return [f"network.model={scenario.network.model}"] if is_derived(scenario, MODEL) else []
 
 
 def passes(scenario: Scenario) -> Assumption | None:
@@ -314,14 +314,13 @@ def full_model_settings(scenario: Scenario) -> list[str]:
     if transport.rules is not None:
         return [model, *_keep_tuning(scenario)]
     # The model would report a written "none", and obey a written `warm = false`.
-    are_against = ("kind" in (scenario._origin or Origin()).stated_transport, not transport.warm)
+    are_against = (is_given(scenario, TRANSPORT_KIND), not transport.warm)
     return [model, *compress(_TCP, are_against)]
 
 
 def _keep_tuning(scenario: Scenario) -> list[str]:
     """Return the setting that keeps the tuned TCP of a host's rate, which another key or model would make Linux's."""
-    implied = (scenario._origin or Origin()).implied_transport
-    return [NO_RESTART] if "restart_after_idle" in implied else []
+    return [NO_RESTART] if is_derived(scenario, (*TRANSPORT, "restart_after_idle")) else []
 
 
 def connections(scenario: Scenario) -> Assumption:

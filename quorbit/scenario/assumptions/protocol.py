@@ -12,6 +12,8 @@ from quorbit.consensus.pacemaker import ViewTimer
 from quorbit.consensus.replica import Checkpoints, Lockstep, Lottery, Replica, TwoPaths
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption, has_connections, loaded_protocol
 from quorbit.scenario.merge.derived_delta import lengthened_delta_ms
+from quorbit.scenario.merge.key_sources import is_default
+from quorbit.scenario.merge.origin import DELTA
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.quantities import milliseconds
 from quorbit.scenario.shared_parameters import keys_of_parameter, shared_parameters
@@ -93,7 +95,7 @@ def timeouts(scenario: Scenario) -> Assumption | None:
     consensus, protocol, key = scenario.consensus, loaded_protocol(scenario), "consensus.delta_ms"
     if protocol is not None and not protocol.facts.timeout_deltas:
         return None
-    if not has_connections(scenario) and "delta_ms" not in consensus.model_fields_set:
+    if not has_connections(scenario) and is_default(scenario, DELTA):
         return Assumption("Δ is the longest wait for a contact.", key)
     text = f"The protocol is given a delay bound of Δ = {_format_ms(consensus.delta_ms)}"
     own = {name: value for name, value in _find_times(scenario, protocol, "Timeouts").items() if value}

@@ -17,6 +17,7 @@ from quorbit.node.user_files.file_use import use_of
 from quorbit.node.user_files.opened_files import list_opened, select_shareable
 from quorbit.scenario.checks.protocol import attacks_of
 from quorbit.scenario.files.code_files import CodeFiles, sources_beside_protocol
+from quorbit.scenario.merge.key_sources import with_derived
 from quorbit.scenario.models import Scenario
 
 SCENARIO_FILE: Final = "scenario.toml"
@@ -43,7 +44,9 @@ class Portable(NamedTuple):
         `taken` lists file names that the bundle must avoid. Code is included only if it is already imported or was
         saved with a run. `for_other_runs` adds the files that the code names, but has not read so far.
         """
-        names = _distinct_names(scenario.files(), (SCENARIO_FILE, PROTOCOL_FOLDER, *taken))
+        station_files = [] if scenario._input is None else scenario._input.station_files()
+        data_files = dict.fromkeys((*scenario.files(), *station_files))
+        names = _distinct_names(data_files, (SCENARIO_FILE, PROTOCOL_FOLDER, *taken))
         files = {name: file.read_bytes() for file, name in names.items()}
         # No module is imported here, so code that is neither loaded nor saved with a run is not found. One folder holds
         # all kinds of code, because they may share modules.
@@ -61,7 +64,7 @@ class Portable(NamedTuple):
                 root, contents = found
                 names[root] = PROTOCOL_FOLDER
                 files |= {f"{PROTOCOL_FOLDER}/{name}": content for name, content in contents.items()}
-                scenario = replace(scenario, **{table: replace(getattr(scenario, table), **{key: root})})
+                scenario = with_derived(scenario, **{table: replace(getattr(scenario, table), **{key: root})})
         if written is not None and PROTOCOL_FOLDER in names.values():
             files[f"{PROTOCOL_FOLDER}/{WRITTEN_FILE}"] = os.fsencode(os.path.basename(written))
         return cls(scenario.toml(names), files)

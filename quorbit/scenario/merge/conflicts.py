@@ -19,7 +19,7 @@ from quorbit.scenario.compute import GroupCompute
 from quorbit.scenario.host_sites import MOST_SITES, read_cities
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import FILE, Layers, find_preset, table_at, tables_at, value_at
-from quorbit.scenario.merge.origin import ACCESS_PRESET
+from quorbit.scenario.merge.origin import ACCESS_PRESET, BLOCKS, DURATION
 from quorbit.scenario.mistakes import Mistake, key_text
 from quorbit.scenario.name_lookup import GROUND, PLANE, TERRESTRIAL
 from quorbit.scenario.quantities import Count
@@ -45,6 +45,8 @@ def settle_conflicts(layers: Layers) -> None:
         _settle_bundle(layers, ("committee", index, "compute", "preset"), _TIMES)
         _settle_placement(layers, ("committee", index))
         _fit_weights(layers, ("committee", index))
+    for index in range(len(tables_at(layers.tables, "fault"))):
+        _keep_later(layers, ("fault", index, "count"), ("fault", index, "share"))
     _mark_variant(layers)
 
 
@@ -64,11 +66,15 @@ def advise_on_relays(layers: Layers, mistake: Mistake) -> Mistake:
 
 
 def _settle_duration(layers: Layers) -> None:
-    if layers.are_from_one_list(("duration_s",), ("duration_blocks",)):  # the time is then a limit
-        return
-    for later, earlier in (("duration_s", "duration_blocks"), ("duration_blocks", "duration_s")):
-        if layers.is_later((later,), (earlier,)):
-            layers.drop((earlier,))
+    if not layers.are_from_one_list(DURATION, BLOCKS):  # in one list, the time is a limit
+        _keep_later(layers, DURATION, BLOCKS)
+
+
+def _keep_later(layers: Layers, one: KeyPath, other: KeyPath) -> None:
+    """Drop the earlier of two keys that say the same thing in different ways."""
+    for later, earlier in ((one, other), (other, one)):
+        if layers.is_later(later, earlier):
+            layers.drop(earlier)
 
 
 def _settle_program(layers: Layers) -> None:

@@ -7,6 +7,7 @@ from typing import Final
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.checks.timeline import needs_timeline
 from quorbit.scenario.key_path import KeyPath
+from quorbit.scenario.merge.key_sources import with_derived
 from quorbit.scenario.merge.origin import BLOCKS, DURATION, Origin
 from quorbit.scenario.merge.paced_times import rounded
 from quorbit.scenario.merge.run_length import default_limit_s, read_scenario_pace
@@ -60,7 +61,7 @@ def _paced_length_s(scenario: Scenario) -> float:
 
 
 def has_default_length(scenario: Scenario) -> bool:
-    origin = scenario._origin or Origin()
+    origin = scenario._origin
     chosen = origin.derived.get(key_text(DURATION)), origin.derived.get(key_text(BLOCKS))
     return origin.duration_blocks is None and chosen == (scenario.duration_s, scenario.duration_blocks)
 
@@ -75,12 +76,12 @@ def with_default_seconds(scenario: Scenario, duration_s: float = MINUTE_S) -> Sc
 
 
 def _with_length(scenario: Scenario, duration_s: float, blocks: int | None = None) -> Scenario:
-    copy = replace(scenario, duration_s=duration_s, duration_blocks=blocks)
+    copy = with_derived(scenario, duration_s=duration_s, duration_blocks=blocks)
     lengths: dict[KeyPath, float] = {DURATION: duration_s} if blocks is None else {DURATION: duration_s, BLOCKS: blocks}
     copy._origin = _without_length(scenario).with_derived(lengths)
     return copy
 
 
 def _without_length(scenario: Scenario) -> Origin:
-    origin, lengths = scenario._origin or Origin(), (key_text(DURATION), key_text(BLOCKS))
+    origin, lengths = scenario._origin, (key_text(DURATION), key_text(BLOCKS))
     return replace(origin, derived={key: value for key, value in origin.derived.items() if key not in lengths})

@@ -1,8 +1,7 @@
 """The model and the transport of a scenario that leaves them out.
 
 Hosts talk over Linux's TCP, and links have queues, unless the user chooses an ideal delay or a way of sending without
-connections. Loading writes the choice into `[network]`, so all later code reads the values that act. A stored scenario
-has every key, so its `[origin]` says which of them were chosen, and which were written.
+connections. Loading writes the choice into `[network]`, so all later code reads the values that act.
 """
 
 from copy import replace
@@ -19,23 +18,22 @@ from quorbit.scenario.checks.protocol import facts_of, reverts
 from quorbit.scenario.constellations import is_flown
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.conflicts import PROTOCOL
+from quorbit.scenario.merge.key_sources import is_derived, with_derived
 from quorbit.scenario.merge.layers import Layers, table_at, tables_at, value_at
-from quorbit.scenario.merge.origin import Origin
+from quorbit.scenario.merge.origin import MODEL, TRANSPORT, TRANSPORT_KIND, Origin
 from quorbit.scenario.merge.run_length import read_scenario_pace
-from quorbit.scenario.merge.stored_defaults import StoredDefault, Tables, set_aside
 from quorbit.scenario.models import Scenario
-from quorbit.scenario.transport_keys import ETCD_GIVE_UP_S, TransportTable
+from quorbit.scenario.transport_keys import ETCD_GIVE_UP_S
 from quorbit.scenario.unused.used_parts import UsedParts
 
-_MODEL: Final = ("network", "model")
-_TRANSPORT: Final = ("network", "transport")
+Tables = dict[str, Any]
 _WITH_QUEUES: Final = "full"
 _WITHOUT_QUEUES: Final = "latency"
 USUAL_REPLACEMENT_NS: Final = 30 * SECOND_NS
 """The time to notice a dead gossip peer and to find another. It is assumed, as in the presets."""
 
 
-def fill_in_network(tables: Tables) -> dict[str, Any]:
+def _fill_in_network(tables: Tables) -> dict[str, Any]:
     """Fill in the model and the transport, and return the values that the transport has got."""
     network = tables.setdefault("network", {})
     if not isinstance(network, dict) or not isinstance(network.setdefault("transport", {}), dict):
@@ -104,77 +102,29 @@ def _has_host_rates(tables: Tables) -> bool:
     return has_uplinks or tables["network"].get("terrestrial_rate_of", "link") != "link"
 
 
-def imply_network(layers: Layers, origin: Origin) -> Origin:
-    """Fill in the model and the transport, and return `origin` with the record of that."""
-    table = table_at(layers.tables, *_TRANSPORT)
-    kept = {key: value for key, value in table.items() if (*_TRANSPORT, key) in layers.stored_defaults}
-    stated = [key for key in table if key not in kept]
-    is_model_implied = layers.get(_MODEL) is None or _MODEL in layers.stored_defaults
-    for key in kept:  # the choice must not take them for written keys
-        del table[key]
-    chosen = fill_in_network(layers.tables)
-    table |= kept
-    if "kind" in chosen and "kind" in stated and layers.is_own((*_TRANSPORT, "kind")):
+def imply_network(layers: Layers) -> dict[KeyPath, object]:
+    """Fill in the model and the transport, and return the values that were chosen."""
+    has_model = layers.get(MODEL) is not None
+    has_own_kind = layers.get(TRANSPORT_KIND) is not None and layers.is_own(TRANSPORT_KIND)
+    transport = _fill_in_network(layers.tables)
+    if "kind" in transport and has_own_kind:
         layers.warnings.append(
             'network.transport.kind = "none" is not used: network.model = "full" then takes TCP; for queues'
             ' without a transport, use "links"'
         )
-    implied = {key: value for key, value in (chosen | kept).items() if key in chosen or value != _default_of(key)}
-    return replace(
-        origin,
-        stated_transport=sorted(stated),
-        implied_transport=dict(sorted(implied.items())),
-        transport_model=str(layers.get(_MODEL)),
-        implied_model=is_model_implied,
-    )
+    chosen: dict[KeyPath, object] = {(*TRANSPORT, key): value for key, value in transport.items()}
+    return chosen if has_model else chosen | {MODEL: layers.get(MODEL)}
 
 
-def _default_of(key: str) -> object:
-    return TransportTable.model_fields[key].default if key in TransportTable.model_fields else None
-
-
-def keys_choosing_tcp(tables: Tables, origin: Origin) -> set[KeyPath]:
+def keys_choosing_tcp(layers: Layers, origin: Origin) -> set[KeyPath]:
     """Return the transport's keys if they have turned Linux's TCP on. They then act, whatever their values."""
-    if origin.implied_transport.get("kind") != "tcp" or not origin.stated_transport:
+    tables = layers.tables
+    paths: list[KeyPath] = [(*TRANSPORT, key) for key in table_at(tables, *TRANSPORT)]
+    stated = set(filter(layers.is_given, paths))
+    if not stated or not origin.has_chosen(TRANSPORT_KIND, "tcp"):
         return set()
     without = _choose_transport(tables | {"network": tables["network"] | {"transport": {}}})
-    return set() if without == {"kind": "tcp"} else {(*_TRANSPORT, key) for key in origin.stated_transport}
-
-
-def restore_network(tables: Tables, origin: Origin, *, is_changed: bool) -> list[StoredDefault]:
-    """Give a stored scenario the model and the transport of its original file. Values that were edited since stay.
-
-    Return the values that were taken out; none if the model was edited, which then chooses them anew. A scenario that
-    `is_changed` by overrides chooses its model anew.
-    """
-    table, defaults = table_at(tables, *_TRANSPORT), []
-    for key in list(table):
-        if table[key] != origin.implied_transport.get(key, _default_of(key)):
-            continue
-        if key not in origin.stated_transport:
-            defaults.append(set_aside(table, key))
-        elif key in origin.implied_transport:  # the model has replaced the written "none"
-            table[key] = "none"
-    if origin != Origin() and value_at(tables, _MODEL) != origin.transport_model:
-        return []
-    if not origin.implied_model:
-        return defaults
-    model = set_aside(tables["network"], "model")
-    return defaults if is_changed else [*defaults, model]
-
-
-def lost_transport_warnings(tables: Tables, origin: Origin) -> list[str]:
-    """Warn if the model of a restored file was edited, since the file still shows the transport of the old one."""
-    network = table_at(tables, "network")
-    is_edited = network.get("model") in MODELS.keys() - {origin.transport_model}
-    if not is_edited or origin.implied_transport.get("kind") != "tcp" or "kind" in table_at(network, "transport"):
-        return []
-    if _choose_transport(tables | {"network": {"transport": {}} | network})["kind"] == "tcp":
-        return []
-    return [
-        f'the stored network.transport.kind came with network.model = "{origin.transport_model}"; to keep it,'
-        " delete [origin]"
-    ]
+    return set() if without == {"kind": "tcp"} else stated
 
 
 def least_give_up_s(scenario: Scenario) -> float:
@@ -221,9 +171,6 @@ def with_queues(scenario: Scenario) -> Scenario:
 
 
 def _with_model(scenario: Scenario, old: str, new: str) -> Scenario:
-    origin = scenario._origin
-    if origin is None or not origin.implied_model or scenario.network.model != old:
+    if scenario.network.model != old or not is_derived(scenario, MODEL):
         return scenario
-    copy = replace(scenario, network=replace(scenario.network, model=new))
-    copy._origin = replace(origin, transport_model=new)
-    return copy
+    return with_derived(scenario, {MODEL: new}, network=replace(scenario.network, model=new))

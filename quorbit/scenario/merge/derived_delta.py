@@ -7,10 +7,10 @@ from quorbit.consensus.replica import Replica
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, load_scenario_protocol, try_read_pace
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.default_length import has_default_length, with_default_length
-from quorbit.scenario.merge.origin import DELTA, DURATION, TIMEOUT, Origin
+from quorbit.scenario.merge.key_sources import is_default, is_derived, with_derived
+from quorbit.scenario.merge.origin import DELTA, DURATION, TIMEOUT
 from quorbit.scenario.merge.paced_times import paced_timeout_ms
 from quorbit.scenario.merge.run_length import convert_duration
-from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.shared_parameters import shared_parameters
 
@@ -23,23 +23,21 @@ def with_derived_delta(scenario: Scenario, protocol: type[Replica], delta_ms: fl
     keys = {"protocol": scenario.consensus.protocol, "parameters": shared_parameters(scenario), "delta_ms": delta_ms}
     times: dict[KeyPath, Any] = {DELTA: delta_ms}
     timeout_ms, pace = scenario.consensus.timeout_ms, try_read_pace(keys, protocol)
-    if pace is not None and is_derived(scenario, TIMEOUT, timeout_ms):
+    if pace is not None and is_derived(scenario, TIMEOUT):
         timeout_ms = times[TIMEOUT] = paced_timeout_ms(keys, protocol, pace) or timeout_ms
     changes: dict[str, object] = {
         "consensus": replace(scenario.consensus, **{str(path[-1]): value for path, value in times.items()})
     }
-    is_default = has_default_length(scenario)
-    if not is_default and is_derived(scenario, DURATION, scenario.duration_s):
+    has_no_length = has_default_length(scenario)
+    if not has_no_length and is_derived(scenario, DURATION):
         changes["duration_s"] = times[DURATION] = _duration_s(scenario, protocol, keys | {"timeout_ms": timeout_ms})
-    copy = replace(scenario, **changes)
-    copy._origin = (scenario._origin or Origin()).with_derived(times)
-    return with_default_length(copy) if is_default else copy
+    copy = with_derived(scenario, times, **changes)
+    return with_default_length(copy) if has_no_length else copy
 
 
 def _duration_s(scenario: Scenario, protocol: type[Replica], consensus: dict[str, Any]) -> float:
     """Convert the scenario's number of blocks again, with the keys in `consensus`."""
     origin = scenario._origin
-    assert origin is not None, "it records that the duration was derived"
     tables: dict[str, Any] = {"consensus": consensus, "duration_blocks": origin.duration_blocks}
     if origin.duration_limit_s is not None:
         tables["duration_s"] = origin.duration_limit_s
@@ -48,22 +46,16 @@ def _duration_s(scenario: Scenario, protocol: type[Replica], consensus: dict[str
     return float(tables.get("duration_s", scenario.duration_s))
 
 
-def is_derived(scenario: Scenario, path: KeyPath, value: object) -> bool:
-    """Return True if Quorbit, and not the user or a preset, has chosen `value` for the key at `path`."""
-    origin = scenario._origin
-    return value is not None and origin is not None and origin.derived.get(key_text(path)) == value
-
-
 def derives_delta(scenario: Scenario) -> bool:
     """Return True if a run has yet to fit Δ to the routes and blocks. With store and forward, contacts give it."""
-    return "delta_ms" not in scenario.consensus.model_fields_set and not scenario.network.store_and_forward
+    return is_default(scenario, DELTA) and not scenario.network.store_and_forward
 
 
 def lengthened_delta_ms(scenario: Scenario) -> float | None:
     """Return the Δ of a run's scenario, if routes or blocks have made it longer than the usual one."""
     delta_ms = scenario.consensus.delta_ms
     is_longer = delta_ms > DEFAULT_DELTA_MS and not scenario.network.store_and_forward
-    return delta_ms if is_longer and is_derived(scenario, DELTA, delta_ms) else None
+    return delta_ms if is_longer and is_derived(scenario, DELTA) else None
 
 
 def with_open_delta(scenario: Scenario) -> Scenario:

@@ -30,6 +30,8 @@ class Input(NamedTuple):
     settings: Sequence[Setting]
     sources: Sources
     to_run: bool = True
+    is_stored: bool = False
+    """True if `tables` are the values of a stored scenario."""
 
 
 @dataclass
@@ -44,12 +46,8 @@ class Layers:
     """The text of each override, by its key."""
     inherited: set[KeyPath] = field(default_factory=set)
     """The keys that have the value of `base`, and that the user has not set."""
-    stored_defaults: set[KeyPath] = field(default_factory=set)
-    """The keys of a stored file that no layer has given, and that keep the values with which they were stored."""
     constellation_of: dict[KeyPath, str] = field(default_factory=dict)
     """The name of the built-in constellation, for each key that it has filled in."""
-    unadapted: dict[KeyPath, Any] = field(default_factory=dict)
-    """The values that inherited keys had before `adapt`."""
     dropped_tables: list[int] = field(default_factory=list)
     """The numbers of the host groups with count = 0, in ascending order."""
     consensus_by_rank: list[dict[str, Any]] = field(default_factory=list)
@@ -58,6 +56,7 @@ class Layers:
     warnings: list[str] = field(default_factory=list)
     _ranks: dict[KeyPath, int] = field(default_factory=dict)
     _quiet_ranks: set[int] = field(default_factory=set)
+    _change_ranks: set[int] = field(default_factory=set)
     _list_by_rank: dict[int, int] = field(default_factory=dict)
 
     @classmethod
@@ -66,7 +65,7 @@ class Layers:
     ) -> Layers:
         """Put a preset under the `tables` of a file, and `settings` over them.
 
-        `unchanged` are the keys that the file itself has inherited, because it is a copy or was stored.
+        `unchanged` are the keys that the file itself has inherited, because it is a copy of a preset.
         """
         layers = cls(tables, sources.base)
         _expand_ground_rates(tables)
@@ -112,10 +111,8 @@ class Layers:
                 self._ranks.pop(each, None)
 
     def adapt(self, path: KeyPath, value: object) -> None:
-        """Change an inherited value. A stored scenario keeps the old one, from which a later change starts again."""
-        if value != self.get(path):
-            self.unadapted[path] = self.get(path)
-            table_at(self.tables, *path[:-1])[str(path[-1])] = value
+        """Change an inherited value."""
+        table_at(self.tables, *path[:-1])[str(path[-1])] = value
 
     def inherit(self, path: KeyPath, value: object) -> None:
         """Set a key that takes the place of an inherited one."""
@@ -138,7 +135,9 @@ class Layers:
         """Return the keys that the user has written and that have not been dropped, without their tables."""
         keys = {path for path in self._ranks if isinstance(path[-1], str)}
         tables = {path[:length] for path in keys for length in range(len(path))}
-        return frozenset(filter(self.is_own, keys - tables))
+        return frozenset(
+            path for path in keys - tables if self.is_own(path) and self._ranks[path] not in self._change_ranks
+        )
 
     def _expand_names(
         self, lines: dict[KeyPath, int], settings: Sequence[Setting], unchanged: Collection[KeyPath]
@@ -209,6 +208,8 @@ class Layers:
         self._list_by_rank[rank] = setting.list_number
         if setting.is_quiet:
             self._quiet_ranks.add(rank)
+        if setting.is_change:
+            self._change_ranks.add(rank)
         self._ranks = {each: old for each, old in self._ranks.items() if each[: len(path)] != path}
         outer = [path[:length] for length in range(1, len(path))]
         for each in (*outer, *(inner for inner, _ in walk(self.get(path), path))):

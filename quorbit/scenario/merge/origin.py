@@ -1,10 +1,10 @@
 """The table `[origin]` of a stored scenario, which says which of its values Quorbit chose, and not the user.
 
-It has only the keys whose values can follow other keys. A value that no longer matches was edited, and is the user's.
+A value that no longer matches its record was edited, and is the user's. `key_sources.py` answers from this record.
 """
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Mapping
 from copy import replace
 from hashlib import blake2b
 from typing import Any, Final
@@ -27,10 +27,14 @@ LATENESS: Final = ("mqtt", "lateness_budget_ms")
 VERIFICATION: Final = ("compute", "verification")
 SIZE_SCOPE: Final = ("workload", "block_bytes_of")
 SHARING: Final = ("workload", "share_interval_ms")
+MODEL: Final = ("network", "model")
+TRANSPORT: Final = ("network", "transport")
+TRANSPORT_KIND: Final = (*TRANSPORT, "kind")
 ACCESS_PRESET: Final = ("network", "access_preset")
+ACCESS_DELAYS: Final = (("network", "access_delay_ms"), ("network", "access_jitter_ms"))
 PEERS: Final = ("network", "gossip", "peers")
 DISH_PHASE: Final = ("network", "reconfiguration_offset_s")
-TELLING_ZEROS: Final = (("network", "access_delay_ms"), ("network", "access_jitter_ms"), DISH_PHASE)
+TELLING_ZEROS: Final = (FIRST_LEADER, *ACCESS_DELAYS, DISH_PHASE)
 """The keys whose default is 0, but for which a written 0 keeps Quorbit from choosing another value."""
 _SINGLE_KEYS: Final = (DURATION, BLOCKS, DELTA, TIMEOUT, LATENESS, VERIFICATION, SIZE_SCOPE, SHARING, ACCESS_PRESET)
 
@@ -40,41 +44,36 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
 
     consensus_hash: str = ""
     """That of the stored `[consensus]`. Once that is edited, the stored times hold as they are written."""
-    duration_blocks: float | None = None
+    duration_blocks: int | float | None = None
     """The number from which `duration_s` was computed."""
-    duration_limit_s: float | None = None
+    duration_limit_s: int | float | None = None
     """The `duration_s` that was given beside that number."""
-    swapped: bool = False
-    """True if a real chain runs with another protocol than its own."""
-    extends: dict[str, str] = {}
-    """The built-in base class of a user's protocol, so that its code need not run if an override replaces it."""
     inherited: dict[str, Any] = {}
-    """The values that come from a preset or an example."""
-    unadapted: dict[str, Any] = {}
-    """What some of those were before they were adapted to other keys."""
+    """The values that come from a preset or an example, of the keys that can follow others."""
     derived: dict[str, Any] = {}
-    """The values that were left out, and computed from other keys or taken from a default."""
-    stated_transport: list[str] = []
-    """The keys of `[network.transport]` that were written, and not just stored as defaults."""
-    implied_transport: dict[str, Any] = {}
-    """The values that loading chose for the others."""
-    transport_model: str = ""
-    """The `network.model` with which those keys were stored. It shows whether the model was edited since."""
-    implied_model: bool = False
-    """True if loading chose that model."""
-    stated_leader: bool = False
-    """True if `first_leader = 0` was written, and not just stored as the default."""
+    """The values that Quorbit chose, and that a run may depend on having been chosen, as Δ or the model."""
+    filled_in: dict[str, Any] = {}
+    """The other values that loading chose, as the times of a `compute.preset`. Only warnings depend on this record."""
     stated_zeros: list[str] = []
-    """The same for those of `TELLING_ZEROS`."""
-    drawn_leader: int | None = None
-    """The `first_leader` that a study drew for a window."""
+    """Those of `TELLING_ZEROS` that were written, and not just stored as defaults. Only a file needs this record."""
     independent_draws: bool = False
-    """True if host groups and faults draw without regard to each other. Only a migration sets it."""
-    one_block_per_pass: bool = False
-    """True if that pace is derived even for replicas that are always connected. Only a migration sets it."""
+    """True if host groups draw without regard to each other. A migration sets it, so that old runs show their hosts."""
 
     def with_derived(self, values: Mapping[KeyPath, object]) -> Origin:
         return replace(self, derived=self.derived | {key_text(path): value for path, value in values.items()})
+
+    def with_only_derived(self, is_kept: Callable[[str], bool]) -> Origin:
+        """Return a copy in which the other derived values, and the run's length, count as written."""
+        derived = {key: value for key, value in self.derived.items() if is_kept(key)}
+        return replace(self, derived=derived, duration_blocks=None, duration_limit_s=None)
+
+    def has_chosen(self, path: KeyPath, value: object) -> bool:
+        key = key_text(path)
+        return value is not None and value in (self.derived.get(key), self.filled_in.get(key))
+
+    def has_inherited(self, path: KeyPath, value: object) -> bool:
+        as_stored = list(value) if isinstance(value, tuple) else value
+        return value is not None and as_stored == self.inherited.get(key_text(path))
 
     def as_table(self, tables: Mapping[str, Any]) -> dict[str, Any]:
         """Return `[origin]` for a file that has `tables`."""
@@ -87,20 +86,23 @@ def hash_consensus(tables: Mapping[str, Any]) -> str:
     return blake2b(json.dumps(keys, sort_keys=True, default=str).encode(), digest_size=4).hexdigest()
 
 
-def take_origin(tables: dict[str, Any]) -> Origin | None:
+def take_origin(tables: dict[str, Any]) -> Origin:
     """Remove `[origin]` from a parsed file, and return it. An invalid one stays, as an unknown key."""
     try:
         origin = msgspec.convert(tables.get(TABLE), Origin)
     except msgspec.ValidationError:
-        return None
+        return Origin()
     del tables[TABLE]
-    if origin.consensus_hash == hash_consensus(tables):
-        return origin
-    lengths = {"duration_blocks": None, "duration_limit_s": None}
-    return replace(origin, consensus_hash="", swapped=False, unadapted={}, derived={}, **lengths)
+    is_unedited = origin.consensus_hash == hash_consensus(tables)
+    return origin if is_unedited else origin.with_only_derived(is_no_time)
 
 
-def following_keys(tables: Mapping[str, Any]) -> list[KeyPath]:
+def is_no_time(key: str) -> bool:
+    """Return True for the derived keys that do not follow from `[consensus]`."""
+    return key.startswith("network.") or key == key_text(FIRST_LEADER)
+
+
+def _following_keys(tables: Mapping[str, Any]) -> list[KeyPath]:
     """Return the keys of `tables` whose values can follow other keys."""
     weights = [("committee", index, "weight") for index in range(len(tables_at(tables, "committee")))]
     resizable = (list, int, float) if find_preset(tables) else list  # only a preset says what one weight adds up to
@@ -113,40 +115,12 @@ def following_keys(tables: Mapping[str, Any]) -> list[KeyPath]:
     ]
 
 
-def record_origin(layers: Layers, *, swapped: bool, extends: Mapping[str, str]) -> Origin:
+def record_origin(layers: Layers) -> Origin:
     """Record the values that the merge has chosen. Call it before `duration_blocks` is converted."""
-    given = [path for path in following_keys(layers.tables) if path not in layers.stored_defaults]
-    chosen = [path for path in given if not layers.is_own(path)]
+    chosen = [path for path in _following_keys(layers.tables) if not layers.is_own(path)]
     return Origin(
         duration_blocks=layers.get(BLOCKS),
         duration_limit_s=None if layers.get(BLOCKS) is None else layers.get(DURATION),
-        stated_leader=layers.get(FIRST_LEADER) == 0,
-        stated_zeros=[key_text(path) for path in TELLING_ZEROS if layers.is_given(path) and layers.get(path) == 0],
-        swapped=swapped,
-        extends=dict(extends),
         inherited={key_text(path): layers.get(path) for path in chosen if path in layers.inherited},
-        unadapted={key_text(path): value for path, value in layers.unadapted.items()},
         derived={key_text(path): layers.get(path) for path in chosen if path not in layers.inherited},
     )
-
-
-def find_unedited(tables: Mapping[str, Any], recorded: Mapping[str, Any]) -> list[KeyPath]:
-    """Return the keys that still have the values in `recorded`, which is one of the dictionaries of an `Origin`."""
-    return [path for path in following_keys(tables) if value_at(tables, path) == recorded.get(key_text(path))]
-
-
-def undo_choices(tables: dict[str, Any], origin: Origin, overridden: Iterable[str]) -> set[KeyPath]:
-    """Take back what Quorbit chose, so that it chooses anew under the `overridden` keys. Return the inherited keys."""
-    for path in find_unedited(tables, origin.derived):
-        del table_at(tables, *path[:-1])[str(path[-1])]
-        if path == DURATION and origin.duration_blocks is not None:
-            tables.setdefault("duration_blocks", origin.duration_blocks)
-            if origin.duration_limit_s is not None:
-                tables["duration_s"] = origin.duration_limit_s
-    inherited = find_unedited(tables, origin.inherited)
-    # An override of one entry means the list as it is stored.
-    edits_a_weight = any(".weight." in key or ".weight[" in key for key in overridden)
-    for path in inherited:
-        if key_text(path) in origin.unadapted and not (edits_a_weight and path[-1] == "weight"):
-            table_at(tables, *path[:-1])[str(path[-1])] = origin.unadapted[key_text(path)]
-    return set(inherited)

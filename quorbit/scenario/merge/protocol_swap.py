@@ -12,7 +12,7 @@ from quorbit.scenario.checks.protocol import PARAMETERS, try_read_pace
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.conflicts import COMMAND, PROTOCOL
 from quorbit.scenario.merge.layers import FILE, Layers, find_preset, table_at, tables_at, value_at
-from quorbit.scenario.merge.origin import SIZE_SCOPE, Origin
+from quorbit.scenario.merge.origin import SIZE_SCOPE
 from quorbit.scenario.merge.paced_times import extend_timeout, fit_duration, fit_sharing, rounded, scale_with_pace
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Consensus
@@ -32,14 +32,11 @@ class _Leftover(NamedTuple):
     """The block interval, if the parameter sets that of all replicas."""
 
 
-def adapt_to_protocol(layers: Layers, protocol: type[Replica], origin: Origin) -> bool:
-    """Drop the parameters of replaced protocols. A real chain keeps its pace, and its inherited times follow that.
-
-    `origin` is that of a stored file. Return True if a real chain has another protocol than its own.
-    """
-    leftovers = _find_leftovers(layers, protocol, origin)
+def adapt_to_protocol(layers: Layers, protocol: type[Replica]) -> None:
+    """Drop the parameters of replaced protocols. A real chain keeps its pace, and its inherited times follow that."""
+    leftovers = _find_leftovers(layers, protocol)
     paces = [each for each in leftovers if each.interval_s is not None]
-    # In a stored file, the user's pace and the preset's have the same rank.
+    # In a copy of a preset, the user's pace and the preset's have the same rank.
     old_pace = max(
         paces, key=lambda each: (layers.rank(each.path), layers.is_own(each.path), each.interval_s), default=None
     )
@@ -47,7 +44,7 @@ def adapt_to_protocol(layers: Layers, protocol: type[Replica], origin: Origin) -
         for each in leftovers:
             _report(layers, each, _advise_pace(layers, protocol, each))
             layers.drop(each.path)
-        return False
+        return
     own = [each for each in leftovers if layers.is_own(each.path)]
     for each in leftovers:
         layers.drop(each.path)
@@ -56,23 +53,21 @@ def adapt_to_protocol(layers: Layers, protocol: type[Replica], origin: Origin) -
         if each is not carried and each.interval_s != 0:
             _report(layers, each)
     if (pace := read_shared_pace(layers.tables, protocol)) is None:
-        return False
+        return
     first, last = _name_in(layers.consensus_by_rank[0]), _name_in(layers.tables["consensus"])
     if first != last and layers.rank(_VALIDATION) < _swap_rank(layers):  # it is about another protocol
         layers.drop(_VALIDATION)
     fit_sharing(layers, pace)
-    first_base = origin.extends.get(first, first)
-    is_same = first == last or first_base == built_in_base(protocol)
+    is_same = first == last or first == built_in_base(protocol)
     if not is_same:
         # A copy of a preset may name another protocol than the one whose block size it has.
-        own_protocol = value_at(find_preset(layers.tables), PROTOCOL) or first_base
+        own_protocol = value_at(find_preset(layers.tables), PROTOCOL) or first
         _keep_load(layers, _load_known(own_protocol, in_file=True))
-    if is_same and not origin.swapped and old_pace is None:
+    if is_same and old_pace is None:
         scale_with_pace(layers, protocol, pace)
-        return False
-    extend_timeout(layers, protocol, pace)
-    fit_duration(layers, pace)
-    return True
+    else:
+        extend_timeout(layers, protocol, pace)
+        fit_duration(layers, pace)
 
 
 def read_shared_pace(tables: Mapping[str, Any], protocol: type[Replica]) -> Pace | None:
@@ -101,21 +96,21 @@ def _name_in(consensus: Mapping[str, Any]) -> str:
     return str(consensus.get("protocol", _PROGRAM if "command" in consensus else Consensus.model_construct().protocol))
 
 
-def _find_leftovers(layers: Layers, protocol: type[Replica], origin: Origin) -> list[_Leftover]:
+def _find_leftovers(layers: Layers, protocol: type[Replica]) -> list[_Leftover]:
     swap_rank = _swap_rank(layers)
     groups = range(len(tables_at(layers.tables, "committee")))
     tables: list[KeyPath] = [PARAMETERS, *(("committee", index, "parameters") for index in groups)]
     paths = [(*table, key) for table in tables for key in table_at(layers.tables, *table)]
-    found = (_as_leftover(layers, path, protocol, origin) for path in paths if layers.rank(path) < swap_rank)
+    found = (_as_leftover(layers, path, protocol) for path in paths if layers.rank(path) < swap_rank)
     return [each for each in found if each is not None]
 
 
-def _as_leftover(layers: Layers, path: KeyPath, protocol: type[Replica], origin: Origin) -> _Leftover | None:
+def _as_leftover(layers: Layers, path: KeyPath, protocol: type[Replica]) -> _Leftover | None:
     """Return None if the parameter means the same to `protocol`, or if no protocol has it, which validation reports."""
     key = str(path[-1])
     names = [_name_in(each) for each in layers.consensus_by_rank[layers.rank(path) : _swap_rank(layers)]]
     if key in protocol.Parameters.__struct_fields__:
-        first = _load_known(origin.extends.get(names[0], names[0]), in_file=True)
+        first = _load_known(names[0], in_file=True)
         # The same name means the same, unless the two protocols give it different roles.
         roles = {
             each.role
@@ -135,8 +130,7 @@ def _as_leftover(layers: Layers, path: KeyPath, protocol: type[Replica], origin:
             has_key = key in owner.Parameters.__struct_fields__
         if has_key:
             value = layers.get(path)
-            known = owner or _load_known(origin.extends.get(name, name), in_file=True)
-            is_pace = path[:2] == PARAMETERS and key in (pace_keys(known) if known else USUAL_NAMES)
+            is_pace = path[:2] == PARAMETERS and key in (pace_keys(owner) if owner else USUAL_NAMES)
             is_time = isinstance(value, int | float) and 0 <= value < 1e18
             return _Leftover(path, name, value / units_per_s(key) if is_pace and is_time else None)
     return None

@@ -7,7 +7,9 @@ from quorbit.consensus.pace import Pace
 from quorbit.consensus.replica import Replica
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, load_scenario_protocol, try_read_pace
+from quorbit.scenario.merge.key_sources import is_derived
 from quorbit.scenario.merge.layers import table_at
+from quorbit.scenario.merge.origin import DURATION
 from quorbit.scenario.merge.paced_times import rounded
 from quorbit.scenario.merge.protocol_swap import read_shared_pace
 from quorbit.scenario.mistakes import Mistake
@@ -55,15 +57,15 @@ def joins_flight(scenario: Scenario) -> bool:
 
 def given_blocks(scenario: Scenario) -> int | None:
     """Return `duration_blocks` as it was given, also if loading has turned it into `duration_s`."""
-    origin = scenario._origin
-    if origin is not None and origin.duration_blocks and origin.derived.get("duration_s") == scenario.duration_s:
-        return scenario.duration_blocks or round(origin.duration_blocks)
+    blocks = scenario._origin.duration_blocks
+    if blocks and is_derived(scenario, DURATION):
+        return scenario.duration_blocks or round(blocks)
     return scenario.duration_blocks
 
 
 def given_limit_s(scenario: Scenario) -> float | None:
     """Return the `duration_s` that was given beside `duration_blocks`."""
-    return None if scenario._origin is None else scenario._origin.duration_limit_s
+    return scenario._origin.duration_limit_s
 
 
 def find_longer_length(scenario: Scenario) -> str | None:

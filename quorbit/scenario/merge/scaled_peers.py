@@ -8,7 +8,7 @@ from typing import Any, Final
 from quorbit.example_menu import Example, chain_names
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.scenario.merge.layers import Layers, find_preset, tables_at, value_at
-from quorbit.scenario.merge.origin import PEERS, Origin
+from quorbit.scenario.merge.origin import PEERS
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.name_lookup import Places
@@ -43,7 +43,7 @@ def _peers_for_same_hops(preset: Mapping[str, Any], hosts: int) -> int:
 
 
 def has_size_of_preset(tables: Mapping[str, Any]) -> bool:
-    """Return True if a copied or stored preset has as many hosts in each group as the preset."""
+    """Return True if a copied preset has as many hosts in each group as the preset."""
     return _counts(tables) == _counts(find_preset(tables))
 
 
@@ -53,10 +53,7 @@ def _counts(tables: Mapping[str, Any]) -> list[Any]:
 
 
 def with_scaled_peers(scenario: Scenario, layers: Layers) -> Scenario:
-    """Fit the peers that a valid scenario has inherited from its preset to its number of replicas.
-
-    `[origin]` keeps the preset's value, from which a later change starts again.
-    """
+    """Fit the peers that a valid scenario has inherited from its preset to its number of replicas."""
     preset, network = find_preset(layers.tables), scenario.network
     if not preset or PEERS not in layers.inherited or network.dissemination != Gossip.name:
         return scenario
@@ -68,8 +65,5 @@ def with_scaled_peers(scenario: Scenario, layers: Layers) -> Scenario:
         return scenario
     gossip = replace(getattr(network, Gossip.name), peers=peers)
     copy = replace(scenario, network=replace(network, **{Gossip.name: gossip}))
-    origin, key = scenario._origin or Origin(), key_text(PEERS)
-    copy._origin = replace(
-        origin, inherited=origin.inherited | {key: peers}, unadapted=origin.unadapted | {key: rules.peers}
-    )
+    copy._origin = replace(scenario._origin, inherited=scenario._origin.inherited | {key_text(PEERS): peers})
     return copy

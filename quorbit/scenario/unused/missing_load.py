@@ -3,7 +3,6 @@
 from typing import Final
 
 from quorbit.consensus.byzantine import BEHAVIOURS
-from quorbit.migrations.scenarios import is_stored
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import Scenario
@@ -38,6 +37,6 @@ def refuse_missing_load(scenario: Scenario) -> None:
 
 
 def _is_new(scenario: Scenario, path: KeyPath) -> bool:
-    if scenario._input is None or not is_stored(scenario._input.tables):
+    if not scenario._sources.is_stored:
         return True
     return any(path[: len(each)] == each[: len(path)] for each in scenario._sources.overrides)

@@ -9,15 +9,16 @@ first leader also depends on the committee, since each replica gets its turn.
 from collections.abc import Iterable
 from copy import replace
 from datetime import datetime, timedelta
-from typing import Final
+from typing import Any, Final
 
 from quorbit.consensus.types import GOLDEN
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import Fault, Scenario, Walker
 from quorbit.scenario.dishes import SLOT_S, list_dish_faults
 from quorbit.scenario.files.booking_files import read_bookings
-from quorbit.scenario.load import with_drawn_leader
 from quorbit.scenario.merge.derived_delta import with_open_delta
+from quorbit.scenario.merge.key_sources import is_default, with_drawn_leader
+from quorbit.scenario.merge.origin import DISH_PHASE
 from quorbit.scenario.name_lookup import DRAWN, LABORATORY, Places
 
 DAY_S: Final = 86_400
@@ -45,7 +46,7 @@ def with_epochs(scenario: Scenario, start: datetime | None) -> Scenario:
     If a repetition then starts later, the satellites have moved on. Only Walker shells that do not set their own
     reference time (`epoch`) are changed. Bookings in seconds are pinned too, because they follow the satellites.
     """
-    shells = tuple(
+    shells: tuple[Any, ...] = tuple(
         replace(shell, epoch=start) if isinstance(shell, Walker) and shell.epoch is None else shell
         for shell in scenario.shell
     )
@@ -77,7 +78,7 @@ def _with_dish_phase(scenario: Scenario, offset_s: float) -> Scenario:
     """Shift the dishes' pauses, unless the user has. In step with a chain's slots, they always miss or always hit."""
     stations = [(station.name, station.dish) for station in scenario.ground_station]
     pauses = list(map(Fault.model_validate, list_dish_faults(stations, offset_s)))
-    if not pauses or "reconfiguration_offset_s" in scenario.network.model_fields_set:
+    if not pauses or not is_default(scenario, DISH_PHASE):
         return scenario
     network = replace(scenario.network, reconfiguration_offset_s=offset_s)
     own = (fault for fault in scenario.fault if not fault.of_dish)
@@ -96,7 +97,7 @@ def repetition(scenario: Scenario, number: int, start: datetime | None, over: tu
         return python_random(seed, f"repetition/{number}/{what}").randrange(below)
 
     scenario = with_open_delta(scenario)
-    changes: dict[str, object] = {}
+    changes: dict[str, Any] = {}
     if "season" in over and start is not None:
         changes["start"] = start = start + timedelta(days=draw("season", YEAR_DAYS))
     if "start" in over and start is not None:
@@ -114,4 +115,4 @@ def repetition(scenario: Scenario, number: int, start: datetime | None, over: tu
         if "places" in over and block.select in ("spread", *DRAWN) and block.on != LABORATORY:
             offset = draw(f"places/{place}", MOST)
         committee.append(replace(block, offset=offset))
-    return replace(scenario, **{**changes, "committee": tuple(committee)})
+    return replace(scenario, **changes, committee=tuple(committee))

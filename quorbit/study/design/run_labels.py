@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from quorbit.report.number_format import counted
 from quorbit.scenario import Scenario
 from quorbit.scenario.key_path import KeyPath
-from quorbit.scenario.merge.origin import Origin
+from quorbit.scenario.merge.key_sources import Source, source_of
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import label_of
 from quorbit.study.design.factors import Design, capitalise, join_words
@@ -165,7 +165,7 @@ def _describe_key(path: KeyPath, values: Sequence[Any], scenarios: Sequence[Scen
     design = design_of(variants, scenarios=scenarios).for_figures()
     noun = design.axis.label.noun
     phrases = [f"{noun}: default" if text is None else design.axis.spell_out(design.level(text)) for text in texts]
-    is_incidental = path[0] in _INCIDENTAL or _follows_others(key, scenarios)
+    is_incidental = path[0] in _INCIDENTAL or _follows_others(path, scenarios)
     rank = _Rank.LEADING if path == _PROTOCOL else _Rank.INCIDENTAL if is_incidental else _Rank.PLAIN
     return _Difference(noun, phrases if max(map(len, phrases)) <= LONGEST_PHRASE else (), rank)
 
@@ -188,8 +188,8 @@ def _as_toml(value: object) -> str:
     return str(value) if value == "inf" or _DATE.fullmatch(str(value)) else json.dumps(value, ensure_ascii=False)
 
 
-def _follows_others(key: str, scenarios: Sequence[Scenario]) -> bool:
+def _follows_others(path: KeyPath, scenarios: Sequence[Scenario]) -> bool:
     """Return True if no user wrote the key, so that it can differ only because others do."""
-    origins = [scenario._origin or Origin() for scenario in scenarios]
     bases = {each.real_chain.preset if each.real_chain else each.title for each in scenarios}
-    return all(key in origin.derived or (key in origin.inherited and len(bases) == 1) for origin in origins)
+    sources = {source_of(scenario, path) for scenario in scenarios}
+    return Source.WRITTEN not in sources and (Source.INHERITED not in sources or len(bases) == 1)

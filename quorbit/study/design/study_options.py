@@ -8,8 +8,8 @@ from functools import cached_property, partial
 from typing import Any
 
 from quorbit.network.tables.json_and_toml import parse_toml
-from quorbit.scenario import Scenario, ScenarioError, load_scenario
-from quorbit.scenario.load import changed_scenario
+from quorbit.scenario import Scenario, ScenarioError
+from quorbit.scenario.load import changed_scenario, load_for_study
 from quorbit.scenario.overrides import Setting, join_settings
 from quorbit.study.design.study_file import Study
 from quorbit.study.design.variants import Variant, Varied, drop_repeated_steps, variants_of
@@ -39,7 +39,7 @@ class MergedStudy:
         """
         sets, varies = given.get("settings", ()), given.get("vary", ())
         own = [Setting.read(each, f"{file}: set") for each in study.settings]
-        load = partial(load_scenario, study.scenario) if loaded is None else partial(changed_scenario, loaded)
+        load = partial(load_for_study, study.scenario) if loaded is None else partial(changed_scenario, loaded)
         tables = _tables(load, own) if study.vary or study.variants or varies else {}
         named = [
             each

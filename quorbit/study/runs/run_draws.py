@@ -5,7 +5,7 @@ scenario in `first-runs/`, whatever has changed them: a draw, a move to orbit, o
 """
 
 import tomllib
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -15,13 +15,12 @@ lazy from pyarrow import ArrowException, Table
 
 from quorbit.network.tables.json_and_toml import parse_toml
 from quorbit.result.parquet_files import read_parquet, write_parquet
+from quorbit.scenario.merge.changes import Change, apply_change, find_changes
 from quorbit.study.runs.first_runs import FIRST_RUNS, find_first_run, kept_keys
 lazy from quorbit.study.runs.row import Job, Row
 
 DRAWS_FILE: Final = Path(FIRST_RUNS, "draws.parquet")
 """It has a row for each run: its variant and key, the key of the variant's stored scenario, and the changes as TOML."""
-Change = dict[str, Any]
-"""The `path` of a key, and its new `value`. A change without a value removes the key."""
 
 
 class StoredTables(NamedTuple):
@@ -74,35 +73,3 @@ def _read_draw(folder: Path, row: Row) -> tuple[str, list[Change]]:
             if (draw["variant"], draw["key"]) == (row.variant, row.key):
                 return draw["first_key"], tomllib.loads(draw["changes"])["changes"]
     return row.key, []
-
-
-def find_changes(before: Any, after: Any, path: tuple[str | int, ...] = ()) -> Iterator[Change]:
-    """Yield the changes that turn one parsed TOML value into another."""
-    if before == after:
-        return
-    if isinstance(before, dict) and isinstance(after, dict):
-        for key in before:
-            if key not in after:
-                yield {"path": [*path, key]}
-        for key, value in after.items():
-            yield from find_changes(before.get(key), value, (*path, key))
-    elif _are_tables(before) and _are_tables(after) and len(before) == len(after):
-        for index, (old, new) in enumerate(zip(before, after, strict=True)):
-            yield from find_changes(old, new, (*path, index))
-    else:
-        yield {"path": list(path), "value": after}
-
-
-def _are_tables(value: object) -> bool:
-    return isinstance(value, list) and all(isinstance(item, dict) for item in value)
-
-
-def apply_change(tables: dict[str, Any], change: Change) -> None:
-    *outer, last = change["path"]
-    table: Any = tables
-    for key in outer:
-        table = table[key]
-    if "value" in change:
-        table[last] = change["value"]
-    else:
-        del table[last]

@@ -17,6 +17,7 @@ from quorbit.scenario import Scenario
 from quorbit.scenario.checks.protocol import load_scenario_attacks
 from quorbit.scenario.files.code_files import own_sources
 from quorbit.scenario.load import load_warnings
+from quorbit.scenario.models import values_toml
 from quorbit.scenario.unused.keys import unused_key_warnings
 
 
@@ -36,7 +37,7 @@ def run_key(scenario: Scenario) -> str:
         return secrets.token_hex(16)
     # A stored result has the warnings about unused input, which the resolved scenario no longer shows.
     warnings = (*load_warnings(scenario), *unused_key_warnings(scenario))
-    inputs = (source_digest(), sorted(code.items()), scenario.toml(), *warnings)
+    inputs = (source_digest(), sorted(code.items()), values_toml(scenario), *warnings)
     whole = blake2b(repr(inputs).encode(), digest_size=16)
     built_in = (_module_hash(each) for each in classes if is_ours(each.__module__))
     for part in (*built_in, *map(_data_hash, scenario.files())):

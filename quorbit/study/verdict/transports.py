@@ -4,7 +4,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from quorbit.scenario import Scenario
-from quorbit.scenario.merge.origin import Origin
+from quorbit.scenario.merge.key_sources import is_derived
+from quorbit.scenario.merge.origin import TRANSPORT_KIND
 from quorbit.study.design.factors import Design
 from quorbit.study.design.names import name_condition
 from quorbit.study.findings import Caveat
@@ -16,7 +17,7 @@ def note_transports(variants: Mapping[str, Scenario], design: Design) -> list[Ca
     """Return a note if some variants have TCP and others no connections, and the user has chosen neither."""
     if any(key.startswith(("network.model", "network.transport")) for each in design.values.values() for key in each):
         return []
-    implied = {name: each for name, each in variants.items() if "kind" in (each._origin or Origin()).implied_transport}
+    implied = {name: each for name, each in variants.items() if is_derived(each, TRANSPORT_KIND)}
     without = [name for name, each in implied.items() if each.network.transport.rules is None]
     if not 0 < len(without) < len(implied):
         return []

@@ -9,6 +9,8 @@ from typing import Any, Final, NamedTuple
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.data_files import read_rtts
+from quorbit.scenario.merge.key_sources import is_default
+from quorbit.scenario.merge.origin import ACCESS_DELAYS
 from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.scenario.unused.keys import excuse, unused_keys
 from quorbit.study.design.factors import join_words
@@ -79,7 +81,7 @@ def _ground_links(scenario: Scenario, world: StarlinkWorld) -> Iterator[str]:
 
 
 def has_own_access(scenario: Scenario) -> bool:
-    return not scenario.network.model_fields_set.isdisjoint(("access_delay_ms", "access_jitter_ms"))
+    return not all(is_default(scenario, path) for path in ACCESS_DELAYS)
 
 
 def finish_move(scenario: Scenario, study: Study) -> Scenario:
@@ -92,7 +94,7 @@ def finish_move(scenario: Scenario, study: Study) -> Scenario:
 def stands_still(scenario: Scenario) -> bool:
     if scenario.at_s is not None or scenario.duration_blocks:  # windows are about movement, and a few blocks are cheap
         return False
-    return scenario.duration_s > STILL_FROM_S and scenario.network.model_fields_set.isdisjoint(_MOTION)
+    return scenario.duration_s > STILL_FROM_S and all(is_default(scenario, ("network", key)) for key in _MOTION)
 
 
 def check_movable(scenario: Scenario, share: float | None, *, relay: bool = False) -> None:
