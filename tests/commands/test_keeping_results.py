@@ -169,3 +169,19 @@ def test_a_run_is_found_by_its_folder_or_a_file_in_it(tiny: Path) -> None:
     (folder / "blocks.parquet").unlink()
     with pytest.raises(typer.BadParameter, match="is damaged or incomplete"):
         read_run(folder)
+
+
+def test_a_stored_scenario_that_gives_another_run_says_so(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("lab.toml").write_text('duration_s = 0.2\ncommittee = [{ on = "laboratory", count = 4 }]\n')
+    assert main(["run", "lab.toml", "--set", 'network={model="fixed",delay_ms=10}', "--out", "run"]) == 0
+
+    def is_told(*options):
+        assert main(["run", "run/scenario.toml", *options]) == 0
+        return "this is not the run that was stored in run" in capsys.readouterr().err
+
+    assert not is_told()
+    stored = Path("run/scenario.toml")
+    stored.write_text(stored.read_text().replace("delay_ms = 10.0", "delay_ms = 12.0"))  # as a later model might
+    assert is_told()
+    assert not is_told("--seed", "2")
