@@ -7,7 +7,7 @@ or mapping, and its parts are its items. Those of a mapping are (key, value) pai
 
 import dataclasses
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from copy import replace
+from copy import copy, replace
 from itertools import count
 from typing import Any, Final
 
@@ -77,9 +77,19 @@ def map_parts(value: Any, change: Callable[[str, Any], Any]) -> Any:
     changes = {name: part for name, part in new.items() if part is not old[name]}
     if not changes:
         return value
+    if dataclasses.is_dataclass(value):
+        return _with_fields(value, changes)
     if is_record(value):
         return replace(value, **changes)
     return with_items(value, new.values())
+
+
+def _with_fields(value: Any, changes: dict[str, Any]) -> Any:
+    """Copy a dataclass without calling `__init__`, which would refuse or reset the fields that it does not take."""
+    changed = copy(value)
+    for name, part in changes.items():
+        object.__setattr__(changed, name, part)  # also if it is frozen
+    return changed
 
 
 def encode_with_sorted_sets(value: object) -> bytes:

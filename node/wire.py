@@ -10,7 +10,8 @@ from quorbit.consensus.message_parts import compound_parts, encode_with_sorted_s
 from quorbit.consensus.messages import Content, Message
 from quorbit.consensus.type_hints import Hint, field_hints, hints_within
 from quorbit.consensus.types import ReplicaId
-from quorbit.node.own_messages import signatures_in_fields
+from quorbit.node.own_messages import WRAPPERS, signatures_in_fields
+from quorbit.node.protocol_source import is_ours
 lazy from quorbit.network.arrays import IntArray
 
 ENCODED_SIGNATURE_BYTES: Final = 64
@@ -26,16 +27,27 @@ Aggregate = tuple[tuple[ReplicaId, ...], tuple[bytes, ...]]
 _AGGREGATE_FIELDS: Final = frozenset({"signers", "signatures"})
 _HAS_SETS: Final = WeakKeyDictionary[type[Message], bool]()
 """Whether each type of message so far can hold a set. Only those pay for sorting."""
+_WITHOUT_SETS: Final[set[type[Message]]] = set()
+"""The built-in types among them that cannot. These live for ever, and a plain set is faster to ask."""
 
 
 def encode(message: Message) -> bytes:
     """Encode `message` so that every process gets the same bytes, without which its signature would not hold."""
+    if type(message) in _WITHOUT_SETS or not _may_hold_set(message):
+        return _encode(message)
+    return encode_with_sorted_sets(message)
+
+
+def _may_hold_set(message: Message) -> bool:
     kind = type(message)
-    try:
-        has_sets = _HAS_SETS[kind]
-    except KeyError:
+    has_sets = _HAS_SETS.get(kind)
+    if has_sets is None:
         has_sets = _HAS_SETS[kind] = any(hint.is_subclass(Set) for hint in hints_within([Hint(kind)]))
-    return encode_with_sorted_sets(message) if has_sets else _encode(message)
+    if isinstance(message, WRAPPERS):  # it also wraps statements, whose types it does not declare
+        return has_sets or _may_hold_set(message.message)
+    if not has_sets and is_ours(kind.__module__):
+        _WITHOUT_SETS.add(kind)
+    return has_sets
 
 
 def decoder(messages: Sequence[type[Message]]) -> msgspec.msgpack.Decoder[Message]:

@@ -3,13 +3,16 @@
 import os
 import subprocess
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import msgspec
 import pytest
 
+from quorbit.consensus.groups import Within
 from quorbit.consensus.message_parts import encode_with_sorted_sets, map_parts, named_parts, parts_of
+from quorbit.consensus.messages import Message, Vote
+from quorbit.node.wire import encode
 
 
 class Struct(msgspec.Struct, frozen=True):
@@ -66,6 +69,29 @@ def test_a_record_that_checks_its_set_can_be_encoded():
             assert self.voters <= {1, 8}
 
     assert msgspec.msgpack.decode(encode_with_sorted_sets(Checked(frozenset([8, 1])))) == [[1, 8]]
+
+
+def test_a_dataclass_keeps_the_fields_that_its_constructor_does_not_take():
+    @dataclass
+    class Late:
+        voters: frozenset[int] = field(init=False)
+        round: int = field(default=0, init=False)
+
+    late = Late()
+    late.voters, late.round = frozenset([8, 1]), 7
+    assert msgspec.msgpack.decode(encode_with_sorted_sets(late)) == {"voters": [1, 8], "round": 7}
+
+
+def test_a_wrapper_sorts_the_set_of_a_statement_that_it_does_not_declare():
+    class Statement(Message, frozen=True, array_like=True):
+        voters: frozenset[int]
+
+    class Wrapper(Within[Vote], frozen=True):
+        pass
+
+    voters = frozenset([8, 1])
+    assert list(voters) == [8, 1]
+    assert encode(Wrapper(b"", Statement(voters))) == msgspec.msgpack.encode(Wrapper(b"", Statement((1, 8))))
 
 
 def test_sets_have_one_order_under_any_hash_seed():
