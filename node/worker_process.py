@@ -121,13 +121,16 @@ def worker_pool(
     workers: int, context: BaseContext, begin: Callable[[], None] | None = None
 ) -> Iterator[ProcessPoolExecutor]:
     """Provide a process pool whose workers call `begin`, and are terminated, even in mid-run, if the block raises."""
+    others = set(multiprocessing.active_children())  # those of the user's script or notebook
     # A script or a notebook that has edited a file probably means the new text, so its workers say to reload it.
     code = RecordedCode.of_this_process() if is_isolating() else None
     with ProcessPoolExecutor(workers, context, _begin_with, (code, begin)) as pool:
         try:
             yield pool
         except BaseException:
-            pool.terminate_workers()
+            # After `terminate_workers`, nothing could wait for the workers and the pool's thread to end.
+            for process in set(multiprocessing.active_children()) - others:
+                process.terminate()  # the pool treats this as a crash and shuts down
             raise
 
 

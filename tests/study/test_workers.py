@@ -1,6 +1,7 @@
 """No local worker idles while runs wait, and no more runs are made at once than fit into the memory."""
 
 import multiprocessing
+import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -9,6 +10,7 @@ import pytest
 
 from quorbit import load_scenario
 from quorbit.node.capacity import ASSUMED_FREE_BYTES, LIMITS_VARIABLE, shared_free_bytes
+from quorbit.node.worker_process import start_context, worker_pool
 from quorbit.study.runs import worker_count, workers
 from quorbit.study.runs.job_claims import JobClaims
 from quorbit.study.runs.job_runner import run_jobs
@@ -157,3 +159,18 @@ def test_processes_that_share_a_repetition_make_each_run_once(tmp_path):
     list(workers.on_all_cores([jobs], file, 2))
     rows = [read_row(line, file) for line in file.read_bytes().splitlines() if line]
     assert sorted((row.key, row.digest) for row in rows) == [(row.key, row.digest) for row in run_jobs(jobs)]
+
+
+@pytest.mark.validate
+def test_an_interrupted_pool_leaves_no_worker_and_no_thread():
+    def interrupt():
+        with worker_pool(2, start_context([])) as pool:
+            pool.submit(os.getpid).result()
+            pool.submit(time.sleep, 60)
+            raise KeyboardInterrupt
+
+    children, threads = set(multiprocessing.active_children()), set(threading.enumerate())
+    with pytest.raises(KeyboardInterrupt):
+        interrupt()
+    assert set(multiprocessing.active_children()) <= children
+    assert {each for each in threading.enumerate() if not each.daemon} <= threads
