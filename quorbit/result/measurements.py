@@ -4,10 +4,10 @@ from collections.abc import Mapping
 from copy import replace
 from dataclasses import dataclass
 from functools import partial
+from typing import TYPE_CHECKING
 
 import msgspec
 import numpy as np
-lazy from pyarrow import Table
 
 from quorbit.analysis.block_propagation import everywhere_ms
 from quorbit.analysis.handover_counts import estimate_counts, lasers_at_start, turns_until
@@ -45,6 +45,9 @@ from quorbit.world.run_settings import Setup, view_ns_of
 lazy from quorbit.bounds.reorg_theory import add_reversals
 lazy from quorbit.diagnosis.secret_branches import lasting_proposers
 
+if TYPE_CHECKING:  # the dataclass would load a lazy import before the run, whose peak memory would then include it
+    from pyarrow import Table
+
 
 @dataclass(frozen=True, kw_only=True)
 class Measurements:
@@ -54,8 +57,8 @@ class Measurements:
     counted: BlockMetrics
     """The blocks after a lead-in. Without one, these are all."""
     bound: BoundComparison
-    turns: Mapping[int, ReconfigurationCounts] | None
-    """The new links of each reconfiguration, by its time. None without satellites, or if too slow to count."""
+    reconfigurations: Mapping[int, ReconfigurationCounts] | None
+    """The new links of each one, by its time. None without satellites, or if too slow to count."""
     clients: ClientResults | None
     """None without a `[[client]]`."""
     engine: EngineMetrics
@@ -76,8 +79,8 @@ def measure(setup: Setup, watch: Watch, mempool: Pool, report: EngineReport) -> 
     counted = whole.since(report.since_ns, between_commits=report.counted_blocks is not None)
     bound, block_bounds = compare(setup, counted, by_epoch)
 
-    turns = turns_until(setup.world.network, report.reached_ns)
-    network = _network_metrics(setup, watch, report, turns)
+    reconfigurations = turns_until(setup.world.network, report.reached_ns)
+    network = _network_metrics(setup, watch, report, reconfigurations)
 
     clients = None
     if setup.scenario.client and isinstance(mempool, Lanes):
@@ -96,7 +99,7 @@ def measure(setup: Setup, watch: Watch, mempool: Pool, report: EngineReport) -> 
         whole=whole,
         counted=counted,
         bound=bound,
-        turns=turns,
+        reconfigurations=reconfigurations,
         clients=clients,
         engine=_engine_metrics(setup, report),
         consensus=consensus,
@@ -141,7 +144,7 @@ def block_metrics(setup: Setup, watch: Watch, until_ns: int) -> tuple[BlockMetri
 
 
 def _network_metrics(
-    setup: Setup, watch: Watch, report: EngineReport, turns: Mapping[int, ReconfigurationCounts] | None
+    setup: Setup, watch: Watch, report: EngineReport, reconfigurations: Mapping[int, ReconfigurationCounts] | None
 ) -> NetworkMetrics:
     """Compute the `network` part of a result: the traffic and the reconfigurations after any lead-in."""
     lasers = lasers_at_start(setup.world.network)
@@ -150,16 +153,16 @@ def _network_metrics(
     if report.lead_in is not None:
         carried = report.lead_in.usage_since(carried, report.reached_ns)
         receiver_down -= report.lead_in.receiver_down
-        if turns is not None:
-            turns = {at_ns: counts for at_ns, counts in turns.items() if at_ns >= report.since_ns}
+        if reconfigurations is not None:
+            reconfigurations = {at_ns: counts for at_ns, counts in reconfigurations.items() if at_ns >= report.since_ns}
     duration_s = (report.reached_ns - report.since_ns) / 1e9
-    found = network_metrics(carried, watch.block_log, duration_s, turns, receiver_down, lasers)
+    found = network_metrics(carried, watch.block_log, duration_s, reconfigurations, receiver_down, lasers)
 
     if carried.uplinks is not None:
         factor = mesh_factor(setup.scenario)
         rates_gbps = [gbps / factor for gbps in own_uplinks_gbps(setup.world)[: setup.hosts]]
         found = with_uplink_load(found, carried.uplinks, rates_gbps, setup.world.all_delays.endpoints, duration_s)
-    if turns is None and (estimate := estimate_counts(setup.world.network, report.reached_ns)) is not None:
+    if reconfigurations is None and (estimate := estimate_counts(setup.world.network, report.reached_ns)) is not None:
         found = replace(found, **estimate._asdict())
     return found
 

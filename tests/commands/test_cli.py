@@ -304,6 +304,12 @@ assert not heavy, heavy
 
 
 @pytest.mark.validate
+def test_the_library_for_tables_is_not_loaded_before_a_run():
+    script = "import sys, quorbit.virtual.simulation, quorbit.fuzz.campaign; sys.exit('pyarrow' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", script], cwd=ROOT, check=False).returncode == 0
+
+
+@pytest.mark.validate
 def test_a_laboratory_runs_without_what_only_geometry_and_gossip_need(tmp_path):
     script = f"""
 import sys
