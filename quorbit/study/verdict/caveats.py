@@ -508,9 +508,11 @@ def group_warnings(rows: Iterable[Row]) -> list[GroupedWarning]:
 
 def _warnings_beyond_footnotes(row: Row) -> list[str]:
     """Return a run's warnings, without those of caveats whose footnote says the same."""
-    in_footnotes = [each.warning for each in row.caveats if not each.detail or each.kind == SILENT_CONNECTIONS]
-    warnings = [with_fields(text, in_footnotes) for text in row.warnings]
-    return [str(each) for each in without(warnings, Kind.CAVEAT)]
+    in_footnotes = [each for each in row.caveats if not each.detail or each.kind == SILENT_CONNECTIONS]
+    of_caveats = [each.warning for each in in_footnotes]
+    warnings = [with_fields(text, of_caveats) for text in row.warnings]
+    topics = [(Kind.CAVEAT, each.kind) for each in in_footnotes]
+    return [str(each) for each in without(warnings, *topics)]
 
 
 def normalise_warning(text: str) -> str:
