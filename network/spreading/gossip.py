@@ -364,7 +364,7 @@ class Gossip(Dissemination):
         if not self._up(me):
             return
         have = rumour.have
-        skips_informed = self._rules.sleep_ns > 0
+        skips_informed = self._rules.sleep_ns > 0  # a sender that sleeps sends nothing to a peer that has the message
         _, peer = waiting.pop()
         if not (skips_informed and have[peer]):
             send(me, rumour, (peer,), now_ns)

@@ -152,6 +152,7 @@ class ShortcutTransport(LinkTransport):
             if others and not self._offer_as_calm(source, others, size_bytes, leaves_ns):
                 # Slow start spreads the load over several trips, but that counts only if nothing else is being sent.
                 trips = self._channel.least_trips(source, others, size_bytes, now_ns) if is_alone else 1
+                # It gets all targets, because the copies that are held up will load the links too.
                 heavy.update(self._light.refuse_few(source, targets, size_bytes, leaves_ns, trips))
         if not heavy:
             return self._direct.carry_few(source, targets, size_bytes, parcel, actions, now_ns)

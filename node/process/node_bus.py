@@ -110,7 +110,7 @@ class NodeBus(Forwarding):
         actions: object,
         now_ns: int,
     ) -> None:
-        """Queue the message `parcel` for the replicas `targets`, as a single MQTT message.
+        """Queue the message `parcel` for the replicas `targets`: as one MQTT message, unless it lists its receivers.
 
         `due_ns` holds the delivery time for each target. For a gossip message, `actions` identifies its kind.
         """

@@ -48,7 +48,7 @@ class RunDiagnosis:
 
     stop: Stop | None
     """When and why the chain stopped. None if it went on to the end."""
-    needed_blocks: int | None
+    advised_blocks: int | None
     """The `duration_blocks` to advise, if the run was too short and may count blocks."""
     timeouts: TimeoutAdvice
     catching_up: Verdict
@@ -62,10 +62,10 @@ def diagnose(setup: Setup, watch: Watch, mempool: Pool, report: EngineReport, me
     whole = measured.whole
     silences = report.silences(setup)
 
-    needed_blocks = None
+    advised_blocks = None
     if not report.partial and not measured.engine.in_real_time:
-        needed_blocks = find_needed_blocks(setup, measured.counted)
-    stop = None if setup.facts.chainless else _find_stop(setup, mempool, measured, needed_blocks)
+        advised_blocks = find_needed_blocks(setup, measured.counted)
+    stop = None if setup.facts.chainless else _find_stop(setup, mempool, measured, advised_blocks)
 
     caveats = [
         *find_forked_group(watch.group_forks.first_heights),
@@ -79,21 +79,21 @@ def diagnose(setup: Setup, watch: Watch, mempool: Pool, report: EngineReport, me
 
     return RunDiagnosis(
         stop=stop,
-        needed_blocks=needed_blocks,
+        advised_blocks=advised_blocks,
         timeouts=find_timeout_advice(setup, whole, measured.network),
         catching_up=catching_up_verdict(setup, watch, whole, report.work, measured.network, silences),
         caveats=caveats,
     )
 
 
-def _find_stop(setup: Setup, mempool: Pool, measured: Measurements, needed_blocks: int | None) -> Stop | None:
+def _find_stop(setup: Setup, mempool: Pool, measured: Measurements, advised_blocks: int | None) -> Stop | None:
     utilisation = measured.compute.utilisation
     return find_stop(
         setup,
         measured.whole,
         may_idle=is_idle(setup, measured.whole, mempool),
         busy_share=0.0 if utilisation is None else utilisation.p50,
-        needed_blocks=needed_blocks,
+        needed_blocks=advised_blocks,
     )
 
 

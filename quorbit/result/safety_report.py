@@ -33,7 +33,8 @@ def build_safety_report(
 
     verdicts = [*of_safety, *others]
     failed = [verdict for verdict in verdicts if not verdict.ok]
-    failed.sort(key=lambda verdict: verdict.kind != "safety")  # violations of safety are named first
+    # Violations of safety are named first, although some of the watch's checks are about liveness.
+    failed.sort(key=lambda verdict: verdict.kind != "safety")
     violations = [f"{verdict.name}: {sentence}" for verdict in failed for sentence in verdict.violations]
     if is_safe and not expects_safety:
         violations.append("the scenario expects a safety violation, but there was none")

@@ -370,12 +370,13 @@ def build_world(
 
     begin("linking satellites" if has_satellites else "linking hosts")
     placement = layout.placement
-    delays, all_delays = _delay_maps(drawn, placement.hosts, len(placement.tables), layout.topology, outages)
+    first_voters = len(placement.tables)
+    committee_delays, all_delays = _delay_maps(drawn, placement.hosts, first_voters, layout.topology, outages)
     world = World(
         scenario=drawn,
         constellation=layout.constellation,
         topology=layout.topology,
-        delays=delays,
+        delays=committee_delays,
         all_delays=all_delays,
         committee_tables=tuple(placement.tables),
         directory=layout.directory,
@@ -489,7 +490,7 @@ def _find_warnings(world: World, *, written: Scenario, to_run: bool, of_routes: 
 
     yield from booking_warnings(scenario, network.orbits)
     if world.hosts:
-        outages = outages_of(scenario, world.episodes)
+        outages = outages_of(scenario, world.episodes)  # only the run's own, without those before a window
         yield from route_warnings(
             scenario, world.delays, network, topology=world.topology, hosts=world.hosts, outages=outages
         )
@@ -572,6 +573,7 @@ def _refuse_other_network(wanted: Scenario, built: Scenario) -> None:
     # The episodes of recurring faults, such as eclipses, and the epochs are planned for the run's duration.
     if any(fault.recurs for fault in built.fault) or built.consensus.epochs:
         free_keys.remove("duration_s")
+    # A window that counts blocks inherits its links from the time before it, and one in seconds does not.
     if joins_flight(wanted) != joins_flight(built):
         free_keys.remove("duration_blocks")
     if wanted.consensus.epochs != built.consensus.epochs:

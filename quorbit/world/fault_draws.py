@@ -9,6 +9,7 @@ with `every_s` counts as lasting from its first window on. A named target is not
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import replace
 from math import inf
+from typing import Any
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.faults import Blackhole
@@ -62,8 +63,11 @@ def _draw_all(scenario: Scenario, directory: Directory, isls: Callable[[], IntAr
         order: list[int] = numpy_random(scenario.seed, f"fault/{number}").permutation(len(names)).tolist()
         others = [faults[each] for each in settled if _avoids(fault, scenario.fault[each])]
         order = _put_victims_last(order, names, others, directory)
-        keys = {"count": None, "share": None, "among": None} if fault.among or fault.share is not None else {}
-        faults[number] = replace(fault, **{"target": tuple(names[i] for i in sorted(order[:count])), **keys})
+        victims = tuple(names[i] for i in sorted(order[:count]))
+        if fault.among or fault.share is not None:
+            faults[number] = replace(fault, target=victims, count=None, share=None, among=None)
+        else:
+            faults[number] = replace(fault, target=victims)
         settled.append(number)
     return faults
 
@@ -123,13 +127,14 @@ def _needs_replicas(fault: Fault) -> bool:
 
 
 def _blackhole_of(fault: Fault) -> Fault:
-    unused = dict.fromkeys(
+    unused: dict[str, Any] = dict.fromkeys(
         Fault.model_fields.keys() - {"target", "window_s", "every_s", "during", "after_s", "avoid_after_s"}
     )
     del unused["protons_per_cm2_s"]
     if fault.idle:
         del unused["count"], unused["among"]
-    return replace(fault, **{**unused, "kind": Blackhole.name, "rate": fault.relay_loss})
+    changes: dict[str, Any] = unused | {"kind": Blackhole.name, "rate": fault.relay_loss}
+    return replace(fault, **changes)
 
 
 def _candidates(fault: Fault, directory: Directory, isls: Callable[[], IntArray]) -> Sequence[str]:

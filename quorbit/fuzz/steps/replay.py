@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from copy import replace
-from typing import Final
+from typing import Any, Final
 
 from quorbit.consensus.effects import Committed, Entered, Reason, Rejected
 from quorbit.consensus.messages import Block
@@ -64,7 +64,7 @@ def shrink_script(script: Script, check: str) -> tuple[Script, Trial]:
     return shorter[index], trial
 
 
-def _simpler_settings(script: Script) -> Iterator[dict[str, object]]:
+def _simpler_settings(script: Script) -> Iterator[dict[str, Any]]:
     if not any(step.verb in ("echo", "forge", "corrupt", "postdate", "certify", "rewind") for step in script.steps):
         yield {"byzantine": None, "behaviours": ()}
     yield {"behaviours": ()}

@@ -114,7 +114,7 @@ class Dispatcher:
             self._predict()
         if self._virtual is None:
             return False
-        was_cut_short = self._virtual.written is not None
+        was_cut_short = self._virtual.written is not None  # the user's code would have written a file
         if was_cut_short and not self._predicted:
             return False
         predicted = self._predicted.popleft() if self._predicted else None
