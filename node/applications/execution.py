@@ -25,7 +25,6 @@ import msgspec
 
 from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.types import ReplicaId
-from quorbit.node.applications.abci import AbciApplication, AbciError, AbciParameters
 from quorbit.node.applications.history import AppliedBlock, History, StateTransfer
 from quorbit.node.applications.interface import Application, Context, FinalBlock, Reply
 from quorbit.node.applications.registry import ApplicationConfig
@@ -34,6 +33,7 @@ from quorbit.node.effect_validation import short_repr
 from quorbit.node.random_streams import python_random
 from quorbit.node.store import Archive
 from quorbit.node.trace_observers import Execution, Trace
+lazy from quorbit.node.applications.abci import AbciApplication, AbciError, AbciParameters
 
 _encode = msgspec.msgpack.Encoder().encode
 _KEPT_SNAPSHOTS = 8

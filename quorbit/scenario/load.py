@@ -22,13 +22,13 @@ from quorbit.scenario.merge.kept_input import KeptInput, hash_values, take_input
 from quorbit.scenario.merge.key_sources import is_derived, with_derived
 from quorbit.scenario.merge.layers import Input, value_at
 from quorbit.scenario.merge.origin import FIRST_LEADER, TABLE
-from quorbit.scenario.merge.stored_values import build_from_stored_values, read_stored_values
 from quorbit.scenario.mistakes import ScenarioError, Sources, key_text, printable_text
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.scenario.overrides import Setting, join_settings, settings_of
 from quorbit.scenario.toml_line_numbers import index_lines
 from quorbit.scenario.validation.misnamed_tables import correct_headers
+lazy from quorbit.scenario.merge.stored_values import build_from_stored_values, read_stored_values
 
 _GIVES_OTHER_VALUES: Final = "its input no longer gives them"
 

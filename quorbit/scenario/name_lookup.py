@@ -15,7 +15,6 @@ from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.cities import find_city, suggest_city
 from quorbit.scenario.epoch_keys import DEFAULT_VOTERS, Follower
-from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.data_files import DelayMatrix, read_regions
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.network_keys import Elements, Shell, Walker
@@ -23,6 +22,7 @@ from quorbit.scenario.place_names import PlaceNames, city_key
 from quorbit.scenario.quantities import did_you_mean, in_short, unknown_name_message
 lazy from quorbit.network.space.elements import median_epoch, read_elements
 lazy from quorbit.network.space.usable_satellites import fleet_at
+lazy from quorbit.scenario.files.contact_files import read_contacts
 
 GROUND: Final = "ground"
 TERRESTRIAL: Final = "terrestrial"

@@ -28,7 +28,6 @@ from quorbit.run_warnings import Kind, RunWarning, of_kind, without
 from quorbit.scenario import CommitteeTable, Fault, Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import load_scenario_attacks, load_scenario_protocol
 from quorbit.scenario.cities import cities, suggest_city
-from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.merge.derived_delta import derives_delta
 from quorbit.scenario.merge.key_sources import with_derived
 from quorbit.scenario.merge.run_length import joins_flight
@@ -70,6 +69,7 @@ from quorbit.world.network_objects import (
 from quorbit.world.replica_placement import plane_warnings, weights_of
 from quorbit.world.resource_estimate import check_needs, check_run_needs
 from quorbit.world.route_warnings import delta_span, route_warnings, short_delta_warning
+lazy from quorbit.scenario.files.contact_files import read_contacts
 
 MAX_SAMPLED_TIMES: Final = 20
 """Approximate limit on the number of times that are sampled to measure an outage's effect."""

@@ -13,13 +13,13 @@ from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.tables.pair_files import read_pair_rows
 from quorbit.run_warnings import Kind, RunWarning, of_kind
 from quorbit.scenario import Scenario
-from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.data_files import read_region_table, read_rtts, read_transactions
 from quorbit.scenario.load import load_warnings
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import in_short
 from quorbit.scenario.unused.keys import unused_key_warnings
 from quorbit.world.network_objects import stations_of, terrestrial_delays_ns
+lazy from quorbit.scenario.files.contact_files import read_contacts
 
 _FIBRE_KM_PER_MS: Final = SPEED_OF_LIGHT_KM_S / 1000 / 1.468
 """Speed of light in a fibre's core, by the refractive index of Corning's SMF-28 at 1,550 nm."""

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Iterator
 
-from quorbit.node.applications.abci import parse_address
 from quorbit.node.applications.interface import Application
 from quorbit.node.applications.registry import ABCI, APPLICATIONS, load_application
 from quorbit.node.protocol_registry import advise_on_file_name
@@ -12,6 +11,7 @@ from quorbit.scenario.checks.protocol import check_parameters
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import did_you_mean
+lazy from quorbit.node.applications.abci import parse_address
 
 
 def check_application(places: Places) -> Iterator[Mistake]:

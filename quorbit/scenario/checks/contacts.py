@@ -6,13 +6,13 @@ from math import isinf
 from quorbit.network.tables.table_files import TableError
 from quorbit.network.tables.text_files import describe_files
 from quorbit.scenario.files.booking_files import booking_mistake, read_bookings
-from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.time_windows import format_timestamp, unix_ns
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.scenario.quantities import seconds, unknown_name_message
+lazy from quorbit.scenario.files.contact_files import read_contacts
 
 
 def check_contact_file(places: Places) -> Iterator[Mistake]:

@@ -22,10 +22,10 @@ from quorbit.example_menu import example_names
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.base import Table
 from quorbit.scenario.key_path import KeyPath
-from quorbit.scenario.merge.changes import apply_change, find_changes
 from quorbit.scenario.merge.layers import Input, table_at, value_at, walk
 from quorbit.scenario.mistakes import Sources, value_text
 from quorbit.scenario.overrides import FILE_KEYS, FOLDER_KEYS, Setting, join_settings, key_parts
+lazy from quorbit.scenario.merge.changes import apply_change, find_changes
 
 INPUT: Final = "input"
 INPUT_COMMENT: Final = "# A record of what was written, from which --set starts. Make your edits in the tables above."

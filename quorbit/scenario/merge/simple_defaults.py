@@ -6,10 +6,10 @@ from pathlib import Path
 from pydantic import TypeAdapter, ValidationError
 
 from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES
-from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.merge.layers import tables_at
 from quorbit.scenario.quantities import Horizon, existing_file
+lazy from quorbit.scenario.files.contact_files import read_contacts
 
 
 def fill_in_limits(tables: dict[str, object]) -> None:

@@ -19,13 +19,13 @@ from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.network_keys import PATTERNS, GslRate, StationGslRate, WalkerDelta, pattern_of
 from quorbit.scenario.quantities import MISTAKE, Verbatim, did_you_mean, invalid_value_reason
-from quorbit.scenario.validation.key_hints import (
+from quorbit.scenario.validation.table_types import SHELL_KINDS, key_types, single_table, table_in_array
+from quorbit.scenario.validation.usual_keys import list_usual_keys
+lazy from quorbit.scenario.validation.key_hints import (
     find_meant_key,
     hint_for_key,
     hint_for_override,
 )
-from quorbit.scenario.validation.table_types import SHELL_KINDS, key_types, single_table, table_in_array
-from quorbit.scenario.validation.usual_keys import list_usual_keys
 
 MISSING = {
     "on": 'missing; "orbit", "ground", "terrestrial", "laboratory" or the name of a shell',

@@ -6,9 +6,9 @@ from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import Input
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import Scenario
-from quorbit.scenario.validation.key_hints import find_meant_key
 from quorbit.scenario.validation.table_types import inner_tables, key_types, table_in_array
 from quorbit.scenario.validation.usual_keys import table_header
+lazy from quorbit.scenario.validation.key_hints import find_meant_key
 
 
 def correct_headers(given: Input) -> tuple[Input, list[Mistake]]:
