@@ -15,7 +15,7 @@ from quorbit.report.figures.value_curves import values
 from quorbit.report.page.run_page import report_page
 from quorbit.report.summary import render_summary
 from quorbit.report.trace.excerpts import around_failure
-from quorbit.result import build_result
+from quorbit.result import build_result, run_diagnosis
 from quorbit.study.metrics.success import judge_success
 from tests.report.test_page import Text
 from tests.simulation.chainless import Shard, Staggered, crash, scenario
@@ -89,8 +89,9 @@ def test_a_finish_that_a_busy_processor_reaches_after_the_limit_does_not_count()
 
 
 def test_an_algorithm_without_an_end_runs_for_its_length_and_gives_its_values(monkeypatch):
-    for diagnosis in ("find_stop", "measure_stalls", "cause_warnings"):
-        monkeypatch.delattr(build_result, diagnosis)
+    monkeypatch.delattr(build_result, "measure_stalls")
+    monkeypatch.delattr(run_diagnosis, "find_stop")
+    monkeypatch.delattr(run_diagnosis, "cause_warnings")
     result = simulate(scenario("Endless"), cross_check=True)
     assert (result.outcome.kind, result.engine.virtual_s, result.ok) == ("unfinished", 60, True)
     assert (progress_of(result).applies, result.warnings, judge_success(result)) == (False, [], 0)
