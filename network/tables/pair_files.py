@@ -29,7 +29,7 @@ _NO_VALUE: Final = re.compile(r"(?i)nan|n/?a|null|none|-")
 _WITH_ATTRIBUTES: Final = re.compile(r"(\S+) (\S+) (\{.*\}) *")
 """Matches a line of an edge list of networkx, such as `0 1 {'weight': 2.5}`."""
 _ATTRIBUTE: Final = re.compile(r"'([^']+)': (?:np\.\w+\()?'?([^\s')}]*)")
-_ONE_TIME: Final = "keep only the rows of one time"
+_ONE_TIME: Final = "keep only the rows of one time, or delete the column to use them all"
 _ROW_MEANINGS: Final = (
     *LINK_DOWN,
     RowMeaning("status|state", "0"),

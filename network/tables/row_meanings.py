@@ -29,9 +29,9 @@ _TRUE: Final = "1|t|true|y|yes|wahr|vrai"
 _STATUS: Final = "(validator|bond|link)?(status|state)"
 
 NOT_IN_USE: Final = (
-    RowMeaning("(is)?(active|enabled|bonded)", _FALSE),
-    RowMeaning("(is)?(inactive|disabled|jailed|tombstoned|cancell?ed|deleted)", _TRUE),
-    RowMeaning(_STATUS, "inactive|disabled|jailed|tombstoned|cancell?ed"),
+    RowMeaning("(validator)?(is)?(active|enabled|bonded|inactiveset)", _FALSE),
+    RowMeaning("(validator)?(is)?(inactive|disabled|jailed|tombstoned|cancell?ed|deleted)", _TRUE),
+    RowMeaning(_STATUS, "inactive|disabled|jailed|tombstoned|slashed|decommissioned|cancell?ed"),
     RowMeaning(_STATUS, "(bond_status_)?unbond(ed|ing)"),  # Cosmos
     RowMeaning(_STATUS, "exited|(pending|exited|withdrawal)_.*"),  # Ethereum
 )
@@ -41,8 +41,8 @@ LINK_DOWN: Final = (
     RowMeaning("(is)?(up|online|connected|available)", _FALSE),
     RowMeaning(_STATUS, "down|off|offline|disconnected|failed|false"),
 )
-NOT_ONE: Final = r"(?!1$)\d[\d.,' ]*(e[-+]?\d+)?|\[.*"
-"""Matches the cells of a count or a rate: a number other than 1, or a list in JSON."""
+NOT_ONE: Final = r"(?!1$)\d[\d.,' ]*(e[-+]?\d+)? ?([trq]ps|[a-z]*/s)?|\[.*"
+"""Matches the cells of a count or a rate: a number other than 1, one with the unit of a rate, or a list in JSON."""
 WINDOW: Final = "(start|begin|end|stop|until)(time)?(m?s|utc)?"
 """Matches the heading of a column with the start or end time of a link."""
 _SNAPSHOT: Final = "(t|at|time|timestamp|timestep|step|snapshot|epoch|date|datetime)([mun]?s|sec|seconds|min|utc|id)?"

@@ -58,8 +58,12 @@ def two_validators(heading, first, second, stakes=(5, 7)):
     [
         *(
             (times_ms, f"at_s,{heading}\n0,1\n1,145.5\n", 3, heading)
-            for heading in ("tps", "Requests/s", "tx_per_s", "count", "rate", "nTx", "num_txs", "Total Request Count")
+            for heading in (
+                *("tps", "Requests/s", "tx_per_s", "count", "rate", "nTx", "num_txs", "Total Request Count", "cnt"),
+                *("avg_tps", "rate_per_s", "Throughput (tps)", "rate (tx/s)", "TxCnt", "No. of transactions"),
+            )
         ),
+        (times_ms, "at_s,rate\n0,145 tx/s\n", 2, "rate"),
         (times_ms, "at_s,tx_count\n0,0\n1,1\n", 2, "tx_count"),
         (times_ms, "id,hash,time,transaction_count\n7,00ab,2026-03-20 00:07:00,2950\n", 2, "transaction_count"),
         (times_ms, "Blockno,UnixTimestamp,Txn\n7,1790000000,152\n", 2, "Txn"),
@@ -74,6 +78,9 @@ def two_validators(heading, first, second, stakes=(5, 7)):
         (links, "0 1 {'km': 2.5, 'active': True}\n1 2 {'km': 2.5, 'active': False}\n", 2, "active"),
         (read_peers, "from,to,connected\n0,1,yes\n1,2,no\n", 3, "connected"),
         (validators, two_validators("jailed", "FALSE", "TRUE"), 3, "jailed"),
+        (validators, two_validators("validator.jailed", "false", "true"), 3, "validator.jailed"),
+        (validators, two_validators("in_active_set", "true", "false"), 3, "in_active_set"),
+        (validators, two_validators("status", "active_online", "slashed"), 3, "status"),
         (validators, two_validators("isActive", 1, 0), 3, "isActive"),
         (validators, two_validators("status", "BOND_STATUS_BONDED", "BOND_STATUS_UNBONDING"), 3, "status"),
         (validators, two_validators("status", "active_ongoing", "exited_slashed"), 3, "status"),
@@ -102,6 +109,8 @@ def test_a_column_that_changes_what_a_row_means_is_refused(write, read, content,
         (times_ms, "at_s,tx_hash,transaction_count\n0,0xab,152\n", [0]),
         (times_ms, "at_ms,timestamp\n5,1790000000\n", [5]),
         (times_ms, "time_ms,date\n1790000000000,2026-09-21\n1790000000250,2026-09-21\n", [0, 250]),
+        (times_ms, "time_s,date\n0,2026-09-21\n0.5,2026-09-21\n", [0, 500]),
+        (times_ms, "hash,txn,block,at_s,https\n0xab,5,7,0,0\n", [0]),
         (times_ms, "time_ms,time_s\n250,0.25\n", [250]),
         (links, "time_s,source,target\n0,0,1\n0.0,1,2\n", ["0~1", "1~2"]),
         (links, "time_s,source,target,km\n0,0,1,5\n0,1,2,6\n60,0,1,7\n60,1,2,8\n", ["0~1", "1~2"]),

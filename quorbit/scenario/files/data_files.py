@@ -51,12 +51,18 @@ _TRACE_STAMP: Final = Column(
 """The time as public exports name it. It is read only in a file without `_TRACE_TIME`."""
 _TRACE_SIZE: Final = Column("bytes", also=("size", "byte"), fallbacks=("length",), units=BYTES, holds="whole numbers")
 _TRANSACTIONS: Final = "(txs?|txns?|transactions?|requests?|reqs?)"
-_AMOUNTS: Final = (
-    "[trq]ps|(total)?(txs|txns|transactions|requests)"
-    f"|(n|num|numberof){_TRANSACTIONS}|(total)?{_TRANSACTIONS}(count|rate|s|sec|per(s|sec|second|min|minute|block))"
+_PER_TIME: Final = "per(s|sec|second|min|minute|block)"
+_PREFIXES: Final = "(total|avg|average|mean|peak|max|min|target|offered|rate|load|throughput)*"
+_AMOUNTS: Final = "|".join(
+    (
+        f"{_PREFIXES}([trq]ps|txs|txns|transactions|requests)",  # avg_tps, "rate (tx/s)"
+        f"{_PREFIXES}{_TRANSACTIONS}(count|cnt|rate|s|sec|{_PER_TIME})",  # TxCnt, tx_per_s
+        f"(n|num|numberof|noof){_TRANSACTIONS}",  # nTx, "No. of transactions"
+        f"(count|rate|load){_PER_TIME}",  # rate_per_s
+    )
 )
 """Matches the heading of a column that says how many transactions a row stands for."""
-_VAGUE_AMOUNTS: Final = "count|rate|load|throughput"
+_VAGUE_AMOUNTS: Final = "count|cnt|rate|load|throughput"
 """The same, unless the table has the hashes or the parties of transactions, as with a rate of exchange."""
 _DAY: Final = re.compile(r"\d+[-/.]\w+[-/.]\d+")
 _DAY_NS: Final = 86_400 * 10**9
@@ -188,8 +194,8 @@ def _list_amounts(header: Header) -> list[RowMeaning]:
     amounts = [_AMOUNTS]
     if not has_column("hash|signature|from|sender"):
         amounts.append(_VAGUE_AMOUNTS)
-    if has_column("block(no|number|height)?|height"):  # elsewhere, this is rather a transaction's own number
-        amounts.append("txn")
+        if has_column("block(no|number|height)?|height"):  # elsewhere, this is rather a transaction's own number
+            amounts.append("txn")
     remedy = "write a row for each, or give the client a transactions_per_s in place of its trace"
     return [RowMeaning(headings, NOT_ONE, remedy) for headings in amounts]
 
@@ -207,6 +213,9 @@ def _check_one_time(table: TableFile, header: Header) -> None:
         return
     place, unit = stamps[0]
     times, other_times = table.cells_under(header, [at, place])
+    is_one_day = len(set(other_times)) == 1 and _DAY.fullmatch(other_times[0])
+    if is_one_day:  # it cannot say when each transaction is submitted
+        return
     # A Unix time is no duration, and a small number without a unit is no time.
     if times and _is_small_number(table, times[0]) and (unit or not _is_small_number(table, other_times[0])):
         both = f'has the times "{heading}" and "{header.names[place]}", of which the first may be a duration'

@@ -53,7 +53,7 @@ _PING_COLUMNS: Final = (
 _CONTACT_TIMES: Final = RowMeaning(
     WINDOW,
     r"\d{1,9}([.,]\d+)?( ?m?s)?",
-    'for links that come and go, set network.model = "contacts"',
+    'for links that come and go, set network.model = "contacts"; for the times of measurements, delete the column',
     only_if_varied=True,
 )
 """A link's start or end in seconds. Dates and Unix times more often say when a delay was measured."""
