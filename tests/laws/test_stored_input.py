@@ -15,7 +15,7 @@ from quorbit.launch.clock_choice import with_chosen_clock
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.files.bundle_files import Portable
 from quorbit.scenario.load import changed_scenario, load_warnings, stored_scenario
-from quorbit.scenario.merge import default_network
+from quorbit.scenario.merge import default_network, kept_input
 from quorbit.scenario.merge.key_sources import Source, source_of
 from quorbit.scenario.merge.origin import DELTA, FIRST_LEADER, MODEL
 from quorbit.scenario.models import values_toml
@@ -199,6 +199,34 @@ def test_an_input_runs_no_code_that_the_values_do_not_name(tables, tmp_path):
     assert not mark.exists()
 
 
+def test_a_name_in_the_record_of_origins_allows_no_code(tmp_path):
+    mark = tmp_path / "was_run"
+    (tmp_path / "recorded.py").write_text(f"open({str(mark)!r}, 'w').close()")
+
+    def rename(stored):
+        record = stored.pop("input")
+        stored["origin"].setdefault("filled_in", {})["protocol"] = "recorded:Theirs"
+        record["tables"]["consensus"]["protocol"] = "recorded:Theirs"
+        stored["input"] = record | {"stored_hash": kept_input._hash(stored)}
+
+    file = edit(store(make_scenario(LAB), tmp_path), rename)
+    assert reasons(load_scenario(file, seed=2)) == ["its input names code that the run did not use"]
+    assert not mark.exists()
+
+
+def test_the_input_stays_usable_after_an_override_with_the_users_protocol_is_replaced(home, tmp_path):
+    (home / "swapped_out.py").write_text("from quorbit.consensus.protocols.pbft import Pbft\nclass Mine(Pbft): ...\n")
+    first = store(make_scenario(SHARE, ["consensus.protocol=swapped_out:Mine"]), tmp_path / "first")
+    second = store(load_scenario(first, ["consensus.protocol=hotstuff"]), tmp_path / "second")
+    changed = load_scenario(second, ["committee.count=16"])
+    assert (len(as_run(changed).fault[0].targets), reasons(changed)) == (4, [])
+
+
+def test_a_scenario_that_is_stored_without_its_files_still_finds_its_stations(home, tmp_path):
+    (file := tmp_path / "failed.toml").write_text(make_scenario(FROM_STATIONS).toml(), encoding="utf-8")
+    assert reasons(load_scenario(file, seed=2)) == []
+
+
 # -- studies and changes in Python ------------------------------------------------------------------------------------
 
 DISH = {"ground_station": [{"name": "Tokyo", "dish": "starlink"}]}
@@ -239,6 +267,13 @@ def test_a_change_in_python_becomes_an_override(tmp_path):
         load_scenario(store(slower, tmp_path), ["committee.count=16"]),
     ):
         assert (changed, reasons(changed)) == (expected, [])
+
+
+@pytest.mark.parametrize("change", [{"duration_s": 7.0}, {"duration_blocks": 7}])
+def test_a_change_of_one_length_in_python_keeps_the_other(change, tmp_path):
+    shorter = replace(load_scenario("small_pbft"), **change)
+    for changed in (changed_scenario(shorter, ["seed=2"]), load_scenario(store(shorter, tmp_path), seed=2)):
+        assert (changed, reasons(changed)) == (replace(shorter, seed=2), [])
 
 
 def test_a_change_that_no_override_can_make_stays_and_is_announced(tmp_path):

@@ -22,7 +22,7 @@ from quorbit.example_menu import example_names
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.base import Table
 from quorbit.scenario.key_path import KeyPath
-from quorbit.scenario.merge.layers import Input, table_at, value_at, walk
+from quorbit.scenario.merge.layers import Input, table_at, tables_at, value_at, walk
 from quorbit.scenario.mistakes import Sources, value_text
 from quorbit.scenario.overrides import FILE_KEYS, FOLDER_KEYS, Setting, join_settings, key_parts
 lazy from quorbit.scenario.merge.changes import apply_change, find_changes
@@ -30,6 +30,7 @@ lazy from quorbit.scenario.merge.changes import apply_change, find_changes
 INPUT: Final = "input"
 INPUT_COMMENT: Final = "# A record of what was written, from which --set starts. Make your edits in the tables above."
 _PROTOCOL: Final = ("consensus", "protocol")
+_APPLICATION: Final = ("application", "name")
 _COMMAND: Final = ("consensus", "command")
 _LOCAL_KEYS: Final = (
     _COMMAND,
@@ -41,6 +42,7 @@ _LOCAL_KEYS: Final = (
     ("program",),
 )
 """The keys that name programs, folders or accounts. A value that an override has replaced must not be stored."""
+_LENGTHS: Final = frozenset({"duration_s", "duration_blocks"})
 _STATION_FILE: Final = "ground_stations"
 
 Values = Mapping[str, Any]
@@ -76,6 +78,10 @@ class KeptInput(NamedTuple):
             except LookupError, TypeError:  # it changes something that only the run has added
                 return self.given, ""
             added = [self._override(each["path"], each["value"]) for each in changes if "value" in each]
+            # As an override, one length replaces the other, unless both are given together.
+            unchanged_lengths = _LENGTHS - {each.key for each in added}
+            if len(unchanged_lengths) == 1:
+                added += (self._override([key], values[key]) for key in unchanged_lengths if key in values)
             settings = join_settings(settings, added)
         return self.given._replace(settings=settings), _hash_plain(values)
 
@@ -167,13 +173,14 @@ def input_table(kept: KeptInput, stored: Values, files: Collection[Path], names:
     `files` are the scenario's data files, and `names` has the names of those that are copied.
     """
     given, loaded_hash = kept.with_changes_as_overrides()
-    new_names = {file: file.name for file in kept.station_files()} | {file: str(file) for file in files} | dict(names)
+    new_names = {file: str(file) for file in (*kept.station_files(), *files)} | dict(names)
 
     def for_storing(path: KeyPath, value: object) -> object:
         return "" if path in _LOCAL_KEYS else _rename_files(path, value, given.folder, new_names)
 
     # Reading takes the local keys from the values, so overrides of their parts are not needed, nor later changes.
     settings = [each for each in given.settings if not _changes_local_key(each)]
+    settings = _without_replaced_protocols(settings)
     given = _map_keys(given._replace(settings=settings), for_storing)
     table = _Stored(
         stored_hash=_hash(stored),
@@ -191,6 +198,17 @@ def input_table(kept: KeptInput, stored: Values, files: Collection[Path], names:
 
 def _as_stored(setting: Setting) -> _Override:
     return _Override(setting.key, setting.value, setting.list_number, setting.is_quiet)
+
+
+def _without_replaced_protocols(settings: Sequence[Setting]) -> list[Setting]:
+    """Drop each override with a user's protocol that a later one replaces, because its code is not stored."""
+    replaced = [each for each in settings if _sets_protocol(each)][:-1]
+    dropped = [each for each in replaced if each.value not in BUILT_IN]
+    return [each for each in settings if each not in dropped]
+
+
+def _sets_protocol(setting: Setting) -> bool:
+    return tuple(key_parts(setting.key)) == _PROTOCOL and isinstance(setting.value, str)
 
 
 def _changes_local_key(setting: Setting) -> bool:
@@ -248,7 +266,7 @@ def take_input(tables: dict[str, Any], folder: Path, sources: Sources) -> KeptIn
     settings.sort(key=lambda each: each.list_number)
     given = Input(stored.tables, folder.absolute(), settings, replace(sources, lines={}, base=stored.example))
     # Commands decide by the values whether they may run a stored scenario's code.
-    if not _names_of_code(stored.tables, settings) <= _names_of_code(tables):
+    if not _names_of_code(stored.tables, settings) <= _names_in_values(tables):
         return "its input names code that the run did not use"
     return KeptInput(_completed(given, tables), stored.loaded_hash, stored.dropped_groups)
 
@@ -261,16 +279,23 @@ def _as_settings(overrides: Sequence[_Override], *, is_change: bool) -> Iterator
         )
 
 
-def _names_of_code(tables: Values, settings: Sequence[Setting] = ()) -> set[str]:
+def _names_in_values(values: Values) -> set[str]:
+    """Return the protocol, the application and the behaviours of stored `values`, but no such name in a record."""
+    behaviours = [fault.get("behaviour") for fault in tables_at(values, "fault")]
+    names = [value_at(values, _PROTOCOL), value_at(values, _APPLICATION), *behaviours]
+    return {name for name in names if isinstance(name, str)}
+
+
+def _names_of_code(tables: Values, settings: Sequence[Setting]) -> set[str]:
     """Return the names of the protocols, attacks and applications that loading may import."""
     in_file = dict(walk(dict(tables)))
-    if any(tuple(key_parts(each.key)) == _PROTOCOL and isinstance(each.value, str) for each in settings):
+    if any(map(_sets_protocol, settings)):
         in_file.pop(_PROTOCOL, None)  # a file's protocol is not run if an override replaces it
     in_settings = [*walk(each.value, tuple(key_parts(each.key))) for each in settings]
     names = set()
     for path, value in (*in_file.items(), *in_settings):
         is_own_protocol = path[-1] == "protocol" and str(value) not in BUILT_IN
-        is_own_class = (path[-1] == "behaviour" or path == ("application", "name")) and ":" in str(value)
+        is_own_class = (path[-1] == "behaviour" or path == _APPLICATION) and ":" in str(value)
         if is_own_protocol or is_own_class:
             names.add(str(value))
     return names
