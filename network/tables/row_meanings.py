@@ -5,6 +5,8 @@ The cells decide, and not the heading alone: a list of validators of whom none i
 
 import re
 from collections.abc import Hashable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -47,6 +49,17 @@ WINDOW: Final = "(start|begin|end|stop|until)(time)?(m?s|utc)?"
 """Matches the heading of a column with the start or end time of a link."""
 _SNAPSHOT: Final = "(t|at|time|timestamp|timestep|step|snapshot|epoch|date|datetime)([mun]?s|sec|seconds|min|utc|id)?"
 _DECIMAL_ZEROS: Final = re.compile(r"(?<=\d),0{1,2}$")
+_IS_FINISHED_RUN: Final = ContextVar("reads the tables of a finished run", default=False)
+
+
+@contextmanager
+def reading_finished_run() -> Iterator[None]:
+    """Ignore unread columns within the block. A finished run has used all rows, and its pages must show that."""
+    before = _IS_FINISHED_RUN.set(True)
+    try:
+        yield
+    finally:
+        _IS_FINISHED_RUN.reset(before)
 
 
 class RowGuard:
@@ -98,6 +111,8 @@ def find_snapshots(header: Header, rows: Sequence[Row], described: Sequence[Hash
 
 
 def _find_unread(header: Header, headings: str) -> list[int]:
+    if _IS_FINISHED_RUN.get():
+        return []
     read = {match.place for matches in header.matches.values() for match in matches}
     found = (place for place, name in enumerate(header.names) if re.fullmatch(headings, name_key(name)))
     return [place for place in found if place not in read]

@@ -522,6 +522,7 @@ def _isls_at_start(topology: Topology | None) -> IntArray:
     return topology.links_at(-topology.constellation.epoch.flown_s).isl
 
 
+@_reporting_unreadable_tables()
 def world_for(scenario: Scenario, world: World) -> World:
     """Reuse a built world for another scenario with the same network. Raises ValueError if the network differs.
 

@@ -5,14 +5,14 @@ import json
 import networkx as nx
 import pytest
 
-from quorbit import ScenarioError, make_scenario
+from quorbit import Result, ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.network.tables.pair_files import read_pair_rows
 from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.data_files import read_delays, read_peers, read_transactions
 from quorbit.scenario.files.station_files import StationUse, read_stations
-from quorbit.world.build import build_world
+from quorbit.world.build import build_world, world_for
 
 
 @pytest.fixture
@@ -139,6 +139,27 @@ def test_a_count_of_nodes_does_not_matter_to_mere_places(write):
 def test_a_trace_with_a_timestamp_and_another_time_is_ambiguous(write, content):
     with pytest.raises(TableError, match=r':1: has the times "time_ms" and "timestamp.*may be a duration'):
         times_ms(write(content))
+
+
+def test_a_stored_run_shows_the_links_that_it_had_but_does_not_run_on_them_again(write, tmp_path):
+    ring = "source,target,active\n" + "".join(f"{each},{(each + 1) % 12},1\n" for each in range(12))
+    shell = {"planes": 1, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 53}
+    tables = {"shell": [shell | {"isl": str(write(ring))}], "committee": [{"on": "orbit", "count": 4}]}
+    simulate(make_scenario(tables, ["duration_s=1"])).write(tmp_path / "run")
+    (tmp_path / "run/table.csv").write_text(ring.replace("0,1,1", "0,1,0"))  # as an earlier release may have stored it
+    with pytest.raises(ScenarioError, match='under "active"'):
+        build_world(load_scenario(tmp_path / "run/scenario.toml"))
+    assert len(Result.read(tmp_path / "run").sky.topology.links_at(0).isl) == 12
+
+
+def test_a_refused_trace_of_a_stored_run_is_a_mistake_of_its_scenario(write, tmp_path):
+    client = {"at": "net/Tokyo", "trace": str(write("at_s,tps\n0,1\n"))}
+    committee = {"on": "terrestrial", "count": 4, "cities": {"Tokyo": 1}}
+    simulate(make_scenario({"duration_s": 1, "committee": [committee], "client": [client]})).write(tmp_path / "run")
+    (tmp_path / "run/table.csv").write_text("at_s,tps\n0,145\n")
+    stored = Result.read(tmp_path / "run")
+    with pytest.raises(ScenarioError, match='under "tps"'):
+        world_for(stored.scenario, stored.sky)
 
 
 def edge_list(data, **attributes):
