@@ -14,20 +14,27 @@ from quorbit.node.user_files.file_use import LIBRARY_FOLDERS, add_reads, count_r
 
 def list_opened(sources: Iterable[Source]) -> dict[str, str]:
     """Return the `stamp` of each such file by its name. One that was edited after it was read is not the run's."""
-    opened = {}
-    for source in sources:
-        read = use_of(_list_modules(source)).read
-        for name, path in select_shareable(source, read).items():
-            if read[path] == stamp(path):
-                opened[name] = read[path]
-    return opened
+    return {**_select_unchanged(source, use_of(_list_modules(source)).read) for source in sources}
+
+
+def list_still_unchanged(source: Source, opened: Mapping[str, str]) -> dict[str, str]:
+    """Return those of the files from an earlier `list_opened` that belong to `source`, and were not edited since."""
+    return _select_unchanged(source, _by_path(source, opened))
 
 
 def note_opened(sources: Iterable[Source], opened: Mapping[str, str]) -> None:
     """Record what `list_opened` has returned in a node or a worker."""
     for source in sources:
-        read = {os.path.abspath(source.root / name): each for name, each in opened.items()}
-        add_reads(_list_modules(source), read)
+        add_reads(_list_modules(source), _by_path(source, opened))
+
+
+def _by_path(source: Source, opened: Mapping[str, str]) -> dict[str, str]:
+    return {os.path.abspath(source.root / name): each for name, each in opened.items()}
+
+
+def _select_unchanged(source: Source, read: Mapping[str, str]) -> dict[str, str]:
+    shareable = select_shareable(source, read)
+    return {name: read[path] for name, path in shareable.items() if read[path] == stamp(path)}
 
 
 class OpenedOnNode:

@@ -73,7 +73,7 @@ def warn_if_not_repeated(file: Path, result: Result) -> None:
         stored = Result.read(file.parent)
         if not stored.engine.in_real_time and not same_run(stored, result):
             digests = f"its digest is {result.digest[:16]}, and the stored one is {stored.digest[:16]}"
-            why = "the scenario, the run's other files or Quorbit have changed since, or the protocol is not deterministic"
+            why = "Quorbit has changed since, a stored file was edited, or the protocol is not deterministic"
             warn([f"this is not the run that was stored in {file.parent}: {digests}; {why}"])
 
 

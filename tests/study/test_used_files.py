@@ -168,6 +168,32 @@ result.write("after")
     assert (stored_data("before"), stored_data("after")) == (["delay.txt"], [])
 
 
+def test_a_run_gets_no_file_that_a_later_run_has_read():
+    write_attack("import os\ndef read(): return int((HERE / os.environ['DELAYS']).read_text())")
+    Path("script.py").write_text("""
+import os
+from pathlib import Path
+from quorbit import simulate
+results = []
+for name, delay in [("delay.txt", "10"), ("delay.txt", "300"), ("data/delay.txt", "20")]:
+    os.environ["DELAYS"] = name
+    Path(name).write_text(delay)
+    results.append(simulate("lab.toml"))
+results[0].write("first")
+results[1].write("second")
+""")
+    assert run_python("script.py")[0] == 0
+    assert (stored_data("first"), stored_data("second")) == ([], ["delay.txt"])
+
+
+def test_a_resumed_study_does_not_store_an_edited_file_with_a_run_that_it_reuses(play):
+    write_attack(READERS["in a handler"])
+    assert play(STUDY)[0] == 0
+    Path("delay.txt").write_text("300")
+    assert play(STUDY.replace("--repeat 2", "--repeat 3 --resume"))[0] == 0
+    assert stored_data("study/first-runs") == []
+
+
 def test_another_commands_output_with_the_suffix_of_an_input_is_not_the_codes():
     source = {Path("late.py").absolute(): b"read('delay.txt')"}
     Path("theirs.txt").write_text("")

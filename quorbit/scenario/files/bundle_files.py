@@ -14,7 +14,7 @@ from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import ENTRY_POINT_GROUP, entry_point_of, files_of, is_kept_in, source_of
 from quorbit.node.protocol_source import KEPT, Source
 from quorbit.node.user_files.file_use import use_of
-from quorbit.node.user_files.opened_files import list_opened, select_shareable
+from quorbit.node.user_files.opened_files import list_opened, list_still_unchanged, select_shareable
 from quorbit.scenario.checks.protocol import attacks_of
 from quorbit.scenario.files.code_files import CodeFiles, sources_beside_protocol
 from quorbit.scenario.merge.key_sources import with_derived
@@ -112,7 +112,7 @@ def _protocol_files(scenario: Scenario, for_other_runs: bool) -> tuple[Path, dic
             return None
         return folder, {**name.command.snapshot(), **_as_package(name)}
     source = source_of(name, folder)
-    return None if source is None else (source.root, _modules(source, for_other_runs) | _as_package(name))
+    return None if source is None else (source.root, _modules(scenario, source, for_other_runs) | _as_package(name))
 
 
 def _application_files(scenario: Scenario, for_other_runs: bool) -> tuple[Path, dict[str, bytes]] | None:
@@ -123,7 +123,9 @@ def _application_files(scenario: Scenario, for_other_runs: bool) -> tuple[Path, 
     if table.folder is not None and is_kept_in(table.name, table.folder):
         return table.folder, _kept_files(table.folder)
     source = application_source(table.name, table.folder)
-    return None if source is None else (source.root, _modules(source, for_other_runs) | _as_package(table.name))
+    if source is None:
+        return None
+    return source.root, _modules(scenario, source, for_other_runs) | _as_package(table.name)
 
 
 def _attack_files(scenario: Scenario, name: str, for_other_runs: bool) -> tuple[Path, dict[str, bytes]] | None:
@@ -132,7 +134,7 @@ def _attack_files(scenario: Scenario, name: str, for_other_runs: bool) -> tuple[
     if folder is not None and is_kept_in(name, folder):
         return folder, _kept_files(folder)
     source = attack_source(name, folder)
-    return None if source is None else (source.root, _modules(source, for_other_runs) | _as_package(name))
+    return None if source is None else (source.root, _modules(scenario, source, for_other_runs) | _as_package(name))
 
 
 def _kept_files(folder: Path) -> dict[str, bytes]:
@@ -144,9 +146,12 @@ def _kept_files(folder: Path) -> dict[str, bytes]:
     return {path: file.read_bytes() for path, file in named.items() if "__pycache__/" not in path}
 
 
-def _modules(source: Source, for_other_runs: bool) -> dict[str, bytes]:
+def _modules(scenario: Scenario, source: Source, for_other_runs: bool) -> dict[str, bytes]:
     """Return the modules of `source` and the data files that they read, as {relative path: content}."""
-    opened = list_opened([source])
+    if scenario._opened is None or for_other_runs:
+        opened = list_opened([source])
+    else:  # a later run in this process may have read other files, or other versions
+        opened = list_still_unchanged(source, scenario._opened)
     named = select_shareable(source, CodeFiles([source]).list_named()) if for_other_runs else {}
     data = {name: (source.root / name).read_bytes() for name in sorted(opened.keys() | named.keys())}
     return data | {file.relative_to(source.root).as_posix(): content for file, content in source.files.values()}

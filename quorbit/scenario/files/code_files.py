@@ -14,6 +14,7 @@ from quorbit.node.protocol_registry import BUILT_IN, source_of
 from quorbit.node.protocol_source import Source, is_ours, is_script
 from quorbit.node.user_files.file_stamps import is_own_output
 from quorbit.node.user_files.file_use import STARTED_NS, add_output, module_key, use_of
+from quorbit.node.user_files.opened_files import list_opened
 from quorbit.node.user_files.unseen_files import (
     has_compiled_code,
     list_named_paths,
@@ -45,6 +46,16 @@ def own_sources(scenario: Scenario) -> list[Source]:
     is_module = name not in BUILT_IN and not isinstance(name, CommandName)
     protocol = source_of(name, scenario.consensus.protocol_folder) if is_module else None
     return sources if protocol is None else [protocol, *sources]
+
+
+def with_opened_files(scenario: Scenario) -> Scenario:
+    """Return the scenario of a run that has just ended, with a record of the files that its code has opened."""
+    sources = own_sources(scenario)
+    if not sources:
+        return scenario
+    finished = scenario.model_copy()
+    finished._opened = list_opened(sources)
+    return finished
 
 
 class CodeFiles:

@@ -208,6 +208,7 @@ def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execu
 
 def _note_files(scenario: Scenario, row: Row) -> None:
     """Record the files of a worker's run in this process, which stores the scenario."""
+    scenario._opened = row.opened or None  # rows of earlier formats have no such record
     if row.opened:
         note_opened(own_sources(scenario), row.opened)
     if row.written is not None:
