@@ -5,14 +5,15 @@ Votes are all that is not a proposal.
 """
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from quorbit.checks.invariants import Verdict, progress_verdict
+from quorbit.consensus.fetcher import TURN_DELTAS
 from quorbit.consensus.protocols.streamlet import Streamlet
 from quorbit.protocol import Block, QuorumCertificate
 from tests.cases import same_examples
-from tests.simulation.epochs import Epochs, Schedule
+from tests.simulation.epochs import DELTA_NS, EPOCH_NS, Epochs, Schedule
 
 quick = settings(max_examples=100, derandomize=same_examples())
 
@@ -80,13 +81,23 @@ def test_two_epochs_in_a_row_are_not_enough() -> None:
 
 @pytest.mark.validate
 @given(seed=st.integers(0, 2**32 - 1), epochs=st.integers(1, 8))
+@example(seed=2_058_868_276, epochs=8)  # a lost request for a block is repeated only twelve epochs later
 @quick
 def test_four_synchronous_epochs_make_a_new_block_final(seed: int, epochs: int) -> None:
-    """T14, whatever was lost before: with certificates echoed on demand as with the paper's echo of everything."""
+    """T14, whatever was lost before: with certificates echoed on demand as with the paper's echo of everything.
+
+    The paper's messages are only late, and have all arrived when synchrony begins. Here they are lost, so it begins
+    once each pending fetch has made its next request.
+    """
     run = Schedule.drawn(seed, epochs, twins=0).play(Streamlet)
+    due_ns = max((gap.fetcher.due_ns for replica in run.replicas for gap in replica._missing.values()), default=0)
+    assert due_ns <= epochs * EPOCH_NS + TURN_DELTAS * DELTA_NS
+    while run.epoch * EPOCH_NS <= due_ns:
+        run.run()
+    last_asynchronous = run.epoch
     for _ in range(SYNCHRONOUS):
         run.run()
-    assert all(blocks and blocks[-1].view > epochs for blocks in run.committed)
+    assert all(blocks and blocks[-1].view > last_asynchronous for blocks in run.committed)
     assert run.safe
 
 
