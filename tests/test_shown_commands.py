@@ -62,6 +62,7 @@ NEEDS_MORE = re.compile(r"quorbit (emulate|serve|node|transfer|balance|fuzz) |.*
 """Commands that need a server, a cluster or another program, or that only take time. Their features' tests run them."""
 ASSUMED = {
     "README.md": ["cp scenarios/small_pbft.toml small.toml"],
+    "docs/reference/commands.md": ["quorbit run smoke"],
     "docs/recipes.md": ["cp benchmarks/orbit_miners.toml ."],
 }
 """What a page's sentences or its walkthrough have the reader do first."""

@@ -69,6 +69,7 @@ ELSEWHERE = {
         "study/sensitivity/changes.py",
         "study/output/tables.py",
         "scenario/overrides.py",
+        "scenario/merge/kept_input.py",
         "cli.py",
         "commands/options.py",
     ),  # no errors

@@ -54,7 +54,7 @@ def ended(program, words, folder):
         ("pydantic", ["run", "smoke"]),
         ("numpy", ["sky", "smoke"]),
         ("quorbit.world.build", ["sweep", "smoke"]),
-        ("quorbit.report.page.run_page", ["report", "missing"]),
+        ("quorbit.result.model", ["report", "missing"]),
         ("quorbit.fuzz.campaign", ["fuzz", "pbft"]),
         ("quorbit.emulate.emulation", ["emulate", "smoke", "--", "true"]),
     ],
