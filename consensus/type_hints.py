@@ -124,7 +124,8 @@ def read_hint(written: Any) -> Hint:
 
 def _read_union(written: Iterable[Any]) -> Hint:
     members = [read_hint(each) for each in written]
-    types = [each.type for member in members for each in member.alternatives if each.type is not NoneType]
+    alternatives = [*member.alternatives for member in members]
+    types = [each.type for each in alternatives if each.type is not NoneType]
     return Hint(
         type=Union[*types] if types else NoneType,
         marks=tuple(*member.marks for member in members),

@@ -128,7 +128,7 @@ def _has_measures(table: TableFile, rows: Sequence[Row]) -> bool:
 
 
 def _is_measure(table: TableFile, cell: str) -> bool:
-    """Return True for a length or a weight, also a missing one. But 0 and infinity may say that there is no link."""
+    """Return True for a length or a weight, also a missing one. But 0 and infinity may mark an absent link."""
     if _NO_VALUE.fullmatch(cell) or is_error(cell):
         return True
     if table.is_quantity(cell, METRES):

@@ -216,7 +216,7 @@ def _check_one_time(table: TableFile, header: Header) -> None:
     is_one_day = len(set(other_times)) == 1 and _DAY.fullmatch(other_times[0])
     if is_one_day:  # it cannot say when each transaction is submitted
         return
-    # A Unix time is no duration, and a small number without a unit is no time.
+    # A Unix time cannot be a duration, and a small number without a unit cannot be a timestamp.
     if times and _is_small_number(table, times[0]) and (unit or not _is_small_number(table, other_times[0])):
         both = f'has the times "{heading}" and "{header.names[place]}", of which the first may be a duration'
         raise TableError(table.file, header.line, f"{both}; keep only the one at which transactions are submitted")

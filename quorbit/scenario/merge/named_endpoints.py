@@ -40,7 +40,7 @@ def _add_named_cities(tables: dict[str, object]) -> None:
         return
     written = [each.get("select") for each in committees]
     written += [each.get("at") for array in ("client", "program") for each in tables_at(tables, array)]
-    endpoints = [name for value in written for name in (value if _is_list(value) else [value])]
+    endpoints = [*(value if _is_list(value) else [value]) for value in written]
     if added := cities_among(endpoints, (str(table.get("name")) for table in tables_at(tables, "ground_station"))):
         tables["ground_station"] = [*stations, *added]
 
