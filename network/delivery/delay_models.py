@@ -38,6 +38,8 @@ class ModelEntry:
     """The model's numeric keys in `[network]`, in the order in which its functions take their values."""
     file: str | None = None
     """The key of `[network]` that names the model's data file, if it has one."""
+    optional_keys: tuple[str, ...] = ()
+    """The keys of `[network]` that tell this model from another with the same required keys."""
     typical_ms: Callable[..., float] | None = None
     """Function of the key values that returns the nominal delay between any two endpoints."""
     mean_ms: Callable[..., float] | None = None
@@ -128,8 +130,10 @@ MODELS: dict[str, ModelEntry] = {
             typical_ms=_middle,
             draw_pairs=lambda rng, count, low_ms, high_ms: rng.uniform(low_ms, high_ms, count),
         ),
-        ModelEntry("matrix", "the delays of a CSV", measured=True, file="file"),
-        ModelEntry("contacts", "links exist in the periods that a contact plan lists", file="file"),
+        ModelEntry("matrix", "the delays of a CSV", measured=True, file="file", optional_keys=("round_trips",)),
+        ModelEntry(
+            "contacts", "links exist in the periods that a contact plan lists", file="file", optional_keys=("nodes",)
+        ),
         ModelEntry(
             "internet",
             "regions with uplinks and downlinks, where each message draws its latency",

@@ -31,6 +31,7 @@ lazy from quorbit.scenario import Scenario
 lazy from quorbit.scenario.load import load_scenario, with_cities
 lazy from quorbit.scenario.merge.default_length import MINUTE_S, has_default_length
 lazy from quorbit.scenario.merge.run_length import given_limit_s
+lazy from quorbit.scenario.name_lookup import Places
 lazy from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT
 lazy from quorbit.scenario.value_lists import values_of
 lazy from quorbit.world.build import World, build_world
@@ -239,11 +240,7 @@ def _show_network(
 
 def _names_in_file(world: World) -> dict[str, str]:
     """Return the name that a contact plan or a table of delays has for each endpoint, such as lab/4."""
-    network = world.scenario.network
-    if network.delay_file is None:
-        return world.contact_nodes
-    matrix = network.matrix_reader(network.delay_file)
-    return {f"lab/{number}": name for number, name in enumerate(matrix.labels)} if matrix.labelled else {}
+    return {f"lab/{number}": name for number, name in enumerate(Places(world.scenario).names_in_file)}
 
 
 def _check_span(scenario: Scenario, until_s: float, *, delays: bool) -> None:

@@ -160,10 +160,12 @@ class Places:
     def suggest_endpoint(self, name: str) -> str | None:
         """Return a hint such as `, did you mean "gs/Tokyo"?` for a bare `name` such as "Tokyo", or None.
 
-        Stations, known cities and the nodes of a contact plan are recognised.
+        Stations, known cities and the names in a contact plan or a delay matrix are recognised.
         """
-        if (endpoint := self.contact_endpoint(name)) is not None:
+        if (endpoint := self.endpoint_in_file(name)) is not None:
             return f', did you mean "{endpoint}"?'
+        if self.names_in_file:
+            return did_you_mean(name, self.names_in_file) or f"; the file has {in_short(self.names_in_file, 12)}"
         station = PlaceNames(self.station_names).find(name)
         station = name if station is None and find_city(name) else station
         return None if station is None else f', did you mean "{"gs" if self.draft.shell else "net"}/{station}"?'
@@ -260,10 +262,22 @@ class Places:
         except TableError:
             raise UnreadableError("file") from None  # the file has its own check
 
-    def contact_endpoint(self, name: str) -> str | None:
-        """Return the endpoint, such as lab/4, of the contact plan's node called `name`; None if there is none."""
-        node = PlaceNames(self.contact_nodes).find(name)
-        return None if node is None else f"lab/{self.contact_nodes.index(node)}"
+    @cached_property
+    def names_in_file(self) -> list[str]:
+        """The names that the contact plan or the delay matrix has for lab/0, lab/1 and so on, if it has any."""
+        network = self.draft.network
+        if network.delay_file is None:
+            return self.contact_nodes
+        try:
+            matrix = network.matrix_reader(network.delay_file)
+        except TableError:
+            raise UnreadableError("file") from None  # the file has its own check
+        return list(matrix.labels) if matrix.labelled else []
+
+    def endpoint_in_file(self, name: str) -> str | None:
+        """Return the endpoint, such as lab/4, that the contact plan or the delay matrix calls `name`, or None."""
+        found = PlaceNames(self.names_in_file).find(name)
+        return None if found is None else f"lab/{self.names_in_file.index(found)}"
 
     def target_mistake(self, target: str) -> str | None:
         """Return an error message if a fault target matches nothing in the scenario, else None."""
@@ -297,7 +311,7 @@ class Places:
         """Return an error message if the scenario has no endpoint with this name, else None."""
         kind, _, rest = endpoint.partition("/")
         match kind:
-            case "sat" | "gs" | "net" | "lab" if not rest.isdecimal() and self.contact_endpoint(rest):
+            case "sat" | "gs" | "net" | "lab" if not rest.isdecimal() and self.endpoint_in_file(rest):
                 return f'"{endpoint}" matches nothing{self.suggest_endpoint(rest)}'
             case "sat":
                 return self._satellite_mistake(*_split_at_slash(rest))
@@ -306,7 +320,7 @@ class Places:
             case "gs" | "net":
                 return self._station_mistake(rest)
             case "lab":
-                return _number_mistake("lab", rest, max(self.laboratory_members, len(self.contact_nodes)))
+                return self._laboratory_mistake(rest)
             case _:
                 others = (
                     "lab/0, plane/SHELL/4, shell/NAME, committee/NAME, city/NAME, operator/NAME, link/A~B,"
@@ -314,6 +328,14 @@ class Places:
                 )
                 meant = self.suggest_endpoint(endpoint) or f"; a target is replica/3, {self.kinds}, {others}"
                 return f'"{endpoint}" matches nothing{meant}'
+
+    def _laboratory_mistake(self, number: str) -> str | None:
+        count = max(self.laboratory_members, len(self.contact_nodes))
+        mistake = _number_mistake("lab", number, count)
+        names = {str(place): name for place, name in enumerate(self.names_in_file)}
+        if mistake is not None and number in names:
+            return f'"{names[number]}" is lab/{number}, and has no replica: they are on the first {count} of the file'
+        return mistake
 
     def _station_mistake(self, name: str) -> str:
         """Return the error message for an unknown station, suggesting a similar station or a known city."""

@@ -1,8 +1,9 @@
 """`--set key=value`: overriding scenario keys from the command line or from Python.
 
 Keys are dotted and reach into arrays by index or by name: `consensus.delta_ms`, `shell.0.planes`, `shell[0].planes`,
-`shell.s1.planes`; the only entry of an array needs neither: `committee.count`. Values are TOML; a bare word is text. A
-file name is resolved against the working directory if the file exists there.
+`shell.s1.planes`; the only entry of an array needs neither: `committee.count`. Nor does the first fault:
+`fault.kind`. Values are TOML; a bare word is text. A file name is resolved against the working directory if the file
+exists there.
 """
 
 import os
@@ -26,6 +27,8 @@ FILE_KEYS = frozenset(
 FOLDER_KEYS = frozenset({"file", "bookings"})
 """Those that can also name a folder, or list several files."""
 _ARRAYS: Final = frozenset({"committee", "follower", "shell", "ground_station", "client", "fault", "program"})
+_STARTED_BY_A_KEY: Final = _ARRAYS - {"shell", "ground_station"}
+"""The arrays whose first table `fault.kind=crash` and the like add. Other keys may give shells and stations."""
 
 
 class Setting(NamedTuple):
@@ -105,6 +108,8 @@ def apply_override(tables: dict[str, object], setting: Setting) -> KeyPath:
             holder.append({})
         holder = holder[part]
         path = (*path, part)
+    if holder == [] and key_text(path) in _STARTED_BY_A_KEY and _is_key(holder, names[-1]):
+        holder.append({})
     if isinstance(holder, list) and len(holder) == 1 and isinstance(holder[0], dict) and _is_key(holder, names[-1]):
         holder, path = holder[0], (*path, 0)
     last = _resolve_key_part(holder, names[-1], path)

@@ -37,6 +37,11 @@ def without_number(name: str) -> str:
     return re.sub(r"(?<=.)[ -]\d+$", "", name)
 
 
+def on_fibre(endpoint: str) -> str:
+    """Return an endpoint's or a link's name with net/NAME in place of each gs/NAME."""
+    return _STATION.sub(r"net/\2", endpoint)
+
+
 def first_spellings(names: Iterable[str]) -> dict[str, str]:
     """Map each name to its first spelling in `names`. Given "New York" and "new-york", both map to "New York"."""
     first: dict[str, str] = {}

@@ -11,6 +11,19 @@ type JsonSchema = dict[str, Any]
 _FORMAT: Final = "The format in which Quorbit has stored this scenario. Only a stored scenario has this key."
 _ORIGIN: Final = "The values that Quorbit, and not the user, has chosen. Only a stored scenario has this table."
 _INPUT: Final = "What was written, from which an override starts. Only a stored scenario has this table."
+_INFERRED: Final = (("CommitteeTable", "on"), ("Follower", "on"), ("Fault", "kind"), ("Fault", "target"))
+_RATE: Final = {"type": "number", "exclusiveMinimum": 0}
+_TEXT: Final = {"type": "string"}
+_REPLICA: Final = {"type": "integer", "minimum": 0}
+_REPLICAS: Final = {"type": "array", "items": {"anyOf": [_TEXT, _REPLICA]}}
+_SHORT_FORMS: Final[tuple[tuple[str, str, list[JsonSchema]], ...]] = (
+    ("Network", "gsl_rate_mbps", [_RATE]),
+    ("GroundStationTable", "gsl_rate_mbps", [_RATE]),
+    ("CommitteeTable", "cities", [_TEXT, {"type": "array", "items": _TEXT}]),
+    ("Fault", "target", [_REPLICA, _REPLICAS]),
+    ("Fault", "victims", [_REPLICA, _REPLICAS]),
+    ("Client", "to", [_REPLICA]),
+)
 
 
 def scenario_schema() -> JsonSchema:
@@ -19,10 +32,18 @@ def scenario_schema() -> JsonSchema:
     schema["properties"]["schema"] = {"type": "string", "description": _FORMAT}
     schema["properties"][TABLE] = {"type": "object", "description": _ORIGIN}
     schema["properties"][INPUT] = {"type": "object", "description": _INPUT}
-    for table in ("Network", "GroundStationTable"):  # loading expands the number before the models see it
-        rates = schema["$defs"][table]["properties"]["gsl_rate_mbps"]
-        rates["anyOf"] = [{"$ref": rates.pop("$ref")}, {"type": "number", "exclusiveMinimum": 0}]
+    _allow_short_forms(schema["$defs"])
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **schema}
+
+
+def _allow_short_forms(tables: JsonSchema) -> None:
+    """Allow what loading infers or expands before the models see it."""
+    for table, key in _INFERRED:
+        tables[table]["required"].remove(key)
+    for table, key, forms in _SHORT_FORMS:
+        entry = tables[table]["properties"][key]
+        about = {word: entry.pop(word) for word in ("description", "default") if word in entry}
+        tables[table]["properties"][key] = {"anyOf": [*entry.get("anyOf", [entry]), *forms], **about}
 
 
 def _simplify_schema(schema: object) -> Any:

@@ -115,10 +115,10 @@ class Client(Table):
         Text, Usual('"gs/Tokyo"', 'a city via satellites, or "net/Tokyo" over fibre'), Label("Client location")
     ]
     """Endpoint of the client: sat/SHELL/PLANE/INDEX, gs/NAME, net/NAME, or in a laboratory the endpoint of a replica,
-    such as lab/0."""
+    such as lab/0 or its name in `network.file`. Without any satellite, gs/NAME means net/NAME."""
     to: Annotated[Text, Usual('"replica/3"', "by default the nearest"), Label("Client's replica")] = "nearest"
-    """Replica that the client submits to, such as replica/3. nearest is the replica with the least delay when a
-    transaction is sent, whether it is up or not."""
+    """Replica that the client submits to, such as replica/3 or only its number. nearest is the replica with the least
+    delay when a transaction is sent, whether it is up or not."""
     transactions_per_s: Annotated[
         Positive | None,
         Usual("10", "its load; leave out workload.transactions_per_s"),

@@ -232,7 +232,7 @@ class World:
         satellites: Sequence[str] = () if self.constellation is None else self.constellation.endpoints
         if name in known or name in satellites:
             return name
-        if (node := Places(self.scenario).contact_endpoint(name)) is not None:
+        if (node := Places(self.scenario).endpoint_in_file(name)) is not None:
             return node
         # Search the satellites only for names that end in a digit, because there may be a million of them.
         endings = f"/{name}", f"/{pad_satellite(name)}"

@@ -100,6 +100,8 @@ def _leaves(node, definitions, key):
     if "$ref" in node:
         node = definitions[node["$ref"].rpartition("/")[2]]
     options = *node.get("anyOf", ()), *node.get("oneOf", ())
+    if {"type": "string"} in options and {"type": "integer", "minimum": 0} in options:  # a replica's name
+        return
     for option in [each for each in options if "$ref" in each] or options:  # a number may stand for a table's keys
         yield from _leaves(option, definitions, key)
     if isinstance(item := node.get("items"), dict) and "type" not in item:

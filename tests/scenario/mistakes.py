@@ -349,7 +349,7 @@ BREAKABLE: Final = {
             ("", '[[committee]]\non = "laboratory"\n[network]\nmodel = "normal"\ndelay_std_ms = 1\ndelay_ms = 3', "1 committee[0].count", "3 network.delay_mean_ms", "6 network.delay_ms"),
             ("", '[[committee]]\non = "laboratory"\ncount = 4\n[network]\nmodel = "uniform"\ndelay_low_ms = 9\ndelay_high_ms = 8', "6 network.delay_low_ms"),
             ("", '[[committee]]\non = "laboratory"\ncount = 4\n[network]\nmodel = "matrix"', "4 network.file"),
-            ("", '[[committee]]\non = "ground"\n[[committee]]\non = "terrestrial"', "2 committee[0].on", "2 committee[0].on", "4 committee[1].on"),
+            ("", '[[committee]]\non = "ground"\n[[committee]]\non = "terrestrial"', "2 committee[0].on", "4 committee[1].on"),
             ("", 'network.terrestrial = "none"\nnetwork.hybrid = true\n[[committee]]\non = "ground"\n[[committee]]\non = "terrestrial"\ncount = 2\n[[ground_station]]\nname = "a"\nlatitude_deg = 0\nlongitude_deg = 0', "2 network.hybrid", "4 committee[0].on", "6 committee[1].on", "7 committee[1].count"),
         ),
     ),

@@ -62,7 +62,7 @@ def test_a_guess_gets_the_usual_keys_once_and_no_spelling(table, guess, right):
         ({"fault": [], "faults": [{}]}, 'faults: unknown key, did you mean "fault"?'),
         ({"fault": [{"type": "loss"}]}, "[begin])\n    rate = 0.1 (messages affected)\n"),
         ({"fault": [{"type": "crash"}]}, "[begin])\n"),
-        ({"fault": [{"target": 3}]}, 'for example, "replica/3"'),
+        ({"fault": [{"target": 3.5}]}, 'for example, "replica/3"'),
         ({"network": {"uplink_mbps": 3}}, "it belongs in [[committee]]"),
         ({"committee": [{"on": "orbit", "uplink_mbps": "10Mbps"}]}, "must be a number or a list"),
         ({"client": [{"at": "gs/Munich"}]}, 'no ground station or built-in city is called "Munich"; to add it'),

@@ -232,17 +232,17 @@ def check_laboratory_keys(places: Places) -> Iterator[Mistake]:
     """Check that `[network]` has all keys that its model requires, and no keys of another model."""
     network = places.draft.network
     needed = MODELS[network.model].needed
-    owners: dict[str, str] = {}
+    owners: dict[str, list[str]] = {}
     for model in MODELS.values():
         for key in model.needed:
-            owners.setdefault(key, model.name)
-    for key, owner in owners.items():
+            owners.setdefault(key, []).append(f'"{model.name}"')
+    for key, names in owners.items():
         value = getattr(network, key, ABSENT)
         if value is None and key in needed:
             text = f'missing; model = "{network.model}" needs it'
             yield Mistake(("network", key), text)
         elif value not in (None, ABSENT) and key not in needed:
-            text = f'belongs to model = "{owner}", not to model = "{network.model}"'
+            text = f'belongs to model = {" or ".join(names)}, not to model = "{network.model}"'
             yield Mistake(("network", key), text, value)
 
 

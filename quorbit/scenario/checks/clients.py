@@ -90,9 +90,6 @@ def _check_location(places: Places, client: Client, path: KeyPath) -> Iterator[M
         yield Mistake(where, "needs a laboratory network" if kind == "lab" else text, client.at)
     elif (why := places.endpoint_mistake(client.at)) is not None:
         yield Mistake(where, why, client.at)
-    elif kind == "gs" and not places.draft.shell:
-        remedy = f'for fibre, write "net/{client.at.removeprefix("gs/")}"'
-        yield Mistake(where, "needs at least one [[shell]] to connect through", client.at, remedy)
     elif kind == "net" and network.terrestrial == "none":
         yield Mistake(where, 'needs [network] terrestrial = "fibre" or a CSV', client.at)
     elif kind == "net" and isinstance(network.terrestrial, Path):

@@ -60,10 +60,8 @@ def _check_location(places: Places, block: CommitteeTable, path: KeyPath) -> Ite
             text = 'needs at least one [[ground_station]], or ground_stations = "cities"'
             remedy = "or give this table cities = { Frankfurt = 3, Tokyo = 1 }" if path[0] == "committee" else ""
             yield Mistake((*path, "on"), text, block.on, remedy)
-        if block.on == GROUND and not places.draft.shell:
-            remedy = f'for fibre, write "{TERRESTRIAL}"'
-            yield Mistake((*path, "on"), "needs at least one [[shell]] to connect through", block.on, remedy)
-        elif block.on == GROUND and not any(shell.ground_links for shell in places.draft.shell):
+        has_closed_shells = places.draft.shell and not any(shell.ground_links for shell in places.draft.shell)
+        if block.on == GROUND and has_closed_shells:
             yield Mistake((*path, "on"), "needs a [[shell]] with ground_links = true to connect through", block.on)
         return
     shells = shells_of(block)

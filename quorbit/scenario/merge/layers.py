@@ -1,5 +1,6 @@
 """Stacks a preset, a file and overrides into one set of tables, and remembers which layer wrote each key."""
 
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field
@@ -68,7 +69,7 @@ class Layers:
         `unchanged` are the keys that the file itself has inherited, because it is a copy of a preset.
         """
         layers = cls(tables, sources.base)
-        _expand_ground_rates(tables)
+        _expand_short_values(tables)
         # Names come before the other overrides, which may then refer to `shell.s1`.
         layers._expand_names(dict(sources.lines), [each for each in settings if each.key in _EXPANSIONS], unchanged)
         name_shells(tables)
@@ -118,6 +119,13 @@ class Layers:
         """Set a key that takes the place of an inherited one."""
         table_at(self.tables, *path[:-1])[str(path[-1])] = value
         self.inherited.add(path)
+
+    def infer(self, path: KeyPath, value: object) -> None:
+        """Add a key to a table, as if the layer that last wrote that table had given it."""
+        table_at(self.tables, *path[:-1])[str(path[-1])] = value
+        self._ranks[path] = self.rank(path[:-1])
+        if path[:-1] in self.inherited:
+            self.inherited.add(path)
 
     def displace(self, paths: Sequence[KeyPath], by: KeyPath) -> None:
         """Drop those of `paths` that come from an earlier layer than the key `by`, and name the user's own."""
@@ -202,7 +210,7 @@ class Layers:
     def _override(self, setting: Setting) -> None:
         if (path := self._apply(self.tables, setting)) is None:
             return
-        _expand_ground_rates(self.tables)
+        _expand_short_values(self.tables)
         rank = len(self.consensus_by_rank)
         self.consensus_by_rank.append(deepcopy(table_at(self.tables, "consensus")))
         self._list_by_rank[rank] = setting.list_number
@@ -224,6 +232,20 @@ class Layers:
             return None
         self.overrides[path] = setting.said
         return path
+
+
+def _expand_short_values(tables: Mapping[str, Any]) -> None:
+    _expand_ground_rates(tables)
+    _expand_city_lists(tables)
+
+
+def _expand_city_lists(tables: Mapping[str, Any]) -> None:
+    """Turn `cities` as one name or a list into shares. A city that is listed twice has two."""
+    for group in tables_at(tables, "committee"):
+        cities = group.get("cities")
+        names = [cities] if isinstance(cities, str) else cities
+        if isinstance(names, list | tuple) and names and all(isinstance(name, str) for name in names):
+            group["cities"] = dict(Counter(names))
 
 
 def _expand_ground_rates(tables: Mapping[str, Any]) -> None:

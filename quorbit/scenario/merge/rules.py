@@ -24,6 +24,7 @@ from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.default_network import imply_network
 from quorbit.scenario.merge.default_placement import fill_in_placement
+from quorbit.scenario.merge.inferred_keys import infer_keys
 from quorbit.scenario.merge.layers import Input, Layers, name_shells, tables_at
 from quorbit.scenario.merge.moved_hosts import keep_host_values
 from quorbit.scenario.merge.named_endpoints import resolve_names
@@ -68,6 +69,10 @@ class Loading:
     @property
     def facts(self) -> ProtocolFacts | None:
         return None if self.protocol is None else self.protocol.facts
+
+
+def _infer_keys(loading: Loading) -> None:
+    infer_keys(loading.layers, loading.given.tables)
 
 
 def _name_shells(loading: Loading) -> None:
@@ -154,10 +159,11 @@ def _fill_in_ground_links(loading: Loading) -> None:
 
 
 def _resolve_names(loading: Loading) -> None:
-    resolve_names(loading.tables)
+    resolve_names(loading.tables, loading.folder)
 
 
 RULES: Final[tuple[Callable[[Loading], None], ...]] = (
+    _infer_keys,  # all later rules may ask for the model and the locations
     _name_shells,
     _choose_start,
     _start_replica_program,  # it tells the protocol's name
