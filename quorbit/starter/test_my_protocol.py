@@ -8,8 +8,8 @@ HERE = Path(__file__).parent
 LABORATORY = {
     "duration_s": 21,
     "consensus": {"protocol": "my_protocol:MyProtocol", "delta_ms": 150},
-    "committee": [{"on": "laboratory", "count": 7}],
-    "network": {"model": "fixed", "delay_ms": 100},
+    "committee": [{"count": 7}],
+    "network": {"delay_ms": 100},
     "compute": {"signatures": "modelled", "sign_us": 0, "verify_us": 0},
 }
 
@@ -35,8 +35,8 @@ def test_a_block_is_final_after_three_delays_and_two_votes_of_everybody() -> Non
 
 def test_crashes_and_a_partition_cost_time_and_nothing_else() -> None:
     faults = [
-        {"kind": "crash", "target": ["replica/2", "replica/5"], "window_s": [2, 9]},
-        {"kind": "partition", "target": ["replica/0", "replica/1", "replica/3"], "window_s": [5, 8]},
+        {"kind": "crash", "target": [2, 5], "window_s": [2, 9]},
+        {"kind": "partition", "target": [0, 1, 3], "window_s": [5, 8]},
     ]
     result = simulate(make_scenario({**LABORATORY, "fault": faults}, folder=HERE))
     assert result.ok, result.safety.violations

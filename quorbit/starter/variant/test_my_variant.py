@@ -14,6 +14,6 @@ def test_all_checks_pass_and_no_view_fails() -> None:
 
 
 def test_it_goes_on_after_a_crash_of_half_of_the_replicas() -> None:
-    crash = {"kind": "crash", "target": [f"replica/{each}" for each in range(8)], "window_s": [1, 2]}
+    crash = {"kind": "crash", "target": list(range(8)), "window_s": [1, 2]}
     result = simulate(load_scenario(SCENARIO, set={"duration_s": 15, "fault": [crash], "expect.progress_after_s": 3}))
     assert result.ok, result.safety.violations

@@ -22,5 +22,5 @@ def test_the_same_replica_takes_over_from_any_first_leader() -> None:
 
 def test_the_best_placed_replica_leads_again_after_its_crash() -> None:
     best = leaders({"duration_s": 4})[-1]
-    crash = {"kind": "crash", "target": f"replica/{best}", "window_s": [4, 10]}
+    crash = {"kind": "crash", "target": best, "window_s": [4, 10]}
     assert leaders({"duration_s": 15, "fault": [crash]})[-1] == best
