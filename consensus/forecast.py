@@ -9,7 +9,7 @@ import msgspec
 Position = tuple[float, float, float]
 """Earth-fixed (ITRS) coordinates in km: x points to latitude 0 and longitude 0, and z to the North Pole."""
 Place = str | tuple[float, float]
-"""The name of a ground station or a known city, or a latitude and a longitude in degrees."""
+"""The name of a ground station, a known city or a cloud region, or a latitude and a longitude in degrees."""
 
 
 class Endpoint(msgspec.Struct, frozen=True):

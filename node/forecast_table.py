@@ -1,5 +1,6 @@
 """A forecast as rows at regular times: computed on demand in virtual time, and in advance for real nodes."""
 
+import re
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Final
@@ -30,7 +31,12 @@ class PositionTable(msgspec.Struct, frozen=True):
     def geometry(self, n: int, interval_ns: int, rows: Callable[[int], IntArray] | None) -> Geometry:
         """Return the geometry of `n` hosts. `rows(step)` computes their rows if the table does not hold them."""
         stored = np.frombuffer(self.rows, dtype="<i8").reshape(-1, n, POSITION_COLUMNS)
-        places = {_spelling(name): coordinates for name, coordinates in self.places.items()}
+        # The words decide first, because us-east-1 and us-east1 are different cloud regions.
+        by_words = {_words(name): coordinates for name, coordinates in self.places.items()}
+        by_letters = {_letters(name): coordinates for name, coordinates in self.places.items()}
+
+        def find(name: str) -> Coordinates | None:
+            return self.places.get(name) or by_words.get(_words(name)) or by_letters.get(_letters(name))
 
         def locate(host: int, at_ns: int) -> tuple[Position | None, bool]:
             step = _step(at_ns, interval_ns, self.steps)
@@ -38,7 +44,7 @@ class PositionTable(msgspec.Struct, frozen=True):
             return (x_m / 1e3, y_m / 1e3, z_m / 1e3) if is_placed else None, bool(is_sunlit)
 
         def place_km(place: Place) -> Position:
-            if isinstance(place, str) and (found := self.places.get(place) or places.get(_spelling(place))):
+            if isinstance(place, str) and (found := find(place)):
                 return _ground_km(*found)
             if isinstance(place, str) or len(place) != 2:
                 raise ValueError(f"no place is {place!r}; give a ground station, a known city or (latitude, longitude)")
@@ -81,10 +87,15 @@ def _step(at_ns: int, interval_ns: int, steps: int) -> int:
     return min(max(0, int(at_ns) // interval_ns), steps - 1)
 
 
-def _spelling(name: str) -> str:
-    """Return the same text for "São Paulo", "sao-paulo" and "gs/sao_paulo"."""
+def _words(name: str) -> tuple[str, ...]:
+    """Return the same words for "São Paulo", "sao-paulo" and "gs/sao_paulo"."""
     bare = name.removeprefix("gs/").removeprefix("net/").removeprefix("city/")
-    return "".join(filter(str.isalnum, normalize("NFKD", bare).casefold()))
+    words = re.split(r"[\s_-]+", normalize("NFKD", bare).casefold())
+    return tuple("".join(filter(str.isalnum, word)) for word in words)
+
+
+def _letters(name: str) -> str:
+    return "".join(_words(name))
 
 
 @lru_cache(1024)

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from docs.generators.parameters import parameters_markdown
 from docs.generators.roles import roles_markdown
-from quorbit.scenario.cities import ALL_CITIES, NAMED_ONLY, cities
+from quorbit.scenario.cities import ALL_CITIES, NAMED_ONLY, cities, cloud_regions
 from quorbit.scenario.features import EXCLUSIONS
 from quorbit.scenario.reference import JsonSchema, scenario_schema
 
@@ -23,6 +23,18 @@ _PARAMETERS = """\
 ## `[consensus.parameters]`
 
 The parameters of the built-in [protocols](../protocols.md). `quorbit protocols NAME` prints those of one protocol.
+"""
+
+_REGIONS = """\
+## Cloud regions
+
+A region of AWS, Google Cloud or Azure works wherever a known city does, as in `cities = { us-east-1 = 2 }`,
+`net/europe-west4` or `city/westeurope`. Your own station of the same name takes its place. Mind the hyphens:
+`us-east-1` is in Virginia, and `us-east1` in South Carolina.
+
+A region is placed at the centre of the city in brackets, which may be far from its data centres where the provider
+names only a state or a country. `scenarios/data/README.md` has the sources. Delays over fibre are
+[modelled from the distance](../trust.md#fibre-between-cloud-regions); `network.terrestrial` takes measured ones.
 """
 
 _COMMON_KEYS = {
@@ -105,7 +117,7 @@ def scenario_markdown() -> str:
         parts.append("\n".join([f"## {title}\n", *_descriptions(tables), "", *_format_key_table(*tables)]))
         if names == ["Consensus"]:
             parts.append(f"{_PARAMETERS}\n{parameters_markdown()}\n")
-    return "\n".join([*parts, *_format_cities(), roles_markdown(), *_format_exclusions()])
+    return "\n".join([*parts, *_format_cities(), *_format_regions(), roles_markdown(), *_format_exclusions()])
 
 
 def _without_walker_keys(table: JsonSchema, walker: JsonSchema) -> JsonSchema:
@@ -142,6 +154,14 @@ def _format_cities() -> Iterator[str]:
     yield "For any other place, write a [`[[ground_station]]`](#ground_station) table with its coordinates.\n"
     yield f'`ground_stations = "{ALL_CITIES}"` stands for these {len(cities())}: {listed(cities())}.\n'
     yield f"These can be named too: {listed(NAMED_ONLY)}.\n"
+
+
+def _format_regions() -> Iterator[str]:
+    yield _REGIONS
+    regions = cloud_regions().values()
+    for provider in dict.fromkeys(region.provider for region in regions):
+        listed = ", ".join(f"`{region.name}` ({region.city})" for region in regions if region.provider == provider)
+        yield f"**{provider}:** {listed}.\n"
 
 
 def _format_exclusions() -> Iterator[str]:

@@ -7,7 +7,7 @@ from typing import Any, Final
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.example_menu import Example
 from quorbit.scenario import Scenario, load_scenario
-from quorbit.scenario.cities import find_city
+from quorbit.scenario.cities import find_place
 from quorbit.scenario.host_sites import apportion
 from quorbit.scenario.host_values import StationHost, station_hosts
 from quorbit.scenario.key_path import KeyPath
@@ -106,7 +106,7 @@ def _describe_tables(scenario: Scenario, preset: str) -> Iterator[str]:
 
 def _are_in_cities(hosts: Sequence[StationHost], shares: Mapping[str, float]) -> bool:
     """Return True if `shares` would place as many hosts at the same positions. Their names depend on other tables."""
-    cities = (find_city(city) or {} for city in apportion(shares, len(hosts)))
+    cities = (find_place(city) or {} for city in apportion(shares, len(hosts)))
     usual = [(city.get("latitude_deg"), city.get("longitude_deg")) for city in cities]
     return usual == [(host.station.latitude_deg, host.station.longitude_deg) for host in hosts]
 

@@ -1,10 +1,11 @@
-"""Cities by name: ground stations whose coordinates come from the table that ships with Quorbit."""
+"""Cities and cloud regions by name: ground stations whose coordinates come from the tables that ship with Quorbit."""
 
 import csv
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
-from typing import Any, Final
+from string import digits
+from typing import Any, Final, NamedTuple
 
 from quorbit.example_menu import FOLDER
 from quorbit.network.space.ground import GroundStation
@@ -33,12 +34,47 @@ NAMED_ONLY: Final = {
 """Cities that can be named but are not in the table, because a new row would change every run on all cities."""
 
 
+class CloudRegion(NamedTuple):
+    """A region of AWS, Google Cloud or Azure, at the centre of its city. The data's README has the sources."""
+
+    name: str
+    provider: str
+    city: str
+    latitude_deg: float
+    longitude_deg: float
+
+
 @cache
 def cities() -> Mapping[str, Mapping[str, float]]:
     """Return the coordinates of each built-in city by name, in the form of `[[ground_station]]` keys."""
     with (FOLDER / "data" / "cities.csv").open(encoding="utf-8", newline="") as file:
         rows = list(csv.DictReader(file))
     return {row["name"]: {key: float(value) for key, value in row.items() if key != "name"} for row in rows}
+
+
+@cache
+def cloud_regions() -> Mapping[str, CloudRegion]:
+    """Return the cloud regions by their providers' names for them, such as us-east-1."""
+    with (FOLDER / "data" / "cloud_regions.csv").open(encoding="utf-8", newline="") as file:
+        rows = list(csv.DictReader(file))
+    regions = (
+        CloudRegion(row["name"], row["provider"], row["city"], float(row["latitude_deg"]), float(row["longitude_deg"]))
+        for row in rows
+    )
+    return {region.name: region for region in regions}
+
+
+def find_place(name: str) -> Mapping[str, Any] | None:
+    """Return the `[[ground_station]]` keys of a known city or a cloud region."""
+    return find_city(name) or find_region(name)
+
+
+def find_region(name: str) -> Mapping[str, Any] | None:
+    """Return the `[[ground_station]]` keys of a cloud region."""
+    if (region := cloud_regions().get(city_key(name))) is None:
+        return None
+    # Without a city of its own, us-east-1 would count as the first host in "us-east".
+    return {"city": region.name, "latitude_deg": region.latitude_deg, "longitude_deg": region.longitude_deg}
 
 
 def find_city(name: str) -> Mapping[str, float] | None:
@@ -51,7 +87,20 @@ def suggest_city(name: str, own: Iterable[str] = ()) -> str:
     key, known = city_key(name), (*cities(), *NAMED_ONLY, *map(city_key, own))
     partial = {f'"{city}"': None for city in known if key[1:] and (city.startswith(key) or key in city.split("-"))}
     partial |= {f'"{city}"': None for city in known if key.startswith(f"{city}-")}
-    return f", did you mean {' or '.join(partial)}?" if partial else did_you_mean(key, known, _MISSPELT)
+    if meant := list(partial) or [f'"{region}"' for region in _regions_like(key)]:
+        return f", did you mean {' or '.join(meant)}?"
+    return did_you_mean(key, (*known, *cloud_regions()), _MISSPELT)
+
+
+def _regions_like(key: str) -> list[str]:
+    """Return the cloud regions that differ from `key` only in their hyphens, or else also in a number at the end.
+
+    A hyphen can make another place: us-east-1 is in Virginia, and us-east1 in South Carolina.
+    """
+    letters = key.replace("-", "")
+    regions = {region: region.replace("-", "") for region in cloud_regions()}
+    alike = [region for region, own in regions.items() if own == letters]
+    return alike or [region for region, own in regions.items() if own.rstrip(digits) == letters]
 
 
 def expand_cities(tables: dict[str, object], folder: Path) -> Iterator[Mistake]:
@@ -78,8 +127,8 @@ def expand_cities(tables: dict[str, object], folder: Path) -> Iterator[Mistake]:
     for path, written in named:
         station = {"name": written} if isinstance(written, str) else written
         if isinstance(station, dict) and isinstance(name := station.get("name"), str) and _lacks_position(station):
-            if (city := find_city(name)) is None:
-                text = f"needs latitude_deg and longitude_deg, as it is none of the {len(cities())} known cities"
+            if (city := find_place(name)) is None:
+                text = "needs latitude_deg and longitude_deg, as it is no known city or cloud region"
                 yield Mistake(path, text + suggest_city(name), name)
             # An unknown city gets the coordinates 0, 0, so that later checks do not report it again.
             station = {**(city or {"latitude_deg": 0.0, "longitude_deg": 0.0}), **station}
@@ -91,13 +140,13 @@ def expand_cities(tables: dict[str, object], folder: Path) -> Iterator[Mistake]:
 def cities_among(endpoints: Iterable[object], stations: Iterable[str]) -> list[dict[str, object]]:
     """Return new `[[ground_station]]` tables for the known cities that `endpoints` name, as in gs/tokyo or net/tokyo.
 
-    Cities whose names are already in `stations` are skipped.
+    Cloud regions count as cities. Those whose names are already in `stations` are skipped.
     """
     known = set(map(city_key, stations))
     added: list[dict[str, object]] = []
     for endpoint in endpoints:
         kind, _, name = str(endpoint).partition("/")
-        if kind in ("gs", "net") and city_key(name) not in known and (city := find_city(name)) is not None:
+        if kind in ("gs", "net") and city_key(name) not in known and (city := find_place(name)) is not None:
             known.add(city_key(name))
             added.append({"name": " ".join(name.split()), **city})
     return added

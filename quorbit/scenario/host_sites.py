@@ -7,7 +7,7 @@ from typing import Any, Final
 from pydantic import TypeAdapter, ValidationError
 
 from quorbit.consensus.float_sums import sum_in_order
-from quorbit.scenario.cities import find_city, suggest_city
+from quorbit.scenario.cities import find_city, find_region, suggest_city
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
@@ -56,11 +56,11 @@ def _add_sites(table: dict[str, Any], path: KeyPath, stations: list[Any], number
     except ValidationError:
         return
     own = {city_key(str(each.get("name"))): each for each in stations if isinstance(each, dict)}
-    positions = {city: find_city(city) or _position_of(own.get(city_key(city), {})) for city in shares}
+    positions = {city: _locate(city, own.get(city_key(city), {})) for city in shares}
     for city in shares:
         if not positions[city]:
             remedy = "; add a [[ground_station]] with this name, latitude_deg and longitude_deg"
-            yield Mistake((*path, city), f"is no known city{suggest_city(city, own) or remedy}")
+            yield Mistake((*path, city), f"is no known city or cloud region{suggest_city(city, own) or remedy}")
     if count > MOST_SITES:
         yield Mistake(path, f"can place at most {MOST_SITES:,} replicas, not {count:,}; give a smaller count")
         return
@@ -77,8 +77,10 @@ def _add_sites(table: dict[str, Any], path: KeyPath, stations: list[Any], number
         table["select"].append(f"{kind}/{name}")
 
 
-def _position_of(station: Mapping[str, Any]) -> dict[str, Any]:
-    return {key: station[key] for key in ("latitude_deg", "longitude_deg", "altitude_m") if key in station}
+def _locate(city: str, namesake: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """Return the position of a known city, or else of the scenario's station of that name, or of a cloud region."""
+    own = {key: namesake[key] for key in ("latitude_deg", "longitude_deg", "altitude_m") if key in namesake}
+    return find_city(city) or own or find_region(city)
 
 
 def apportion(shares: Mapping[str, float], count: int) -> Iterator[str]:

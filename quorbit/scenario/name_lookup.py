@@ -13,7 +13,7 @@ from quorbit.network.arrays import NO_PLANE
 from quorbit.network.space.link_names import IN_ORBIT, REPLICAS_AT
 from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.base import UnreadableError
-from quorbit.scenario.cities import find_city, suggest_city
+from quorbit.scenario.cities import find_place, suggest_city
 from quorbit.scenario.epoch_keys import DEFAULT_VOTERS, Follower
 from quorbit.scenario.files.data_files import DelayMatrix, read_regions
 from quorbit.scenario.models import CommitteeTable, Scenario
@@ -167,7 +167,7 @@ class Places:
         if self.names_in_file:
             return did_you_mean(name, self.names_in_file) or f"; the file has {in_short(self.names_in_file, 12)}"
         station = PlaceNames(self.station_names).find(name)
-        station = name if station is None and find_city(name) else station
+        station = name if station is None and find_place(name) else station
         return None if station is None else f', did you mean "{"gs" if self.draft.shell else "net"}/{station}"?'
 
     @property
@@ -236,7 +236,7 @@ class Places:
         if (known := PlaceNames(self.station_names).find(name)) is not None:
             station = self.draft.ground_station[self.station_names.index(known)]
             return station.latitude_deg, station.longitude_deg
-        city = find_city(name)
+        city = find_place(name)
         return None if city is None else (city["latitude_deg"], city["longitude_deg"])
 
     @cached_property
@@ -343,7 +343,7 @@ class Places:
         if hosts:
             return f'no ground station is called "{name}"; name one such as "{hosts[0]}", or in a fault "city/{name}"'
         if not did_you_mean(name, self.station_names):
-            if find_city(name) is not None:
+            if find_place(name) is not None:
                 return f'no ground station is called "{name}"; to use that city, add a [[ground_station]] of that name'
             if hint := suggest_city(name):
                 return f'no ground station or city is called "{name}"{hint}'

@@ -248,10 +248,12 @@ class World:
             known = [station.name for station in scenario.ground_station] or self._examples()
             if self.constellation is not None and scenario.ground_station:
                 known = [self.constellation.endpoints[0], *known]
-            if scenario.network.laboratory or re.search(r"[\d/]", name) or did_you_mean(name, tuple(known)):
+            hint = suggest_city(name)
+            is_no_city = re.search(r"[\d/]", name) and not hint
+            if scenario.network.laboratory or is_no_city or did_you_mean(name, tuple(known)):
                 raise ValueError(unknown_name_message(name, "place", known))
             add = "; add a [[ground_station]] with name, latitude_deg and longitude_deg, or take a known city: "
-            raise ValueError(f'no place is called "{name}"{suggest_city(name) or add + ", ".join(sorted(cities()))}')
+            raise ValueError(f'no place is called "{name}"{hint or add + ", ".join(sorted(cities()))}')
         if (why := Places(scenario).endpoint_mistake(name)) is not None:
             raise ValueError(why)
         if kind == "sat":

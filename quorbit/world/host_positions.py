@@ -7,7 +7,7 @@ from quorbit.network.space.conditions import Shadow
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.ground import positions_itrs_km, up_vectors
 from quorbit.node.forecast_table import Coordinates
-from quorbit.scenario.cities import NAMED_ONLY, cities
+from quorbit.scenario.cities import NAMED_ONLY, cities, cloud_regions
 from quorbit.scenario.models import DEFAULT_START
 from quorbit.scenario.name_lookup import GROUND, ORBIT, TERRESTRIAL, place_of
 from quorbit.scenario.place_names import city_key
@@ -17,7 +17,7 @@ lazy from quorbit.world.build import World
 
 
 def named_places(world: World) -> dict[str, Coordinates]:
-    """Return the coordinates of the scenario's stations, and of the known cities that have no station's name."""
+    """Return the coordinates of the scenario's stations, and of the known cities and cloud regions of other names."""
     stations = {
         each.name: (each.latitude_deg, each.longitude_deg, each.altitude_m) for each in world.scenario.ground_station
     }
@@ -27,7 +27,12 @@ def named_places(world: World) -> dict[str, Coordinates]:
         for name, city in {**cities(), **NAMED_ONLY}.items()
         if name not in taken
     }
-    return known | stations
+    regions = {
+        name: (region.latitude_deg, region.longitude_deg, 0.0)
+        for name, region in cloud_regions().items()
+        if name not in taken
+    }
+    return known | regions | stations
 
 
 class HostPositions:

@@ -20,6 +20,7 @@ from quorbit.scenario.assumptions.alternatives import (
     uses_ground_links,
     uses_satellites,
 )
+from quorbit.scenario.cities import find_region
 from quorbit.scenario.constellations import (
     CONSTELLATION_TITLES,
     CONSTELLATIONS,
@@ -35,7 +36,10 @@ from quorbit.scenario.models import Scenario, label_of
 from quorbit.scenario.name_lookup import TERRESTRIAL, committee_key
 from quorbit.scenario.network_keys import Shell, Walker, WalkerDelta
 from quorbit.scenario.transport_keys import ETCD_GIVE_UP_S, GIVE_UP_ROUND_TRIPS
+from quorbit.scenario.unused.used_parts import UsedParts
 
+REGIONS_MEDIAN_ERROR: Final = 0.13
+"""The median relative error of modelled fibre, against the round trips measured between 33 regions of AWS."""
 _FIBRE_RATE: Final = "network.terrestrial_rate_gbps"
 _UPLINK: Final = "committee.uplink_mbps"
 _NO_ACCESS: Final = tuple(f"network.{key}=0" for key in STARLINK_ACCESS)
@@ -81,8 +85,23 @@ _POLAR_WITHIN_DEG: Final = 10
 
 def delays(scenario: Scenario) -> Assumption | None:
     network = scenario.network
-    text = f"No orbits are used: {MODELS[network.model].does}."
-    return Assumption(text, "network.model") if network.laboratory else None
+    if network.laboratory:
+        return Assumption(f"No orbits are used: {MODELS[network.model].does}.", "network.model")
+    if network.terrestrial == "fibre" and _has_fibre_to_regions(scenario):
+        text = (
+            "Delays between cloud regions are modelled from the distances of their cities. In the median, that is"
+            f" {100 * REGIONS_MEDIAN_ERROR:.0f} % off the round trips measured between those of AWS."
+        )
+        return Assumption(text, "network.terrestrial")
+    return None
+
+
+def _has_fibre_to_regions(scenario: Scenario) -> bool:
+    """Return True if a cloud region has a host or a client whose messages may cross fibre."""
+    stations = scenario.ground_station
+    in_regions = {each.name for each in stations if find_region(each.city_name) or find_region(each.name)}
+    used = UsedParts(scenario)
+    return bool(in_regions) and used.fibre and not in_regions.isdisjoint(used.stations)
 
 
 def link_rates(scenario: Scenario) -> Assumption | None:

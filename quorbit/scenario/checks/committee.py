@@ -243,7 +243,7 @@ def check_centre(places: Places, near: str | None, path: KeyPath) -> Iterator[Mi
         yield Mistake(path, 'missing; select = "compact" needs a ground station or a city, such as "Frankfurt"')
     elif places.coordinates(near) is None:
         hint = did_you_mean(near, places.station_names) or suggest_city(near)
-        yield Mistake(path, f"must be the name of a [[ground_station]] or of a known city{hint}", near)
+        yield Mistake(path, f"must be the name of a [[ground_station]], a known city or a cloud region{hint}", near)
 
 
 def _check_count(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
