@@ -38,7 +38,7 @@ BLOCK: Final = re.compile(
 VERDICT: Final = re.compile(r"\A(?:[^|\n].*\n\n){1,2}(?:- .*\n)+")
 """The headings and the list above a study's table. The pages tell the findings in their own words."""
 LEFT_OUT: Final = re.compile(
-    r"^(\d+ repetitions |.+, replica \d+ committed nothing |Blocks are mined at "
+    r"^(\d+ repetitions |.+, replica \d+ committed nothing |Blocks are made at "
     r"|Hosts in orbit start |Some ground links are idealised|Delays over fibre are estimated ).*\n+",
     re.MULTILINE,
 )

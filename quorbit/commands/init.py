@@ -19,6 +19,12 @@ FILES = {
     "pyproject.toml": "for pip install -e, which gives it a name",
 }
 """The files that are copied from `quorbit.starter`, each with the description that is printed."""
+FORKING_FILES = {
+    "my_chain.py": "the protocol: replicas sign without votes, and the heaviest branch wins",
+    "scenario.toml": "a run of it in orbit",
+    "test_my_chain.py": "what it promises",
+}
+"""The same for `--forks`. These files are in the subfolder `forking`."""
 APPLICATION_FILES = {
     "my_application.py": "the application: a key-value store",
     "scenario.toml": "a run of it in orbit, with two clients",
@@ -74,8 +80,12 @@ def init(
     base: Annotated[
         str | None, typer.Option("--from", metavar="PROTOCOL", help="Write a variant of this built-in protocol.")
     ] = None,
+    forks: Annotated[bool, typer.Option("--forks", help="Write a protocol that forks, not one that votes.")] = False,
 ) -> int:
     """Write a starter protocol or application."""
+    if forks and (application or base is not None or language != "python"):
+        text = "this starter is a whole protocol in Python; leave out --application, --from and --language"
+        raise typer.BadParameter(text, param_hint="--forks")
     if base is not None and (application or language != "python"):
         text = f"{base}: a variant is a protocol in Python; leave out --application and --language"
         raise typer.BadParameter(text, param_hint="--from")
@@ -90,6 +100,8 @@ def init(
         subfolder, names = ("fork_choice", FORK_CHOICE_FILES) if base == "longest_chain" else ("variant", VARIANT_FILES)
         starter, page = starter / subfolder, "variants"
         test += f", {command_line('quorbit', 'sweep', folder / 'study.toml')}"
+    elif forks:
+        starter, names = starter / "forking", FORKING_FILES
     elif application:
         starter, names, page = starter / "application", APPLICATION_FILES, "applications"
     elif language != "python":

@@ -66,7 +66,7 @@ def show_domains(
         cut = next((row for row in found["domains"] if row["run"]), None)
         if reverts(scenario.consensus.protocol):
             print_line(
-                "\nBlocks are mined here, so there is no quorum to lose: each part goes on with a chain of its own."
+                "\nNo votes decide here, so there is no quorum to lose: each part may go on with a chain of its own."
             )
         elif cut is None:
             print_line("\nNo quorum is connected at that time, even without further failures.")

@@ -14,7 +14,7 @@ import numpy as np
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.pace import own_waits_s
-from quorbit.consensus.replica import Chained, Checkpoints, Lockstep
+from quorbit.consensus.replica import Chained, Checkpoints, Lockstep, Lottery
 from quorbit.consensus.types import Committee, ReplicaId, View
 from quorbit.diagnosis.client_warnings import count_waiting, keeps_transactions
 from quorbit.diagnosis.cuts import (
@@ -178,8 +178,10 @@ def _stop_for_good(setup: Setup, metrics: BlockMetrics, at_s: float | None, sinc
     """Return a stop if the faults that have begun by `since_ns`, and never end, rule out further final blocks."""
     if setup.facts.reverts:
         inactive = _inactive_for_good(setup, since_ns)
-        has_miners = any(weight and host not in inactive for host, weight in enumerate(setup.committee.weights))
-        return None if has_miners else Stop(at_s, Cause("no miner is left", FEWER_FAULTS))
+        if any(weight and host not in inactive for host, weight in enumerate(setup.committee.weights)):
+            return None
+        proposer = "miner" if isinstance(setup.facts.shape, Lottery) else "proposer"
+        return Stop(at_s, Cause(f"no {proposer} is left", FEWER_FAULTS))
     gone = _gone_for_good(setup, since_ns)
     cause = _too_few_votes(setup, metrics, gone)
     if cause is not None and not goes_on_without_quorum(setup, metrics):

@@ -8,7 +8,7 @@ from quorbit.report.number_format import counted, names, time_text
 from quorbit.report.races import Race, Races
 from quorbit.time_units import format_timestamps
 
-RIVAL_COLUMNS: Final = ("Block", "Result", "Miner", "Proposed", "Reached first")
+RIVAL_COLUMNS: Final = ("Block", "Result", "Proposer", "Proposed", "Reached first")
 
 
 def describe_race(race: Race) -> str:
@@ -27,9 +27,9 @@ def rival_rows(race: Race) -> list[tuple[str, ...]]:
     """Return the cells of `RIVAL_COLUMNS` for each block of a race."""
     rows: list[tuple[str, ...]] = []
     for index, rival in enumerate(race.rivals):
-        miner = f"replica {rival.proposer} ({rival.endpoint})"
+        proposer = f"replica {rival.proposer} ({rival.endpoint})"
         proposed = f"+{time_text(rival.proposed_ms)}" if index else format_timestamps([race.begin_s])[0]
-        rows.append((rival.name, rival.fate, miner, proposed, counted(race.count_first(index), "replica")))
+        rows.append((rival.name, rival.fate, proposer, proposed, counted(race.count_first(index), "replica")))
     return rows
 
 

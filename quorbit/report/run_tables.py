@@ -366,7 +366,7 @@ def _add_reversals(table: Table, consensus: ConsensusMetrics) -> None:
         table.add_row(f"Revenue of replica/{miner.replica}", f"{earned}; its power is {format_percent(miner.power)}")
     ratio = consensus.leader_share_ratio
     if ratio.min is not None:
-        table.add_row("Revenue ÷ power", f"{number(ratio.min)} to {number(ratio.max)} over miners")
+        table.add_row("Revenue ÷ power", f"{number(ratio.min)} to {number(ratio.max)} over replicas")
 
 
 def _describe_reversal(rate: Rate, stale: Rate) -> str:

@@ -5,6 +5,7 @@ from functools import cache
 from typing import Any, Final
 
 from quorbit.consensus.float_sums import sum_in_order
+from quorbit.consensus.replica import Lottery
 from quorbit.example_menu import Example
 from quorbit.scenario import Scenario, load_scenario
 from quorbit.scenario.cities import find_place
@@ -78,7 +79,7 @@ def _describe_move(setup: Setup) -> Iterator[str]:
         return
     stake = sum_in_order(weights[at] for at in moved if at < len(weights))
     if setup.scenario.consensus.epochs is None and stake:
-        power = "mining power" if setup.facts.reverts else "stake"
+        power = "mining power" if isinstance(setup.facts.shape, Lottery) else "stake"
         yield f"{100 * stake / sum_in_order(weights):.3g} % of the {power} in orbit"
     else:
         yield f"{len(moved):,} of {setup.hosts:,} hosts in orbit"

@@ -1,5 +1,6 @@
 """`quorbit init`: four files, all or none, and never over what is there."""
 
+import re
 import runpy
 import sys
 from pathlib import Path
@@ -8,7 +9,7 @@ import pytest
 
 from quorbit import load_scenario, run_study, simulate
 from quorbit.cli import main
-from quorbit.commands.init import FILES, VARIANT_FILES
+from quorbit.commands.init import FILES, FORKING_FILES, VARIANT_FILES
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 
 STARTER = Path(__file__).parents[2] / "quorbit/starter"
@@ -90,9 +91,59 @@ def test_a_variant_of_a_slow_protocol_runs_for_long_enough(variant_of, base):
     assert simulate(load_scenario(folder / "scenario.toml")).ok
 
 
+@pytest.fixture
+def forking(tmp_path):
+    assert main(["init", str(tmp_path / "my"), "--forks"]) == 0
+    yield tmp_path / "my"
+    sys.modules.pop("my_chain", None)
+
+
+def test_the_protocol_that_forks_comes_with_all_its_files(forking):
+    shipped = {path.name for path in (STARTER / "forking").iterdir() if path.is_file()} - {"__init__.py"}
+    assert {path.name for path in forking.iterdir()} == shipped == FORKING_FILES.keys()
+
+
+@pytest.mark.parametrize("other", ["--application", "--language=go"])
+def test_the_protocol_that_forks_is_no_application_and_in_python(tmp_path, capsys, other):
+    assert main(["init", str(tmp_path), "--forks", other]) == 2
+    assert "leave out" in capsys.readouterr().err
+    assert not any(tmp_path.iterdir())
+
+
+@pytest.mark.validate
+def test_the_protocol_that_forks_passes_its_tests(forking):
+    tests = [test for name, test in runpy.run_path(forking / "test_my_chain.py").items() if name.startswith("test_")]
+    assert [test() for test in tests] == [None, None, None]
+
+
+@pytest.mark.validate
+def test_the_fuzzer_finds_no_fault_in_the_protocol_that_forks(forking):
+    options = ["--runs", "2", "--steps", "10", "--out", str(forking)]
+    assert main(["fuzz", str(forking / "scenario.toml"), *options]) == 0
+
+
+@pytest.mark.validate
+def test_nothing_says_that_its_blocks_are_mined(forking, tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(sys, "argv", ["quorbit"])  # a study's page shows the command
+    run, study = tmp_path / "run", tmp_path / "study"
+    scenario = [str(forking / "scenario.toml"), "--set", "duration_blocks=60"]
+    attack, crash = 'fault=[{behaviour="replay", target=1}]', 'fault=[{kind="crash", target="all", window_s=[10]}]'
+    rates = ["--vary", "consensus.parameters.extra_wait_ms=200,400", "--metric", "consensus.fork_rate.value"]
+    main(["run", *scenario, crash, "--out", str(tmp_path / "stopped")])
+    assert main(["run", *scenario, attack, "--verbose", "--out", str(run)]) == 0
+    assert main(["report", str(run)]) == 0
+    assert main(["trace", str(run), "--block", "stale", "--run-protocol"]) == 0
+    assert main(["sweep", *scenario, *rates, "--repeat", "2", "--workers", "1", "--out", str(study)]) == 0
+    assert main(["report", str(study)]) == 0
+    pages = [(folder / "report.html").read_text(encoding="utf-8") for folder in (run, study)]
+    said = " ".join([*capsys.readouterr(), *pages])
+    assert [each for each in ("attacker proposed", "no proposer is left", "Blocks are made") if each not in said] == []
+    assert re.findall(r".{0,60}\b(?:mine[ds]?|miners?|mining|hash power)\b.{0,60}", said, re.IGNORECASE) == []
+
+
 @pytest.mark.parametrize(
     ("options", "why"),
-    [("hotstuf", "is not a built-in"), ("pbft --language go", "leave out")],
+    [("hotstuf", "is not a built-in"), ("pbft --language go", "leave out"), ("pbft --forks", "leave out")],
 )
 def test_a_variant_that_cannot_be_written(tmp_path, capsys, options, why):
     assert main(["init", str(tmp_path), "--from", *options.split()]) == 2

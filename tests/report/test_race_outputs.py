@@ -188,7 +188,7 @@ def test_abandoned_proposals_of_a_bft_protocol_are_no_race():
     result = mine(consensus={"protocol": "jolteon", "delta_ms": 50}, fault=[crash])
     assert result.consensus.stale_blocks > 0
     assert "race" not in figures_of(result)
-    with pytest.raises(LookupError, match="no height with several mined blocks"):
+    with pytest.raises(LookupError, match="no height with several blocks"):
         find_blocks(result, "stale")
 
 

@@ -17,6 +17,7 @@ from quorbit.report.number_format import (
     format_percent,
     rate_parts,
 )
+from quorbit.scenario.checks.protocol import is_known_lottery
 lazy from quorbit.measure.metrics import ConsensusMetrics
 lazy from quorbit.result.model import Result
 
@@ -72,10 +73,11 @@ def _describe_attackers(result: Result) -> Iterator[Line]:
     who = f"The {len(miners):,} attackers" if miners[1:] else "The attacker"
     power = format_percent(sum(each.power for each in miners))
     figure, evidence = _with_evidence(total)
+    made = "mined" if is_known_lottery(result.scenario.consensus.protocol) else "proposed"
     if total.of and total.count == total.of:  # "above 21 %", the limit of its interval, would sound like little
-        yield Line(f"{who} mined ", f"all {counted(total.of, 'final block')}", f", with {power} of the power.")
+        yield Line(f"{who} {made} ", f"all {counted(total.of, 'final block')}", f", with {power} of the power.")
     else:
-        yield Line(f"{who} mined ", figure, f" of the final blocks ({evidence}), with {power} of the power.")
+        yield Line(f"{who} {made} ", figure, f" of the final blocks ({evidence}), with {power} of the power.")
     yield from describe_unpublished_lead(result)
 
 

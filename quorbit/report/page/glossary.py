@@ -26,7 +26,7 @@ TERMS: Final = (
         "A replica commits a block when it will never revert it. Finality is the time from the block's proposal until "
         "half of the replicas have committed it.",
     ),
-    Term("Fork rate", "fork rate", "The fraction of heights at which more than one block was mined."),
+    Term("Fork rate", "fork rate", "The fraction of heights at which more than one block was proposed."),
     Term("ISL", "ISLs?", "Inter-satellite link: a laser or radio link between two satellites."),
     Term(
         "Lower bound",
@@ -41,7 +41,11 @@ TERMS: Final = (
     ),
     Term("Quorum", "quorum", "The votes needed to decide: more than two thirds of all votes in most BFT protocols."),
     Term("Reorganisation", "reorganisation|reversed", "A replica replaces the last blocks of its chain with others."),
-    Term("Replica", "replicas?", "A participant in consensus: a satellite or a ground station that votes or mines."),
+    Term(
+        "Replica",
+        "replicas?",
+        "A participant in consensus: a satellite or a ground station that proposes blocks or votes.",
+    ),
     Term(
         "Safety",
         "safety violation",

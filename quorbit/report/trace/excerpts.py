@@ -104,7 +104,7 @@ def find_blocks(result: Result, wanted: str) -> frozenset[str]:
 def _typical_stale_block(result: Result) -> str:
     races = Races(result)
     if not races.heights:
-        raise LookupError("stale: this run has no height with several mined blocks; give a height or a hash")
+        raise LookupError("stale: this run has no height with several blocks; give a height or a hash")
     for rival in races.typical().rivals:
         if rival.fate == "stale":
             return rival.block

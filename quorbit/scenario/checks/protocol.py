@@ -291,6 +291,11 @@ def may_be_lottery(name: str) -> bool:
     return needs_import(name, None) or is_lottery(name)
 
 
+def is_known_lottery(name: str) -> bool:
+    """Like `is_lottery`, but False if only an import could tell."""
+    return not needs_import(name, None) and is_lottery(name)
+
+
 def reverts(name: str) -> bool:
     """Return True if the named protocol may reverse commits."""
     facts = facts_of(name)

@@ -353,7 +353,7 @@ def _find_partitions(runs: Runs) -> Iterator[Caveat]:
     """Yield a caveat for mining variants whose chain split, and another for those that a passing cut made fork."""
     mined = select_runs(runs, lambda row: row.mined)
     if split := [name for name, rows in mined.items() if any(row.outcome == SPLIT for row in rows)]:
-        text = "Partitioned: miners cannot all reach each other, so forks come from the partition and not from latency."
+        text = "Partitioned: replicas cannot all reach each other, so forks come from the partition, not from latency."
         yield Caveat("partitioned", split, "the network is partitioned", text)
     if healed := [name for name, rows in mined.items() if name not in split and any(map(_forked_while_cut, rows))]:
         text = "Partitioned for a time: some forks come from the partition, and not from latency."

@@ -224,7 +224,7 @@ class Comparison:
 
     def advise_seeds(self) -> str:
         """Return a clause with the only option that narrows the intervals of `is_one_sample`."""
-        return f"with one seed, all repetitions mine the same blocks, so use --over {','.join(('chance', *self.over))}"
+        return f"with one seed, all repetitions make the same blocks, so use --over {','.join(('chance', *self.over))}"
 
     def _advise_until(self, unsettled: Iterable[Contender]) -> str:
         """Return the option, such as "--until 2%", under which the ratios of these variants become clear.
