@@ -11,6 +11,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     },
     "Start here": {
         "small_pbft": 3,
+        "sample": 10,
         "starlink_miners": 15,
         "large_blocks": 2,
         **dict.fromkeys(("orbit_pbft", "orbit_forks", "orbit_clients"), 2),
@@ -110,7 +111,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
 """Topic -> example name -> running time in seconds on one core. Most times are order-of-magnitude estimates."""
 FIRST: Final = (
     *("bitcoin", "cardano", "cosmos_hub", "ethereum"),
-    *("small_pbft", "starlink_miners", "large_blocks"),
+    *("small_pbft", "sample", "starlink_miners", "large_blocks"),
     *("orbit_pbft", "orbit_forks", "orbit_clients", "smoke", "booked_passes", "hijacked_relays"),
     *("orbit_or_fibre", "committee_size", "kuiper_forks", "claims/location"),
 )

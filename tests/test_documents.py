@@ -107,6 +107,7 @@ def decision() -> str:
         ("README.md", "small_pbft", partial(source, "small_pbft")),
         ("docs/network.md", "large_blocks", partial(source, "large_blocks")),
         ("docs/forks.md", "starlink_miners", partial(source, "starlink_miners")),
+        ("docs/scenarios.md", "sample", partial(source, "sample")),
         ("docs/scenarios.md", "small_pbft", partial(source, "small_pbft")),
     ],
 )

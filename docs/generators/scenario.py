@@ -4,8 +4,10 @@ import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
+from docs.generators.derived_defaults import DERIVED_DEFAULTS
 from docs.generators.parameters import parameters_markdown
 from docs.generators.roles import roles_markdown
+from docs.generators.sample import sample_keys
 from quorbit.scenario.cities import ALL_CITIES, NAMED_ONLY, cities, cloud_regions
 from quorbit.scenario.features import EXCLUSIONS
 from quorbit.scenario.reference import JsonSchema, scenario_schema
@@ -13,8 +15,9 @@ from quorbit.scenario.reference import JsonSchema, scenario_schema
 _INTRODUCTION = """\
 # Every key of a scenario file
 
-A scenario is one TOML file. A key that the file leaves out has the default below, and an unknown key is a mistake.
-`scenario.toml` in a run's folder has every key filled in. `quorbit schema scenario` prints this page as JSON Schema.
+A scenario is one TOML file. A key that the file leaves out has the default below, unless its `chain` supplies it.
+An unknown key is a mistake. `scenario.toml` in a run's folder has every key filled in.
+`quorbit schema scenario` prints this page as JSON Schema.
 [Files](files.md) explains the tables and element sets that a scenario can name.
 A scenario that would [cost too much](commands.md#limits) is refused before it runs.
 """
@@ -37,35 +40,12 @@ names only a state or a country. `scenarios/data/README.md` has the sources. Del
 [modelled from the distance](../trust.md#fibre-between-cloud-regions); `network.terrestrial` takes measured ones.
 """
 
-_COMMON_KEYS = {
-    "title": "the heading of the results",
-    "duration_s": "the length of the run",
-    "seed": "all randomness",
-    "start": "the date and time at which the run begins",
-    "chain": "a real chain to start from, such as `bitcoin`",
-    "constellation": "a known system, such as `starlink_shell1`, in place of `[[shell]]`",
-    "ground_stations": "stations, as a list of cities or a CSV file",
-    "consensus.protocol": "the protocol, by a name from `quorbit protocols`",
-    "consensus.delta_ms": "the longest delay that the protocol assumes, and so its timeouts",
-    "consensus.parameters": "the protocol's own parameters, such as the block interval",
-    "committee.on": "where the replicas are: a shell, `ground`, or `terrestrial` for fibre",
-    "committee.count": "the number of replicas",
-    "committee.select": "which endpoints get one",
-    "shell.planes": "the number of orbital planes",
-    "shell.satellites_per_plane": "the number of satellites in each",
-    "shell.altitude_km": "their altitude",
-    "shell.inclination_deg": "the angle between the planes and the equator",
-    "shell.phasing": "the offset between neighbouring planes",
-    "shell.isl": "which satellites are linked",
-    "network.model": "the source of delays; `full` adds TCP and queues",
-    "network.transport.kind": "TCP or QUIC, which a real network has",
-    "workload.transactions_per_s": "the load",
-    "workload.block_bytes": "an exact block size, in place of a load",
-    "fault.kind": "what fails, such as `crash` or `partition`",
-    "fault.target": "whom it affects",
-    "fault.window_s": "when it begins and ends",
-}
-"""The keys with which the page opens, and what each sets. Their defaults come from the schema."""
+_COMMON_KEYS = """\
+These are the keys of [the sample](../scenarios.md), with its comments. `committee` and `fault` are lists of tables,
+written `[[committee]]`. Each key links to its table.
+
+| key | example | default | sets |
+|---|---|---|---|"""
 
 _SECTIONS = (
     ("`[real_chain]`", "RealChain"),
@@ -109,12 +89,14 @@ _KINDS = {
 def scenario_markdown() -> str:
     """Render the reference page `docs/reference/scenario.md`."""
     schema = scenario_schema()
-    parts = [_INTRODUCTION, *_format_common_keys(schema), "## Top level\n", *_format_key_table(schema)]
+    parts = [_INTRODUCTION, *_format_common_keys(schema), "## Top level\n", *_format_key_table("", schema)]
     for title, *names in _SECTIONS:
         tables = [schema["$defs"][name] for name in names]
         if names == ["Elements"]:
             tables = [_without_walker_keys(tables[0], schema["$defs"]["WalkerDelta"])]
-        parts.append("\n".join([f"## {title}\n", *_descriptions(tables), "", *_format_key_table(*tables)]))
+        parts.append(
+            "\n".join([f"## {title}\n", *_descriptions(tables), "", *_format_key_table(_table_of(title), *tables)])
+        )
         if names == ["Consensus"]:
             parts.append(f"{_PARAMETERS}\n{parameters_markdown()}\n")
     return "\n".join([*parts, *_format_cities(), *_format_regions(), roles_markdown(), *_format_exclusions()])
@@ -128,20 +110,26 @@ def _without_walker_keys(table: JsonSchema, walker: JsonSchema) -> JsonSchema:
     return {**table, "properties": own, "description": description}
 
 
+def _table_of(title: str) -> str:
+    """Return the name of the scenario's table that a section's heading shows, such as "network.gossip"."""
+    return title.split("`")[1].strip("[]")
+
+
 def _format_common_keys(schema: JsonSchema) -> Iterator[str]:
-    yield f"## The {len(_COMMON_KEYS)} keys that most scenarios need\n"
-    yield "`committee`, `shell` and `fault` are lists of tables, written `[[shell]]`. Each key links to its table.\n"
-    yield "| key | default | sets |"
-    yield "|---|---|---|"
+    yield "## The keys that most scenarios need\n"
+    yield _COMMON_KEYS
     sections = {"": ("Top level", schema)}
     for title, name, *_ in _SECTIONS:
-        sections.setdefault(title.split("`")[1].strip("[]"), (title, schema["$defs"][name]))
-    for path, sets in _COMMON_KEYS.items():
-        parent, _, key = path.rpartition(".")
-        title, table = sections[parent]
+        sections.setdefault(_table_of(title), (title, schema["$defs"][name]))
+    for each in sample_keys():
+        parent, _, key = each.path.rpartition(".")
+        if parent == "consensus.parameters":
+            title, default = f"`[{parent}]`", "the protocol's"
+        else:
+            title, table = sections[parent]
+            default = _format_key_default(parent, key, table)
         anchor = re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-")
-        default = "**required**" if key in table.get("required", ()) else _format_default(table["properties"][key])
-        yield f"| [`{path}`](#{anchor}) | {default} | {sets} |"
+        yield f"| [`{each.path}`](#{anchor}) | `{each.value}` | {default} | {each.comment} |"
     yield ""
 
 
@@ -183,23 +171,28 @@ def _descriptions(tables: Sequence[JsonSchema]) -> Iterator[str]:
         yield f"- `{pattern}`: {table['description']}" if len(tables) > 1 else table["description"]
 
 
-def _format_key_table(*tables: JsonSchema) -> Iterator[str]:
-    """Yield the lines of a Markdown table that documents the keys in the JSON Schemas `tables`.
+def _format_key_table(name: str, *tables: JsonSchema) -> Iterator[str]:
+    """Yield the lines of a Markdown table that documents the keys of the table `name`, from its JSON Schemas.
 
     If there are several schemas, they must differ only in their defaults.
     """
     yield "| key | allowed | default | meaning |"
     yield "|---|---|---|---|"
-    first = tables[0]
-    required = first.get("required", ())
-    for key, entry in first["properties"].items():
+    for key, entry in tables[0]["properties"].items():
         if key == "pattern" and "const" in entry:
             continue
-        defaults = {_format_default(table["properties"][key]) for table in tables}
-        default = "**required**" if key in required else defaults.pop() if len(defaults) == 1 else "by pattern"
+        defaults = {_format_key_default(name, key, table) for table in tables}
+        default = defaults.pop() if len(defaults) == 1 else "by pattern"
         meaning = entry["description"].replace("\n", " ").replace("|", "\\|")
         yield f"| `{key}` | {_format_allowed(entry)} | {default} | {meaning} |"
     yield ""
+
+
+def _format_key_default(name: str, key: str, table: JsonSchema) -> str:
+    """Return the default of a key of the table `name`, or the rule by which it follows from other keys."""
+    if key in table.get("required", ()):
+        return "**required**"
+    return DERIVED_DEFAULTS.get(f"{name}.{key}".removeprefix(".")) or _format_default(table["properties"][key])
 
 
 def _format_default(entry: JsonSchema) -> str:

@@ -92,7 +92,8 @@ def test_a_variant_of_a_slow_protocol_runs_for_long_enough(variant_of, base):
 
 
 @pytest.fixture
-def forking(tmp_path):
+def forking(tmp_path, monkeypatch):
+    monkeypatch.setattr(sys, "path", [*sys.path])  # the fuzzer adds the folder
     assert main(["init", str(tmp_path / "my"), "--forks"]) == 0
     yield tmp_path / "my"
     sys.modules.pop("my_chain", None)

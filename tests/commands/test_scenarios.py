@@ -108,12 +108,12 @@ def test_the_short_list_says_how_many_more_there_are(capsys):
     assert main(["scenarios"]) == 0
     text = capsys.readouterr().out
     assert sorted(re.findall(r"^  (\S+)", text, re.MULTILINE)) == sorted(FIRST)
-    assert f"--all lists {len(all_examples()) - 17} more" in text
+    assert f"--all lists {len(all_examples()) - 18} more" in text
 
 
 @pytest.mark.validate
 @pytest.mark.parametrize("name", sorted({*FIRST} & {*example_names()}))
-@pytest.mark.ci_cases("hijacked_relays", "orbit_*", "smoke")
+@pytest.mark.ci_cases("hijacked_relays", "orbit_*", "sample", "smoke")
 def test_the_first_examples_need_no_warning(name):
     result = simulate(load_scenario(name))
     assert (result.ok, result.warnings) == (True, [])

@@ -245,7 +245,7 @@ def test_an_idle_chain_is_healthy_until_a_transaction_is_overdue(tmp_path):
 @pytest.mark.parametrize("transport", ["none", "tcp"])
 @pytest.mark.parametrize(
     ("window_s", "footnote", "comparable"),
-    [([10], "forks come from the partition and not", False), ([10, 14], "some forks come from the partition", True)],
+    [([10], "so forks come from the partition", False), ([10, 14], "some forks come from the partition", True)],
 )
 def test_a_study_tells_a_split_from_a_partition_that_healed(window_s, footnote, comparable, transport):
     result = mine(fault("partition", 0, 3, window_s=window_s), network__transport__kind=transport)
