@@ -17,16 +17,18 @@ from quorbit.node.process.hosted_replica import NodeError, ReplicaAssignment
 from quorbit.node.process.lifecycle import Node, NodeAssignment
 from quorbit.node.signing import SigningKey
 from quorbit.node.watchdog import patience_s
+lazy from quorbit.node.machine_errors import is_of_machine
 lazy from quorbit.node.stepped.node import SteppedNode
 
 DONE, FAILED, MISTAKE = 0, 1, 2
 MAX_CLOCK_OFFSET_MS = 100 * 365 * 86_400_000
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None, *, own_failure_code: int = MISTAKE) -> int:
     """Run a node until the run ends.
 
     Returns the exit code: 0 on success, 1 if the node or the broker failed, 2 for an error of the user or the protocol.
+    An error of the protocol that the machine did not cause gives `own_failure_code`.
     """
     try:
         given = argument_parser().parse_args(arguments)
@@ -48,7 +50,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         folder = assignment.replicas[0].store.absolute().parent
         print(f"quorbit node: cannot write to its store in {folder}: {_first(errors)}", file=sys.stderr)
     except* ProtocolError as errors:
-        code = MISTAKE
+        code = MISTAKE if is_of_machine(_first(errors)) else own_failure_code
         print(format_protocol_error(_first(errors), os.environ), file=sys.stderr)
     return code
 

@@ -22,6 +22,7 @@ from quorbit.node.protocol_source import (
     pinned_copies,
     pinned_sources,
     record_sources,
+    recorded_files,
     repeatable_files,
 )
 
@@ -41,7 +42,7 @@ _EXECUTED: Final[set[tuple[str, str]]] = set()
 
 
 class RecordedCode(NamedTuple):
-    """The user's modules as one process has loaded them, for its workers."""
+    """The user's modules as one process has loaded them, for its workers and nodes."""
 
     sources: Mapping[str, Source]
     files: Mapping[str, tuple[Path, bytes]]
@@ -51,6 +52,11 @@ class RecordedCode(NamedTuple):
         """Return None if there is no module to import anew."""
         files = repeatable_files()
         return cls(pinned_copies(), files) if files else None
+
+    @classmethod
+    def for_nodes(cls) -> RecordedCode:
+        """Return the record also if the running script has some of the code, because a node has none of its classes."""
+        return cls(pinned_copies(), recorded_files())
 
     def install(self) -> None:
         """Make this process import the modules from this record, and not from their files."""

@@ -155,8 +155,13 @@ def repeatable_files() -> dict[str, tuple[Path, bytes]]:
 
     There are none if the running script has some of the code, because its classes would not match the new ones.
     """
+    return {} if _SCRIPT_IN_USE else recorded_files()
+
+
+def recorded_files() -> dict[str, tuple[Path, bytes]]:
+    """Return the file and the recorded content of each module of the user's that has a source, by its name."""
     files = {}
-    for source in () if _SCRIPT_IN_USE else filter(Source.is_current, _SOURCES.values()):
+    for source in filter(Source.is_current, _SOURCES.values()):
         for name, (file, content) in source.files.items():
             if file.suffix == ".py" and _resolves_to(name, file, source.root):
                 files[name] = file, content

@@ -317,6 +317,7 @@ class Node:
     @property
     def _is_supervised(self) -> bool:
         """True if a living launcher has started this node, and will end it. It may only be suspended, as by Ctrl-Z."""
+        # The parent is the launcher's fork server, which ends with the launcher.
         is_by_hand = self._first.number in self._status.copied
         return bool(self._status.start_unix_ns) and not is_by_hand and os.getppid() == self._parent_pid
 

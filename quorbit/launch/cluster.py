@@ -260,7 +260,7 @@ class RemoteProcess:
         spec, worker = self._spec, self._worker
         keys = {replica: key.pem() for replica, key in spec.keys.items()}
         authority = None if spec.broker.ca_file is None else spec.broker.ca_file.read_bytes()
-        bundle = NodeBundle(spec.run, keys, spec.broker, authority, worker.clock.offset_ns)
+        bundle = NodeBundle(spec.run, keys, spec.broker, authority, worker.clock.offset_ns, spec.hash_seed)
         try:
             with suppress(WorkerLostError):
                 self._pid = await self._call(WorkerSession.start, bundle)

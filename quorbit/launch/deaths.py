@@ -10,6 +10,8 @@ from quorbit.scenario.quantities import in_short
 
 MAX_LISTED: Final = 5
 """Number of unplanned downtimes that get a warning of their own."""
+KILLED_FROM_OUTSIDE: Final = (-9, -15)
+"""The exit codes after SIGKILL and SIGTERM. The user or the machine sends these, as when memory runs out."""
 
 
 class Death(NamedTuple):

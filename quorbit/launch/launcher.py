@@ -24,7 +24,7 @@ from quorbit.launch.grouping import Grouping, group_replicas
 from quorbit.launch.interruption import Interruption
 from quorbit.launch.launcher_channel import LauncherChannel, NodeStatus
 from quorbit.launch.node_configs import node_configs
-from quorbit.launch.node_process import LocalProcess, NodeSpec, show_output
+from quorbit.launch.node_process import LocalProcess, NodeSpec, choose_hash_seed, code_for_nodes, show_output
 from quorbit.launch.nodes_result import Gathered, fold_nodes
 from quorbit.launch.serving import ServedRun, Serving
 from quorbit.launch.shared_contacts import refuse_shared_contacts
@@ -59,7 +59,7 @@ if TYPE_CHECKING:
 CONNECT_TIMEOUT_S = 15.0
 READY_TIMEOUT_S = 30.0
 READY_TIMEOUT_S_PER_NODE = 2.0
-"""Additional startup timeout per node. Loading a node's modules takes about 0.5 s of CPU time."""
+"""Additional startup timeout per node. Each imports the user's modules itself, which may be slow."""
 LEAD_S = 1.0
 """Delay between announcing the start time and starting, so that all nodes receive the announcement."""
 REPORT_TIMEOUT_S = 120.0
@@ -113,6 +113,8 @@ class Options:
     """If set, the nodes answer RPC requests, and Ctrl-C is the ordinary end of the run."""
     keep: Callable[[Result], None] = lambda result: None
     """Callback that receives the blocks so far as a partial result, before a served chain's `ProtocolError`."""
+    restarts_killed_nodes: bool = True
+    """False if a node that the user or the machine kills should end the run, because its downtime would distort it."""
 
 
 def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None = None) -> Result:
@@ -141,10 +143,10 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
         try:
             gathered = asyncio.run(run.gather())
         except* (ProtocolError, BrokerError, NodeFailedError, LaunchError) as errors:
-            by_protocol = errors.subgroup(ProtocolError)
-            message = run.explain(by_protocol or errors)
+            error = _first_error(errors.subgroup(ProtocolError) or errors)
+            message = run.explain(error)
             asyncio.run(run.show_output(message))
-            raise (LaunchError if by_protocol is None else ProtocolError)(message) from None
+            raise (type(error) if isinstance(error, ProtocolError) else LaunchError)(message) from None
         asyncio.run(run.show_output(run.failures.protocol_error or run.failures.reason or ""))
         if gathered is None:
             raise KeyboardInterrupt
@@ -265,23 +267,27 @@ class _Run:
         self._nodes: dict[tuple[int, ...], NodeSupervisor] = {}
         self._supervisors: dict[int, NodeSupervisor] = {}
         """The supervisor of each replica's node, unless the user starts that node."""
+        code = code_for_nodes(setup.scenario)
         for group, address in zip(self._grouping.groups, self._access.nodes, strict=True):
-            spec = NodeSpec(run, {i: keys[i] for i in group}, address, not self._is_external)
+            hash_seed = choose_hash_seed(len(self._nodes), repeatable=False)
+            spec = NodeSpec(run, {i: keys[i] for i in group}, address, not self._is_external, hash_seed)
             if spec.number in options.by_hand:
                 self._by_hand[spec.number] = node_arguments(cleanup.folder, run, spec.keys, address)
                 continue
-            process = LocalProcess(spec, cleanup) if cluster is None else cluster.place(spec)
-            self._nodes[group] = supervisor = NodeSupervisor(spec.number, process, partial(self._have_reported, group))
+            process = LocalProcess(spec, cleanup, code) if cluster is None else cluster.place(spec)
+            self._nodes[group] = supervisor = NodeSupervisor(
+                spec.number, process, partial(self._have_reported, group), restarts_killed=options.restarts_killed_nodes
+            )
             self._supervisors |= dict.fromkeys(group, supervisor)
             if self.served is not None:
                 supervisor.before_restart = partial(self.served.restart_applications, group)
 
-    def explain(self, errors: BaseExceptionGroup[BaseException]) -> str:
-        """Return the message of the first error that ended the run.
+    def explain(self, error: BaseException) -> str:
+        """Return the message of the error that ended the run.
 
         If the message names an ABCI application, the end of that application's log is appended.
         """
-        message = _first_error_message(errors)
+        message = str(error)
         return message if self.served is None else message + self.served.application_log(message)
 
     async def show_output(self, reported: str = "") -> None:
@@ -513,8 +519,8 @@ class _Run:
             await asyncio.sleep(PROGRESS_INTERVAL_S)
 
 
-def _first_error_message(errors: BaseExceptionGroup[BaseException]) -> str:
+def _first_error(errors: BaseExceptionGroup[BaseException]) -> BaseException:
     error: BaseException = errors
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
-    return str(error)
+    return error

@@ -1,22 +1,28 @@
 """The interface through which the launcher controls one node process, and its implementation on this machine."""
 
-import asyncio
-import contextlib
 import os
+import secrets
 import sqlite3
-import subprocess
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Protocol
 
 from quorbit.launch.access import node_arguments
 from quorbit.launch.cleanup import CleanupProcess, tail
+from quorbit.launch.forked_nodes import HASH_SEEDS, ForkedNode
 from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerAddress
+from quorbit.node.fresh_modules import RecordedCode
 from quorbit.node.process.hosted_replica import NodeReport
+from quorbit.node.process.node_start import NodeStart
 from quorbit.node.process.sqlite_store import read_abandoned_trace
 from quorbit.node.signing import SigningKey
+from quorbit.scenario import Scenario
+from quorbit.scenario.files.code_files import own_sources
+
+_RANDOM_HASH_SEED: Final = 1 + secrets.randbelow(2**31)
+"""Drawn once, so that this process's runs can share their fork servers."""
 
 
 @dataclass(frozen=True)
@@ -30,11 +36,27 @@ class NodeSpec:
     """The broker's address, with the credentials of this process."""
     own_broker: bool
     """True if Quorbit started the broker, so that credentials in the environment are not meant for it."""
+    hash_seed: int
+    """The process's `PYTHONHASHSEED`."""
 
     @property
     def number(self) -> int:
         """The id of this process in messages and file names. It is the lowest number among the process's replicas."""
         return min(self.keys)
+
+
+def choose_hash_seed(position: int, *, repeatable: bool) -> int:
+    """Return the hash seed of a run's node at `position`. Neighbours order sets differently, as in a deployment.
+
+    Seeds that need not be `repeatable` are random, so that the clients of a served chain cannot make hashes collide.
+    """
+    first = 1 if repeatable else _RANDOM_HASH_SEED
+    return first + position % HASH_SEEDS
+
+
+def code_for_nodes(scenario: Scenario) -> RecordedCode | None:
+    """Return the user's modules as this process has loaded them; None if `scenario` uses none."""
+    return RecordedCode.for_nodes() if own_sources(scenario) else None
 
 
 class NodeProcess(Protocol):
@@ -74,66 +96,58 @@ def show_output(node: int, log: str, tell: Callable[[str], None], reported: str 
 class LocalProcess:
     """A node process that runs on this machine. Its keys, databases and log are kept in a temporary folder."""
 
-    def __init__(self, spec: NodeSpec, cleanup: CleanupProcess) -> None:
-        """Prepare the node's command line, and write its private keys and broker password to files.
+    def __init__(self, spec: NodeSpec, cleanup: CleanupProcess, code: RecordedCode | None) -> None:
+        """Prepare the node's arguments, and write its private keys and broker password to files.
 
-        The process is not started until `run` is called. `cleanup` supplies the temporary folder for the files.
+        The process is not started until `run` is called. `cleanup` supplies the temporary folder for the files. The
+        node imports the user's modules from `code`, or from their files if that is None.
         """
+        self._code = code
         self._process_group = cleanup.process_group
         self.log = cleanup.folder / f"{spec.number}.log"
-        # -P, because the folder in which we run may have a package named quorbit.
-        self.command = [sys.executable, "-P", "-m", "quorbit.node"]
-        self.command += node_arguments(cleanup.folder, spec.run, spec.keys, spec.broker)
+        self.arguments = node_arguments(cleanup.folder, spec.run, spec.keys, spec.broker)
         self.stores = {replica: cleanup.folder / f"{replica}.sqlite" for replica in spec.keys}
         for store in self.stores.values():
-            self.command += ["--store", str(store)]
+            self.arguments += ["--store", str(store)]
         hidden = (USER, PASSWORD, CA_FILE) if spec.own_broker else ()
         self.environment = {name: value for name, value in os.environ.items() if name not in hidden}
         # Otherwise NumPy starts a thread per core, and each spins for a while. A node needs none of them.
         self.environment.setdefault("OPENBLAS_NUM_THREADS", "1")
         self.environment["PYTHONUNBUFFERED"] = "1"  # or a kill would lose what the protocol has printed
-        self._process: asyncio.subprocess.Process | None = None
+        self.environment["PYTHONHASHSEED"] = str(spec.hash_seed)
+        self._process: ForkedNode | None = None
 
     @property
     def pid(self) -> int | None:
         return None if self._process is None else self._process.pid
 
-    def start(self) -> subprocess.Popen[bytes]:
+    def start(self) -> ForkedNode:
         """Start the process for a caller without an event loop, who must also end it."""
-        with self.log.open("ab") as log:
-            return subprocess.Popen(
-                self.command,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                process_group=self._process_group,
-                env=self.environment,
-            )
+        try:
+            working_directory = os.getcwd()
+        except FileNotFoundError:  # it has been deleted
+            working_directory = str(self.log.parent)
+        start = NodeStart(
+            self.arguments,
+            log=str(self.log),
+            process_group=self._process_group,
+            working_directory=working_directory,
+            search_path=sys.path,
+            code=self._code,
+        )
+        return ForkedNode(start, self.environment)
 
     async def run(self) -> int:
-        with self.log.open("ab") as log:
-            self._process = process = await asyncio.create_subprocess_exec(
-                *self.command,
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                process_group=self._process_group,
-                env=self.environment,
-            )
+        self._process = process = self.start()
         try:
             return await process.wait()
-        except asyncio.CancelledError:
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
-            raise
         finally:
+            process.kill()
             self._process = None
 
     def send_signal(self, number: int) -> None:
         if self._process is not None:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(self._process.pid, number)
+            self._process.send_signal(number)
 
     async def read_cpu_ns(self) -> int | None:
         try:

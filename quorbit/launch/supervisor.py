@@ -5,13 +5,16 @@ import signal
 import time
 from collections.abc import Callable
 
-from quorbit.launch.deaths import Death, describe_exit
+from quorbit.launch.deaths import KILLED_FROM_OUTSIDE, Death, describe_exit
 from quorbit.launch.node_process import NodeProcess
 from quorbit.node.contract import TRACEBACK, ProtocolError
+from quorbit.node.machine_errors import MachineError
+from quorbit.node.process.node_start import OWN_FAILURE
 
-MISTAKE = 2
-"""A node's exit code for a mistake in its arguments or in its protocol. The launcher made the arguments, so here it
-means the protocol."""
+PROTOCOL_ERRORS = frozendict({2: MachineError, OWN_FAILURE: ProtocolError})
+"""The errors for a node's exit codes. 2 also means a mistake in the arguments, which the launcher made."""
+_SHUT_DOWN = 0
+"""The exit code of a node that has handled SIGTERM."""
 MAX_DEATHS = 100
 """Number of unplanned deaths after which a node is considered broken."""
 MAX_FAILED_STARTS = 10
@@ -29,8 +32,13 @@ class NodeSupervisor:
     starting the replica.
     """
 
-    def __init__(self, number: int, process: NodeProcess, finished: Callable[[], bool]) -> None:
-        """Prepare to run the node `number`. Once `finished()` is True, an exit of `process` is not a crash."""
+    def __init__(
+        self, number: int, process: NodeProcess, finished: Callable[[], bool], *, restarts_killed: bool = True
+    ) -> None:
+        """Prepare to run the node `number`. Once `finished()` is True, an exit of `process` is not a crash.
+
+        Without `restarts_killed`, the node has failed if the user or the machine ends it.
+        """
         self.number = number
         self.process = process
         self.crashes_ns: list[int] = []
@@ -45,6 +53,7 @@ class NodeSupervisor:
         self.before_restart: Callable[[], None] = lambda: None
         """A function that is called when the process has died, before it is started again."""
         self._finished = finished
+        self._restarts_killed = restarts_killed
         self._crashing = False
 
     def crash(self, planned_ns: int) -> None:
@@ -69,8 +78,8 @@ class NodeSupervisor:
             code = await self.process.run()
             if self._may_exit:
                 return
-            if code == MISTAKE:
-                raise ProtocolError(await self._error_message())
+            if code in PROTOCOL_ERRORS:
+                raise PROTOCOL_ERRORS[code](await self._error_message())
             if code > 0:
                 reason = (await self.process.read_log()).rpartition("\n")[2]
                 raise NodeFailedError(f"node {self.number} failed (exit code {code}): {reason}")
@@ -81,6 +90,8 @@ class NodeSupervisor:
             self.before_restart()
 
     def _note_unplanned_death(self, code: int) -> None:
+        if not self._restarts_killed and code in (_SHUT_DOWN, *KILLED_FROM_OUTSIDE):
+            raise NodeFailedError(f"node {self.number} {describe_exit(code)}, not by the scenario")
         self.unplanned.append(Death(self.number, time.time_ns(), code))
         self.failed_starts += 1
         if self.failed_starts >= MAX_FAILED_STARTS:

@@ -53,6 +53,7 @@ class NodeBundle:
     """The content of the broker's certificate authority file, if it has one."""
     clock_offset_ns: int
     """How far the worker's clock is ahead of the launcher's."""
+    hash_seed: int
 
 
 async def open_session(name: str, bundle: RunBundle) -> None:
@@ -135,14 +136,17 @@ class WorkerSession:
     def _prepare(self, node: NodeBundle) -> LocalProcess:
         keys = {replica: SigningKey.from_pem(pem) for replica, pem in node.keys.items()}
         # Credentials in the worker's own environment are not meant for this run's broker.
-        process = LocalProcess(NodeSpec(node.run, keys, node.broker, own_broker=True), self._cleanup)
+        spec = NodeSpec(node.run, keys, node.broker, own_broker=True, hash_seed=node.hash_seed)
+        # The bundle has the launcher's code. What this worker has loaded belongs to other jobs.
+        process = LocalProcess(spec, self._cleanup, code=None)
         process.environment |= self._bundle.environment
-        process.command += ["--shared-store", f"--clock-offset-ms={node.clock_offset_ns / 1e6:.6f}"]
+        process.arguments += ["--shared-store", f"--clock-offset-ms={node.clock_offset_ns / 1e6:.6f}"]
         if self._bundle.scenario.has_protocol:
-            process.command += ["--protocol-folder", str(self._scenario_folder / PROTOCOL_FOLDER)]
+            process.arguments += ["--protocol-folder", str(self._scenario_folder / PROTOCOL_FOLDER)]
         if node.authority is not None:
-            file = self._cleanup.folder / f"{min(keys)}.authority"
-            file.write_bytes(node.authority)
+            file = self._cleanup.folder / "authority"  # one for all, or each environment would need a fork server
+            if not file.exists():
+                file.write_bytes(node.authority)
             process.environment[CA_FILE] = str(file)
         return process
 

@@ -1,6 +1,6 @@
 """The broker and the node processes of a stepped run: starting them, killing them, and waiting for their messages."""
 
-import subprocess
+import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from copy import replace
@@ -13,16 +13,18 @@ import msgspec
 from quorbit.launch.access import check_permissions, open_broker
 from quorbit.launch.brokers import Broker
 from quorbit.launch.cleanup import CleanupProcess, is_disk_full, tail
+from quorbit.launch.deaths import KILLED_FROM_OUTSIDE
+from quorbit.launch.forked_nodes import ForkedNode
 from quorbit.launch.launcher import CONNECT_TIMEOUT_S, READY_TIMEOUT_S, READY_TIMEOUT_S_PER_NODE
 from quorbit.launch.launcher_channel import RECONNECT_TIMEOUT_S
-from quorbit.launch.node_process import LocalProcess, NodeSpec, show_output
+from quorbit.launch.node_process import LocalProcess, NodeSpec, choose_hash_seed, show_output
 from quorbit.launch.silence import describe_silence
-from quorbit.launch.supervisor import MISTAKE, NodeFailedError
+from quorbit.launch.supervisor import PROTOCOL_ERRORS, NodeFailedError
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import RAISE_LIMIT, BrokerError
 from quorbit.network.mqtt.mailbox import TICK_S, Mailbox
 from quorbit.network.mqtt.probe import passes
-from quorbit.node.contract import ProtocolError
+from quorbit.node.fresh_modules import RecordedCode
 from quorbit.node.handler_timeout import unqueued_time_s
 from quorbit.node.process import topics
 from quorbit.node.process.frame_types import LAUNCHER, NodeConfigFrame, Refusal, Refused, parse_frame, run_name
@@ -40,7 +42,7 @@ _decode_report = msgspec.msgpack.Decoder(Report).decode
 
 
 class NodeDiedError(NodeFailedError):
-    """A node's process has ended, and the scenario did not kill it."""
+    """A node's process has ended, and one of its orders may be the cause."""
 
 
 @dataclass
@@ -50,7 +52,7 @@ class NodeHandle:
     replicas: Sequence[int]
     public_key: bytes
     program: LocalProcess
-    child: subprocess.Popen[bytes] | None = None
+    child: ForkedNode | None = None
     session: Session | None = None
     """None until the present process has greeted the engine."""
     incarnation: int = 0
@@ -81,22 +83,23 @@ class NodeHandle:
         if self.child is None or (code := self.child.poll()) is None:
             return
         if code < 0:
-            raise NodeDiedError(f"node {self.replicas[0]} was killed by signal {-code}, not by the scenario")
+            error = NodeFailedError if code in KILLED_FROM_OUTSIDE else NodeDiedError
+            raise error(f"node {self.replicas[0]} was killed by signal {-code}, not by the scenario")
         last_line = tail(self.program.log).rpartition("\n")[2]
-        if code == MISTAKE:
-            raise ProtocolError(last_line)
+        if code in PROTOCOL_ERRORS:
+            raise PROTOCOL_ERRORS[code](last_line)
         # A full disk is not the fault of an order, so a second attempt would only lose what the first has reached.
         error = NodeFailedError if is_disk_full(self.program.log.parent) else NodeDiedError
         raise error(f"node {self.replicas[0]} failed (exit code {code}): {last_line}")
 
     def unqueued_time_s(self) -> float:
         assert self.child is not None, "start() comes first"
-        return unqueued_time_s(self.child.pid, self.child.pid)
+        pid = self.child.pid
+        return time.monotonic() if pid is None else unqueued_time_s(pid, pid)
 
     def kill(self) -> None:
         if self.child is not None:
             self.child.kill()
-            self.child.wait()
         self.child = self.session = None
 
 
@@ -111,15 +114,17 @@ class NodePool:
         self,
         groups: Sequence[Sequence[int]],
         config: SteppedConfig,
+        code: RecordedCode | None,
         broker: Broker | BrokerAddress,
         listen: str,
         cleanup: CleanupProcess,
         stopping: Callable[[], bool],
     ) -> None:
-        """Start the broker, and prepare one node for each group of replicas. Each is sent `config` when it starts."""
+        """Start the broker, and prepare one node for each group of replicas. Each starts with `config` and `code`."""
         self._key = SigningKey.generate()
         self._run = run_name(self._key.public)
         self._config = config
+        self._code = code
         self._stopping = stopping
         self._checked_outages = 0
         first_replicas = [group[:1] for group in groups]  # a node has the number and the key of its first replica
@@ -128,8 +133,7 @@ class NodePool:
         self.refused = Counter[str]()
         own_broker = not isinstance(broker, BrokerAddress)
         self.nodes = [
-            self._prepare_node(group, address, cleanup, own_broker=own_broker)
-            for group, address in zip(groups, self._access.nodes, strict=True)
+            self._prepare_node(position, group, cleanup, own_broker=own_broker) for position, group in enumerate(groups)
         ]
         self._by_topic = {topics.outgoing(self._run, node.replicas[0], LAUNCHER): node for node in self.nodes}
         self._mailbox = Mailbox(
@@ -163,15 +167,19 @@ class NodePool:
         self._wait(node, done, timeout_s)
 
     def _prepare_node(
-        self, replicas: Sequence[int], address: BrokerAddress, cleanup: CleanupProcess, *, own_broker: bool
+        self, position: int, replicas: Sequence[int], cleanup: CleanupProcess, *, own_broker: bool
     ) -> NodeHandle:
         number = replicas[0]
         key = SigningKey.generate()
-        spec = NodeSpec(self._run, keys={number: key}, broker=address, own_broker=own_broker)
-        program = LocalProcess(spec, cleanup)
-        program.command.append("--stepped")
-        # Sets are ordered differently in each node, as in a deployment, but alike in each repetition of the run.
-        program.environment["PYTHONHASHSEED"] = str(number + 1)
+        spec = NodeSpec(
+            self._run,
+            keys={number: key},
+            broker=self._access.nodes[position],
+            own_broker=own_broker,
+            hash_seed=choose_hash_seed(position, repeatable=True),
+        )
+        program = LocalProcess(spec, cleanup, self._code)
+        program.arguments.append("--stepped")
         return NodeHandle(replicas, key.public, program)
 
     def _check_permissions(self, patience_s: float) -> None:

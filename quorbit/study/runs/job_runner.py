@@ -109,9 +109,7 @@ class _Runner:
             row = self._simulate(job)
         except (ScenarioError, ProtocolError, TimeStandsStillError, LaunchError, MemoryError, OSError) as error:
             why = " ".join(str(error).split()) or type(error).__name__
-            # A node reports only the text of an error, which may stand for a slow handler or a missing file.
-            is_unknown = job.on_nodes and isinstance(error, ProtocolError)
-            row = error_row(job, why, outside=is_unknown or is_outside(error, job.scenario))
+            row = error_row(job, why, outside=is_outside(error, job.scenario))
         row = replace(row, series=job.series)
         if began_ns is None or (code := _code_of(job)).is_empty:
             return row

@@ -40,7 +40,7 @@ def run_on_nodes(world: World, progress: Callable[[Progress], None] | None = Non
     Raises LaunchError if a node or the broker fails, KeyboardInterrupt after Ctrl-C, or what `simulate` raises.
     """
     try:
-        options = Options(broker=find_broker(world.scenario), tell=lambda sentence: None)
+        options = Options(broker=find_broker(world.scenario), tell=lambda sentence: None, restarts_killed_nodes=False)
     except ScenarioError as error:  # the cause is this machine, and not the scenario
         raise LaunchError(str(error)) from None
     clock = world.scenario.mqtt.clock
