@@ -28,7 +28,7 @@ from quorbit.node.process.node_start import STATUS_RECORD, NodeStart, Status
 from quorbit.node.process.title import ROOM
 
 HASH_SEEDS: Final = 2
-"""The number of hash seeds among a run's nodes. Each needs a server, whose imports take about a second of CPU time."""
+"""The number of hash seeds among a run's nodes. Each needs a server, whose imports take over half a CPU second."""
 _EXIT_TIMEOUT_MS: Final = 10_000
 """Time to wait for the report of a killed node's end, which a frozen server would never send."""
 _FAILED: Final = 1
@@ -175,8 +175,12 @@ class _ServerPool:
             with suppress(ConnectionError):  # it has just died, which the node's closed pipe will show
                 socket.send_fds(server.connection, [b"+"], descriptors)
             server.nodes.add(node)
-            self._stop_unused()
+            self._stop_idle(self._servers[:-HASH_SEEDS])
         return server
+
+    def stop_idle(self) -> None:
+        with self._lock:
+            self._stop_idle(self._servers.copy())
 
     def stop(self) -> None:
         while self._servers:
@@ -198,11 +202,16 @@ class _ServerPool:
                 return server
         return _ServerHandle(environment, settings)
 
-    def _stop_unused(self) -> None:
-        for server in self._servers[:-HASH_SEEDS]:
+    def _stop_idle(self, servers: list[_ServerHandle]) -> None:
+        for server in servers:
             if not server.nodes:
                 self._servers.remove(server)
                 server.stop()
+
+
+def stop_idle_servers() -> None:
+    """Free the memory of this process's fork servers, unless they have nodes."""
+    _servers.stop_idle()
 
 
 def _inherited_settings() -> dict[str, object]:

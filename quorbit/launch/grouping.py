@@ -6,11 +6,10 @@ from typing import Final
 
 from quorbit.node.capacity import usable_cores
 
-SMALL_COMMITTEE: Final = 16
-"""The largest committee in which each replica gets a process of its own by default."""
-MAX_KILLED: Final = 16
-"""The largest number of crashing replicas that each get a process of their own. A process needs about 50 MB, and half
-a second of CPU time at each start."""
+SMALL_COMMITTEE: Final = 32
+"""The largest committee in which each replica gets a process of its own by default. They need about 750 MB."""
+MAX_KILLED: Final = 32
+"""The largest number of crashing replicas that each get a process of their own."""
 
 
 @dataclass(frozen=True)

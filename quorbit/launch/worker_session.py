@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from quorbit.atomic_files import scratch_folder
 from quorbit.launch.cleanup import CleanupProcess
+from quorbit.launch.forked_nodes import stop_idle_servers
 from quorbit.launch.node_process import LocalProcess, NodeSpec
 from quorbit.launch.silence import TICK_S, Stopwatch
 from quorbit.network.mqtt.broker_address import CA_FILE, BrokerAddress
@@ -103,6 +104,9 @@ class WorkerSession:
         finally:
             del _SESSIONS[self._name]
             await asyncio.to_thread(self._resources.close)
+            if self._exits:
+                await asyncio.wait(self._exits.values(), timeout=TICK_S)
+            stop_idle_servers()  # the worker may live for days, and the next launcher has other hash seeds
 
     async def close(self) -> None:
         """End all node processes of the session, and remove its folder."""

@@ -57,8 +57,10 @@ _CONNECTION_BYTES, _SPARSE_CONNECTION_BYTES, _CONNECTION_OVER_LINKS_BYTES = 570,
 """Memory for one connection of a transport: in general, if it carries only broadcast votes, and under `links`."""
 _CONNECTION_OVER_FIBRE_BYTES = 1_100
 """The same for broadcast votes on fibre with queues, where each pair of replicas has a link of its own."""
-_NODE_BYTES = 40_000_000
-"""Private memory of one node process."""
+_NODE_BYTES = 20_000_000
+"""Private memory of one node process: 15 MB under the stepped clock, and 18 to 21 MB in real time."""
+_FORK_SERVERS_BYTES = 110_000_000
+"""Memory of the two fork servers, most of which their nodes share."""
 _TIME_BYTES = 100
 """Memory for one time at which links or delays change."""
 _CONTACT_BYTES, _CONTACT_S = 100, 1e-6
@@ -146,9 +148,14 @@ def check_run_needs(scenario: Scenario, membership: Membership | None) -> None:
     require_resources(scenario, _run_needs(scenario, places, _count_hosts(places, membership)))
 
 
+def processes_bytes(count: int) -> float:
+    """Return the memory of `count` node processes and their fork servers, without that of their replicas."""
+    return float(_FORK_SERVERS_BYTES + count * _NODE_BYTES) if count else 0.0
+
+
 def check_processes(scenario: Scenario, count: int) -> None:
     """Raise `ScenarioError` if this machine lacks the memory for `count` node processes, unless QUORBIT_LIMITS=off."""
-    require_resources(scenario, [Need(("committee",), ABSENT, f"{count:,} processes", float(count * _NODE_BYTES))])
+    require_resources(scenario, [Need(("committee",), ABSENT, f"{count:,} processes", processes_bytes(count))])
 
 
 def require_resources(scenario: Scenario, needs: Iterable[Need], environment: Mapping[str, str] = os.environ) -> None:

@@ -133,10 +133,16 @@ class IdleTimer(MyProtocol):
 
 
 class DiesOnce(MyProtocol):
+    fatal_signal = signal.SIGUSR1  # like a crash, but without a core dump
+
     def on_start(self, recovered):
         if for_the_first_time("died"):
-            os.kill(os.getpid(), signal.SIGKILL)
+            os.kill(os.getpid(), self.fatal_signal)
         super().on_start(recovered)
+
+
+class KilledOnce(DiesOnce):
+    fatal_signal = signal.SIGKILL
 
 
 class DiesOfPrediction(MyProtocol):
@@ -186,4 +192,6 @@ def living(group):
 def _pid_of(victim):
     if victim == "broker":  # the only child of this run's cleanup process, which leads the group
         return next(pid for pid, parent in living(os.getpgrp()) if parent == os.getpgrp())
+    if victim == "engine":  # the parent of this node's fork server
+        return int(subprocess.check_output(["ps", "-o", "ppid=", "-p", str(os.getppid())]))
     return os.getpid() if victim == "node" else os.getppid()

@@ -22,8 +22,8 @@ from tests.launch.test_packed_parity import CASES, scenario
 
 
 def test_small_committees_get_a_process_per_replica_and_large_ones_a_process_per_core():
-    assert group_replicas(16, cores=2).groups == tuple((i,) for i in range(16))
-    assert group_replicas(17, cores=2).groups == (tuple(range(0, 17, 2)), tuple(range(1, 17, 2)))
+    assert group_replicas(32, cores=2).groups == tuple((i,) for i in range(32))
+    assert group_replicas(33, cores=2).groups == (tuple(range(0, 33, 2)), tuple(range(1, 33, 2)))
     assert group_replicas(4, 1).groups == ((0, 1, 2, 3),)
     assert group_replicas(3, 99).groups == ((0,), (1,), (2,))
 

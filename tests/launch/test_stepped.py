@@ -139,7 +139,7 @@ def test_predicted_orders_travel_in_batches(monkeypatch):
     ("name", "difference"),
     [
         ("SkipsOnce", r"first attempt on nodes.* replica \d proposes .* in virtual time, but not on its node"),
-        ("DiesOnce", r"first attempt on nodes.* node 0 was killed by signal 9"),
+        ("DiesOnce", rf"first attempt on nodes.* node 0 was killed by signal {signal.SIGUSR1:d}"),
     ],
 )
 def test_a_difference_of_the_first_attempt_alone_fails_the_check(name, difference, capsys):
@@ -148,6 +148,13 @@ def test_a_difference_of_the_first_attempt_alone_fails_the_check(name, differenc
     assert re.search(difference, " ".join(out.split()))
     assert "beginning again" in err
     assert "first attempt, node 0: only this time" in err
+    assert Result.read("out").digest == simulate(load_scenario("out/scenario.toml")).digest
+
+
+@pytest.mark.validate
+def test_a_node_that_the_machine_kills_is_no_difference(capsys):
+    assert run_variant("KilledOnce", "duration_s=2") == 0
+    assert "node 0 was killed by signal 9, not by the scenario; beginning again" in capsys.readouterr().err
     assert Result.read("out").digest == simulate(load_scenario("out/scenario.toml")).digest
 
 

@@ -1,59 +1,67 @@
 """Supervising a node: its exit code decides which error is raised, and with which sentence."""
 
-import os
-import sys
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from quorbit.launch.node_process import LocalProcess, NodeSpec
 from quorbit.launch.supervisor import MAX_DEATHS, NodeFailedError, NodeSupervisor
-from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.node.contract import TRACEBACK, ProtocolError
-from quorbit.node.signing import SigningKey
+from quorbit.node.machine_errors import MachineError
+from quorbit.node.process.node_start import OWN_FAILURE
+
+BROKEN = "Traceback\nZeroDivisionError\nprotocol p broke"
 
 
-def supervisor(folder: Path, program: str) -> NodeSupervisor:
-    """A supervisor of a node that runs this program."""
-    spec = NodeSpec("run", {2: SigningKey(b"k" * 32)}, BrokerAddress("host", 7), own_broker=True)
-    process = LocalProcess(spec, SimpleNamespace(folder=folder, process_group=os.getpgrp()))
-    process.command = [sys.executable, "-c", program]
-    return NodeSupervisor(2, process, lambda: False)
+def supervisor(code, log="", **options):
+    """A supervisor of a node that prints `log`, and exits with `code`."""
+
+    async def run():
+        return code
+
+    async def read_log(complete=False):
+        return log
+
+    return NodeSupervisor(2, SimpleNamespace(run=run, read_log=read_log), lambda: False, **options)
 
 
-BROKEN = "import sys; print('Traceback', 'ZeroDivisionError', 'protocol p broke', sep='\\n'); sys.exit(2)"
-
-
-async def test_a_broken_protocol_has_its_own_sentence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("code", "kind"), [(OWN_FAILURE, ProtocolError), (2, MachineError)])
+async def test_a_broken_protocol_has_its_own_sentence(code, kind, monkeypatch):
     monkeypatch.delenv(TRACEBACK, raising=False)
     with pytest.raises(ProtocolError) as caught:
-        await supervisor(tmp_path, BROKEN).run()
-    assert str(caught.value) == "protocol p broke"
+        await supervisor(code, BROKEN).run()
+    assert (caught.type, str(caught.value)) == (kind, "protocol p broke")
 
 
-async def test_its_traceback_is_shown_to_users_who_ask(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_its_traceback_is_shown_to_users_who_ask(monkeypatch):
     monkeypatch.setenv(TRACEBACK, "1")
     with pytest.raises(ProtocolError) as caught:
-        await supervisor(tmp_path, BROKEN).run()
-    assert str(caught.value) == "Traceback\nZeroDivisionError\nprotocol p broke"
+        await supervisor(OWN_FAILURE, BROKEN).run()
+    assert str(caught.value) == BROKEN
 
 
-async def test_the_callback_runs_between_a_death_and_the_restart(tmp_path: Path) -> None:
-    node, calls = supervisor(tmp_path, "import os; os.kill(os.getpid(), 9)"), []
+async def test_the_callback_runs_between_a_death_and_the_restart():
+    node, calls = supervisor(-9), []
 
     def before_restart():
-        calls.append((node.restarts, node.process.pid))
+        calls.append(node.restarts)
         node.released = node.restarts == 2
 
     node.before_restart = before_restart
     await node.run()
-    assert calls == [(1, None), (2, None)]
+    assert calls == [1, 2]
 
 
-async def test_any_other_exit_code_is_a_failure_of_the_node(tmp_path: Path) -> None:
+async def test_any_other_exit_code_is_a_failure_of_the_node():
     with pytest.raises(NodeFailedError, match=r"node 2 failed \(exit code 1\): ours$"):
-        await supervisor(tmp_path, "raise SystemExit('ours')").run()
+        await supervisor(1, "ours").run()
+
+
+@pytest.mark.parametrize(("code", "restarts"), [(-9, 0), (-15, 0), (0, 0), (-11, 9)])
+async def test_in_a_study_only_a_node_that_has_crashed_restarts(code, restarts):
+    node = supervisor(code, restarts_killed=False)
+    with pytest.raises(NodeFailedError):
+        await node.run()
+    assert node.restarts == restarts
 
 
 def test_a_crash_that_a_node_reports_again_kills_no_second_process() -> None:

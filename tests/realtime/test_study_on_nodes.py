@@ -34,7 +34,7 @@ def test_ctrl_c_ends_the_workers_with_their_nodes(clock, tmp_path):
     command = [*QUORBIT, "sweep", "smoke", "--bus=mqtt", "--workers=1", *settings]
     study = subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True, process_group=0)
     LAUNCHED.append(study)
-    until(lambda: sum("quorbit.node " in words for words in descendants(study.pid).values()) == 4, "the nodes' start")
+    until(lambda: sum("quorbit node " in words for words in descendants(study.pid).values()) == 4, "the nodes' start")
     started = descendants(study.pid).keys()
     os.killpg(study.pid, signal.SIGINT)
     assert "the same command resumes" in study.communicate(timeout=DEADLINE_S)[1]

@@ -51,7 +51,7 @@ COMPILED = "import pyarrow.parquet as pq\nTABLE = pq.read_table(HERE / 'delay.pa
 ON_NODES = """
 import sys
 def read():
-    is_node = sys.modules["__main__"].__spec__ and sys.modules["__main__"].__spec__.name == "quorbit.node.__main__"
+    is_node = "--replica" in sys.argv
     return int((HERE / "data" / "delay.txt").read_text()) if is_node else 10
 """
 UNOPENED = "\nimport pyarrow\ndef upload(): return open('credentials.json'), open('keys/validator.txt')"

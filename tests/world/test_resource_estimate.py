@@ -235,7 +235,7 @@ def test_handovers_and_the_applications_of_followers_count():
 def test_processes_need_more_than_replicas_in_virtual_time() -> None:
     laboratory = {"committee": [{"on": "laboratory", "count": 500}], "network": {"model": "fixed", "delay_ms": 20}}
     check_needs(make_scenario(laboratory))
-    with pytest.raises(ScenarioError, match="500 processes would need 20 GB of memory"):
+    with pytest.raises(ScenarioError, match="500 processes would need 10 GB of memory"):
         check_processes(make_scenario(laboratory), 500)
 
 

@@ -42,7 +42,7 @@ _decode_report = msgspec.msgpack.Decoder(Report).decode
 
 
 class NodeDiedError(NodeFailedError):
-    """A node's process has ended, and one of its orders may be the cause."""
+    """A node's process has ended, and the scenario did not kill it."""
 
 
 @dataclass
@@ -62,6 +62,8 @@ class NodeHandle:
     """The latest usage of each incarnation."""
     opened: dict[str, str] = field(default_factory=dict)
     """The data files that the user's modules have opened in any incarnation."""
+    was_killed_from_outside: bool = False
+    """True once `check_alive` has found that the user or the machine has ended the process."""
 
     def start(self) -> None:
         self.child = self.program.start()
@@ -83,8 +85,8 @@ class NodeHandle:
         if self.child is None or (code := self.child.poll()) is None:
             return
         if code < 0:
-            error = NodeFailedError if code in KILLED_FROM_OUTSIDE else NodeDiedError
-            raise error(f"node {self.replicas[0]} was killed by signal {-code}, not by the scenario")
+            self.was_killed_from_outside = code in KILLED_FROM_OUTSIDE
+            raise NodeDiedError(f"node {self.replicas[0]} was killed by signal {-code}, not by the scenario")
         last_line = tail(self.program.log).rpartition("\n")[2]
         if code in PROTOCOL_ERRORS:
             raise PROTOCOL_ERRORS[code](last_line)

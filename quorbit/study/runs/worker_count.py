@@ -14,7 +14,7 @@ from quorbit.node.worker_process import pool_size
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.name_lookup import Places
 from quorbit.study.runs.row import Job, Row
-from quorbit.world.resource_estimate import needs_of
+from quorbit.world.resource_estimate import needs_of, processes_bytes
 
 _UNMEASURED_MARGIN: Final = 4
 """Factor by which a run's memory may exceed its estimate, as for HotStuff with hundreds of replicas."""
@@ -22,8 +22,8 @@ _MEASURED_MARGIN: Final = 1.25
 """Factor by which it may exceed the peak of its variant's first run, which was read before the result was built."""
 _WORKER_BYTES: Final = 40_000_000
 """Private memory of a worker without its run, which the estimate leaves out."""
-_NODE_BYTES: Final = 50_000_000
-"""Memory of a node process or a broker without its replicas."""
+_BROKER_BYTES: Final = 50_000_000
+"""Memory of a broker and of the process that cleans up after a run."""
 _PEAK: Final = "engine.peak_rss_mb"
 
 
@@ -68,15 +68,15 @@ class PoolSizer:
     def _need_bytes(self, job: Job) -> float:
         if (peak_bytes := self._peaks.get(job.variant)) is not None:
             return _MEASURED_MARGIN * peak_bytes
-        nodes_bytes = _NODE_BYTES * _count_processes(job.scenario) if job.on_nodes else 0
+        nodes_bytes = _BROKER_BYTES + processes_bytes(_count_processes(job.scenario)) if job.on_nodes else 0
         return _WORKER_BYTES + nodes_bytes + _UNMEASURED_MARGIN * self._estimates[job.key]
 
 
 def _count_processes(scenario: Scenario) -> int:
-    """Estimate the number of a run's node processes and its broker. Any fault counts as many crashes."""
+    """Estimate the number of a run's node processes. Any fault counts as many crashes."""
     replicas = Places(scenario).replicas
     crashing = range(min(replicas, MAX_KILLED) if scenario.active_faults else 0)
-    return len(group_replicas(replicas, crashing=crashing).groups) + 1
+    return len(group_replicas(replicas, crashing=crashing).groups)
 
 
 def _count_fitting(needs_bytes: Sequence[float], wanted: int | None) -> int:
