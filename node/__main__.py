@@ -17,7 +17,7 @@ from quorbit.node.process.hosted_replica import NodeError, ReplicaAssignment
 from quorbit.node.process.lifecycle import Node, NodeAssignment
 from quorbit.node.signing import SigningKey
 from quorbit.node.watchdog import patience_s
-lazy from quorbit.node.machine_errors import is_of_machine
+lazy from quorbit.node.process.machine_errors import is_of_machine
 lazy from quorbit.node.stepped.node import SteppedNode
 
 DONE, FAILED, MISTAKE = 0, 1, 2

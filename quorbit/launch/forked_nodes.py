@@ -1,4 +1,4 @@
-"""Starts node processes through fork servers (`node/fork_server.py`), which this process keeps for its later runs.
+"""Starts node processes through fork servers (`node/process/fork_server.py`), which this process keeps for its later runs.
 
 A node inherits its server's hash seed, environment and limits. Python and libraries read many of these only once, so a
 server is reused only while all of them are what a new process would get.
@@ -137,7 +137,7 @@ class _ServerHandle:
         self._output = TemporaryFile()  # noqa: SIM115
         self.connection, its_end = socket.socketpair()
         # -P, because the folder in which we run may have a package named quorbit.
-        command = [sys.executable, "-P", "-m", "quorbit.node.fork_server", ROOM]
+        command = [sys.executable, "-P", "-m", "quorbit.node.process.fork_server", ROOM]
         with its_end:
             # In a group of its own, because it must outlast both Ctrl-C and the cleanup of a run.
             self.process = subprocess.Popen(

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from quorbit.launch.deaths import KILLED_FROM_OUTSIDE, Death, describe_exit
 from quorbit.launch.node_process import NodeProcess
 from quorbit.node.contract import TRACEBACK, ProtocolError
-from quorbit.node.machine_errors import MachineError
+from quorbit.node.process.machine_errors import MachineError
 from quorbit.node.process.node_start import OWN_FAILURE
 
 PROTOCOL_ERRORS = frozendict({2: MachineError, OWN_FAILURE: ProtocolError})

@@ -6,7 +6,7 @@ import pytest
 
 from quorbit.launch.supervisor import MAX_DEATHS, NodeFailedError, NodeSupervisor
 from quorbit.node.contract import TRACEBACK, ProtocolError
-from quorbit.node.machine_errors import MachineError
+from quorbit.node.process.machine_errors import MachineError
 from quorbit.node.process.node_start import OWN_FAILURE
 
 BROKEN = "Traceback\nZeroDivisionError\nprotocol p broke"

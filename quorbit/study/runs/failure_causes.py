@@ -2,7 +2,7 @@
 
 from quorbit.launch import LaunchError
 from quorbit.node.contract import ProtocolError
-from quorbit.node.machine_errors import is_of_machine, with_causes
+from quorbit.node.process.machine_errors import is_of_machine, with_causes
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import attacks_of

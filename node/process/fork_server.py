@@ -26,7 +26,7 @@ lazy from quorbit.node.__main__ import main as run_node
 
 _PRELOADED: Final = (
     "quorbit.node.__main__",
-    "quorbit.node.machine_errors",
+    "quorbit.node.process.machine_errors",
     "quorbit.node.stepped.node",
     "quorbit.protocol",
     "concurrent.futures.thread",
