@@ -92,6 +92,18 @@ def test_the_scenarios_own_station_takes_the_place_of_a_region():
     assert named_places(build_world(scenario, warn=False))["us-east-1"] == (10.0, 20.0, 0.0)
 
 
+def test_a_name_in_a_matrix_takes_the_place_of_a_region(tmp_path):
+    (tmp_path / "delays.csv").write_text("from,to,one_way_ms\nus-east-1,eu-west-1,35\n")
+    tables = {
+        "consensus": {"protocol": "raft"},
+        "network": {"model": "matrix", "file": str(tmp_path / "delays.csv")},
+        "committee": [{"count": 2}],
+        "client": [{"at": "us-east-1", "transactions_per_s": 1}],
+    }
+    scenario = make_scenario(tables)
+    assert (scenario.client[0].at, scenario.ground_station) == ("lab/0", ())
+
+
 def test_own_stations_with_the_names_of_regions_are_numbered_hosts_of_one_city():
     stations = [{**OWN, "name": f"us-east-{number}"} for number in range(1, 5)]
     scenario = over_fibre({"count": 4}, ground_station=stations, fault=[{"kind": "crash", "target": "city/us-east"}])
