@@ -29,7 +29,8 @@ class GossipRules:
     """The settings of gossip: `[network.gossip]`. `peers` and `peers_file` define the peer graph."""
 
     peers: Annotated[FromOne, "Gossip peers"] = 16
-    """Number of peers of each replica, in a random graph. If there are fewer replicas, all others are peers."""
+    """Number of peers of each replica, in a random graph. If there are fewer replicas, all others are peers.
+    This is the degree of the P2P mesh: a replica's neighbours."""
     peers_file: Annotated[TableFile, "Peer table"] = None
     """CSV of pairs of peers to use instead: two replica numbers on each line, and each pair once."""
     push: Annotated[FromZero, "Push fanout"] = 8

@@ -86,7 +86,8 @@ class Compute(Table):
         Refines("Processors"),
         needs.TRANSACTIONS,
     ] = 0.0
-    """Time in µs to execute one transaction. `compute.execute` says when that happens."""
+    """Time in µs to execute one transaction. A block's validation time is that of all its transactions.
+    `compute.execute` says when that happens."""
     execute: Annotated[
         Annotated[Literal["on_commit", "on_arrival"], Choice()] | None,
         Label("Execution of blocks", values={"on_commit": "on commit", "on_arrival": "on arrival"}),

@@ -44,7 +44,7 @@ class ScenarioError(Exception):
 
 
 def _on_one_line(text: str, listing: Sequence[str]) -> str:
-    return f"{text} {', '.join(listing)}" if listing else text
+    return f"{text} {'; '.join(listing)}" if listing else text
 
 
 @dataclass(frozen=True)
@@ -62,6 +62,10 @@ class Mistake:
     """True for a mistake in how the file is written, which no preset or override can have caused."""
     line: int | None = None
     """The line of such a mistake."""
+    is_unknown: bool = False
+    """True for a key that its table does not have."""
+    misspelt: str | None = None
+    """The key of the same table from which an unknown one differs only by a typo."""
 
     @property
     def subject(self) -> str:

@@ -42,13 +42,13 @@ class Workload(Table):
     transactions_per_s: Annotated[
         PerSecond | None, Usual("50", "load, if there is no [[client]]"), Label("Offered load"), Varied("Block size")
     ] = None
-    """Mean number of transactions per second, as a Poisson process. Every replica knows a transaction as soon as it
-    arrives. With `[[client]]` tables each client has a rate of its own instead. Without either, or `block_bytes`,
-    blocks are empty."""
+    """Mean arrival rate of transactions per second (TPS), as a Poisson process. Every replica knows a transaction as
+    soon as it arrives. With `[[client]]` tables each client has a rate of its own instead. Without either, or
+    `block_bytes`, blocks are empty."""
     transaction_bytes: Annotated[
         Count, Usual("250"), Label("Transaction size"), Refines("Block size"), needs.TRANSACTIONS
     ] = 250
-    """Size in bytes of each transaction."""
+    """Size in bytes of each transaction, the payload of one request."""
     block_max_bytes: Annotated[
         NonNegativeInteger,
         Usual("1000000", "only a limit"),
@@ -56,7 +56,8 @@ class Workload(Table):
         Refines("Block size"),
         needs.TRANSACTIONS,
     ] = 1_000_000
-    """Maximum size in bytes of a block's transactions. The time between blocks is a parameter of the protocol:
+    """Maximum size in bytes of a block's transactions. A batch size in transactions is this divided by
+    `transaction_bytes`. The time between blocks is a parameter of the protocol:
     `consensus.parameters.block_interval_ms`, or block_interval_s for longest_chain."""
     block_bytes: Annotated[
         Count | None,

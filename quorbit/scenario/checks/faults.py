@@ -1,6 +1,6 @@
 """Validation of `[[fault]]` tables: keys, targets, time windows, orbital conditions, and schedules of Twins attacks."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from quorbit.consensus.byzantine import BEHAVIOURS, declaration_of
 from quorbit.consensus.byzantine.message_assembler import Habit
@@ -32,6 +32,13 @@ KINDS_BY_KEY: dict[str, list[str]] = {
 for _kind in FAULTS.values():
     for _key in _kind.keys:
         KINDS_BY_KEY.setdefault(_key.name, []).append(_kind.name)
+
+
+def possible_fault_keys(written: Mapping[str, object]) -> list[str]:
+    """Return the keys that a fault can have. Its kind may be `written` under another key, such as `type`."""
+    values = (written.get("kind"), *written.values())
+    kind = next((value for value in values if isinstance(value, str) and value in FAULTS), None)
+    return [name for name in Fault.model_fields if name not in KINDS_BY_KEY or kind in KINDS_BY_KEY[name]]
 
 
 def check_fault(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:

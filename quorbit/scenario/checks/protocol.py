@@ -37,6 +37,7 @@ from quorbit.scenario.mistakes import Mistake, ScenarioError
 from quorbit.scenario.models import CommitteeTable, Consensus, Scenario
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import MAX_TIME_S, did_you_mean, whole
+lazy from quorbit.scenario.validation.key_names import find_misspelt
 
 _KINDS = {"int": "an integer", "float": "a number", "bool": "true or false", "str": "text", "object": "a table"}
 
@@ -181,9 +182,9 @@ def check_parameters(
     right = {}
     for key, value in parameters.items():
         if key not in fields:
-            hint = did_you_mean(key, tuple(fields)) or ";"
-            text = f"unknown parameter{hint} {owner} has {', '.join(fields) or 'none'}"
-            yield Mistake((*path, key), text)
+            misspelt = find_misspelt(key, fields)
+            known = f"{owner} has {', '.join(fields) or 'none'}"
+            yield Mistake((*path, key), "unknown parameter", remedy=known, is_unknown=True, misspelt=misspelt)
         elif isinstance(value, float) and not math.isfinite(value):
             yield Mistake((*path, key), "must be a finite number", value)
         elif (why := _conversion_error(value, fields[key].type)) is not None:

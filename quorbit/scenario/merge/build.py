@@ -2,6 +2,7 @@
 
 from contextlib import suppress
 from copy import deepcopy, replace
+from functools import partial
 from typing import Any
 
 from quorbit.scenario.base import UnreadableError
@@ -22,14 +23,15 @@ from quorbit.scenario.overrides import parsed_setting
 from quorbit.scenario.unused.keys import copied_keys
 from quorbit.scenario.validation.key_validation import Reader
 from quorbit.scenario.validation.misnamed_tables import correct_headers
+lazy from quorbit.scenario.validation.corrections import add_corrections
 
 
-def build_scenario(given: Input) -> Scenario:
+def build_scenario(given: Input, *, with_corrections: bool = True) -> Scenario:
     """Return the scenario that an input gives. Raises ScenarioError with every mistake."""
     loading = _merge_layers(given)
     for rule in RULES:
         rule(loading)
-    scenario = _validate(loading)
+    scenario = _validate(loading, with_corrections=with_corrections)
     scenario._origin = _record_choices(scenario, loading)
     scenario._excused = frozenset(loading.excused | keys_choosing_tcp(loading.layers, loading.origin))
     scenario = _apply_rules_on_valid_values(scenario, loading)
@@ -44,13 +46,14 @@ def _merge_layers(given: Input) -> Loading:
     inherited = set() if given.is_stored else inherited_by_copy(tables)
     layers = Layers.stack(tables, given.settings, given.sources, inherited)
     settle_conflicts(layers)
-    return Loading(given, layers, load=build_scenario, mistakes=mistakes, excused=copied_keys(tables, layers.overrides))
+    load = partial(build_scenario, with_corrections=False)
+    return Loading(given, layers, load=load, mistakes=mistakes, excused=copied_keys(tables, layers.overrides))
 
 
-def _validate(loading: Loading) -> Scenario:
+def _validate(loading: Loading, *, with_corrections: bool) -> Scenario:
     """Check each key, and then the keys against each other. Raises ScenarioError with the rules' mistakes too."""
     layers, station_table = loading.layers, loading.station_table
-    reader = Reader(loading.folder, loading.given.to_run, overridden=layers.overrides)
+    reader = Reader(loading.folder, loading.given.to_run)
     draft = reader.scenario(loading.tables)
     loading.command.bind(draft)
     _hide_unexpanded(draft, loading.tables)
@@ -65,6 +68,8 @@ def _validate(loading: Loading) -> Scenario:
     sources = _collect_sources(loading)
     if mistakes or layers.problems:
         sentences = [*layers.problems, *station_table.explain(mistakes)]
+        if with_corrections:
+            mistakes = add_corrections(mistakes, draft, loading)
         raise sources.error([advise_on_relays(layers, each) for each in mistakes], sentences)
 
     untidy = station_table.untidy_warning(draft, from_file=bool(sources.lines))

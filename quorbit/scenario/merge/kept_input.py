@@ -266,7 +266,7 @@ def take_input(tables: dict[str, Any], folder: Path, sources: Sources) -> KeptIn
     settings.sort(key=lambda each: each.list_number)
     given = Input(stored.tables, folder.absolute(), settings, replace(sources, lines={}, base=stored.example))
     # Commands decide by the values whether they may run a stored scenario's code.
-    if not _names_of_code(stored.tables, settings) <= _names_in_values(tables):
+    if not names_of_code(stored.tables, settings) <= _names_in_values(tables):
         return "its input names code that the run did not use"
     return KeptInput(_completed(given, tables), stored.loaded_hash, stored.dropped_groups)
 
@@ -286,7 +286,7 @@ def _names_in_values(values: Values) -> set[str]:
     return {name for name in names if isinstance(name, str)}
 
 
-def _names_of_code(tables: Values, settings: Sequence[Setting]) -> set[str]:
+def names_of_code(tables: Values, settings: Sequence[Setting]) -> set[str]:
     """Return the names of the protocols, attacks and applications that loading may import."""
     in_file = dict(walk(dict(tables)))
     if any(map(_sets_protocol, settings)):

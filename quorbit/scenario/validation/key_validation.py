@@ -4,7 +4,7 @@ The result is a draft: a model that lacks the keys that failed validation. Acces
 `UnreadableError`, so later checks do not report the same mistake again.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
@@ -13,19 +13,15 @@ from typing import Any
 from pydantic import TypeAdapter, ValidationError
 
 from quorbit.scenario.base import Table
+from quorbit.scenario.checks.faults import possible_fault_keys
 from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.labels import Usual, usual_of
 from quorbit.scenario.mistakes import ABSENT, Mistake
-from quorbit.scenario.models import Scenario
+from quorbit.scenario.models import Fault, Scenario
 from quorbit.scenario.network_keys import PATTERNS, GslRate, StationGslRate, WalkerDelta, pattern_of
 from quorbit.scenario.quantities import MISTAKE, Verbatim, did_you_mean, invalid_value_reason
 from quorbit.scenario.validation.table_types import SHELL_KINDS, key_types, single_table, table_in_array
-from quorbit.scenario.validation.usual_keys import list_usual_keys
-lazy from quorbit.scenario.validation.key_hints import (
-    find_meant_key,
-    hint_for_key,
-    hint_for_override,
-)
+lazy from quorbit.scenario.validation.key_names import find_misspelt
 
 MISSING = {
     "on": 'missing; "orbit", "ground", "terrestrial", "laboratory" or the name of a shell',
@@ -41,21 +37,16 @@ class Reader:
     - `folder`: relative paths start here.
     - `to_run`: require a committee of replicas, because the scenario will be run.
     - `stored`: read the scenario of a finished run leniently. Invalid values are kept, and unknown keys are dropped.
-    - `overridden`: the keys that overrides have set. Hints about them give the dotted key.
     """
 
     folder: Path
     to_run: bool = True
     stored: bool = False
-    overridden: Collection[KeyPath] = ()
     mistakes: list[Mistake] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
-    _tables: Mapping[str, object] = field(default_factory=dict)
-    _listed: set[tuple[str, ...]] = field(default_factory=set)
 
     def scenario(self, tables: Mapping[str, object]) -> Scenario:
         """Validate the parsed TOML `tables` and return a `Scenario`. Invalid keys are reported and left unset."""
-        self._tables = tables
         return self.table(Scenario, tables, ())
 
     def table[AnyTable: Table](self, model: type[AnyTable], keys: Mapping[str, object], path: KeyPath) -> AnyTable:
@@ -139,8 +130,8 @@ class Reader:
         if model in (GslRate, StationGslRate) and not isinstance(value, Mapping):
             return self._fail(path, "must be more than 0 Mbit/s, or a table such as { up = 20, down = 200 }", value)
         if not isinstance(value, Mapping):
-            heading, usual = list_usual_keys(model, {})
-            return self._fail(path, f"must be a table; {heading}", value, usual)
+            names = [name for name in model.model_fields if usual_of(model, name)] or model.model_fields
+            return self._fail(path, f"must be a table, with keys such as {', '.join(names)}", value)
         return self.table(model, value, path)
 
     def _unknown_keys(self, model: type[Table], keys: Mapping[str, object], path: KeyPath) -> None:
@@ -149,22 +140,18 @@ class Reader:
                 self._unknown_key(str(key), model, keys, path)
 
     def _unknown_key(self, key: str, model: type[Table], keys: Mapping[str, object], path: KeyPath) -> None:
-        hint = hint_for_key(key, model, keys, self._tables)
-        if any(each[: len(path) + 1] == (*path, key) for each in self.overridden):
-            hint = hint_for_override(key, model, path, self._tables) or hint
-        text = f"unknown key{hint.text}"
-        heading, usual = ("", ()) if hint.suffices else list_usual_keys(model, keys)
-        listing = () if usual in self._listed else usual
-        if listing:
-            self._listed.add(usual)
-            text += f" {heading}" if hint.is_question else f"; {heading}"
-        self._fail((*path, key), text, ABSENT, listing)
+        meant = find_misspelt(key, possible_fault_keys(keys) if model is Fault else model.model_fields)
+        patterns = " or ".join(f'"{name}"' for name, kind in SHELL_KINDS.items() if key in kind.model_fields)
+        if patterns and model in SHELL_KINDS.values():
+            self._fail((*path, key), f"unknown key; it belongs to pattern = {patterns}", ABSENT)
+            return
+        self.mistakes.append(Mistake((*path, key), "unknown key", is_unknown=True, misspelt=meant))
         # At the top level, loading would have expanded a value such as a list of cities.
-        if path and hint.suffices and (meant := find_meant_key(key, model, keys)):
+        if path and meant:
             self._value(key_types(model)[meant], keys[key], (*path, key))
 
-    def _fail(self, path: KeyPath, text: str, value: object, listing: Sequence[str] = ()) -> object:
-        self.mistakes.append(Mistake(path, text, value, listing=listing))
+    def _fail(self, path: KeyPath, text: str, value: object) -> object:
+        self.mistakes.append(Mistake(path, text, value))
         return ABSENT
 
 

@@ -6,9 +6,8 @@ from quorbit.scenario.key_path import KeyPath
 from quorbit.scenario.merge.layers import Input
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import Scenario
-from quorbit.scenario.validation.table_types import inner_tables, key_types, table_in_array
-from quorbit.scenario.validation.usual_keys import table_header
-lazy from quorbit.scenario.validation.key_hints import find_meant_key
+from quorbit.scenario.validation.table_types import inner_tables, is_array, table_header
+lazy from quorbit.scenario.validation.key_names import find_misspelt
 
 
 def correct_headers(given: Input) -> tuple[Input, list[Mistake]]:
@@ -19,7 +18,7 @@ def correct_headers(given: Input) -> tuple[Input, list[Mistake]]:
         meant = _find_meant_table(written, value)
         if meant is None or (meant != written and meant in tables):
             continue
-        lacks_brackets = isinstance(value, dict) and table_in_array(key_types(Scenario)[meant]) is not None
+        lacks_brackets = isinstance(value, dict) and is_array(meant)
         if meant == written and not lacks_brackets:
             continue
         del tables[written]
@@ -41,5 +40,5 @@ def _find_meant_table(written: str, value: object) -> str | None:
         return None
     if written in Scenario.model_fields and inner_tables(Scenario, written):
         return written
-    meant = find_meant_key(str(written), Scenario, {})
+    meant = find_misspelt(str(written), Scenario.model_fields)
     return meant if meant and inner_tables(Scenario, meant) else None

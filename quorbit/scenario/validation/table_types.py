@@ -8,6 +8,7 @@ from quorbit.consensus.key_roles import Needs, Role
 from quorbit.consensus.type_hints import read_hint
 from quorbit.scenario.base import Table
 from quorbit.scenario.labels import tables_in
+from quorbit.scenario.models import Scenario
 from quorbit.scenario.network_keys import Elements, WalkerDelta, WalkerStar
 
 SHELL_KINDS: Mapping[str, type[Table]] = {
@@ -45,6 +46,16 @@ def table_in_array(written: object) -> object:
         return None
     holds_tables = all(each.is_subclass(Table) for each in hint.item.alternatives)
     return get_args(hint.type)[0] if holds_tables else None
+
+
+def is_array(name: str) -> bool:
+    """Return True if a scenario has an array of tables of this name."""
+    return name in Scenario.model_fields and table_in_array(key_types(Scenario)[name]) is not None
+
+
+def table_header(name: str) -> str:
+    """Return the line that begins one of a scenario's tables: `[network]` or `[[fault]]`."""
+    return f"[[{name}]]" if is_array(name) else f"[{name}]"
 
 
 def single_table(written: object) -> type[Table] | None:
