@@ -126,14 +126,16 @@ def _list_candidates(guess: Guess, draft: Scenario, loading: Loading) -> list[De
 def _has_table(key: Declared, draft: Scenario) -> bool:
     table: object = draft
     for name in key.path[:-1]:
-        table = getattr(table, str(name), None)
+        table = getattr(table, str(name), table)  # an invalid table is there too
         table = next(iter(table), None) if isinstance(table, tuple) else table
     return table is not None
 
 
 def _keys_of_other_models(loading: Loading) -> set[KeyPath]:
-    chosen = loading.layers.get(("network", "model"))
-    return {("network", key.name) for name, model in MODELS.items() if name != chosen for key in model.keys}
+    """Return the keys of the network models that are not chosen. A fixed delay is always an option."""
+    chosen = ("fixed", loading.layers.get(("network", "model")))
+    keys = [(key.name, name in chosen) for name, model in MODELS.items() for key in model.keys]
+    return {("network", name) for name, _ in keys if (name, True) not in keys}
 
 
 def _counts(key: Declared, used: UsedParts) -> bool:

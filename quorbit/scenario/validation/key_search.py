@@ -12,6 +12,7 @@ import msgspec
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.key_roles import Needs, list_parameters, needs_among
 from quorbit.network.key_declarations import field_docstring
+from quorbit.network.space.isl import ISL_RULES
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.base import Table
 from quorbit.scenario.checks.protocol import PARAMETERS
@@ -30,6 +31,7 @@ _CITIES: Final = ("committee", "cities")
 _MENUS: Final[dict[KeyPath, Collection[str]]] = {
     ("consensus", "protocol"): BUILT_IN,
     ("committee", "on"): (ORBIT, *PLACES),
+    ("shell", "isl"): ISL_RULES,
     ("shell", "pattern"): PATTERNS,
     ("fault", "behaviour"): BEHAVIOURS,
 }
@@ -157,7 +159,6 @@ def _score(guess: Guess, key: Declared, rarity: dict[str, float]) -> float:
     is_number = isinstance(guess.value, int | float) and not isinstance(guess.value, bool)
     signs = (
         (key.covers(guess), 1.5),
-        (guess.words in key.names, 1.5),
         (any(isinstance(mark, Usual) for mark in key.marks), 1.4),
         (key.path[:-1] == guess.table, 1.4),
         (key.is_beside(guess), 1.4),
@@ -165,7 +166,8 @@ def _score(guess: Guess, key: Declared, rarity: dict[str, float]) -> float:
         (is_number and not key.takes_number, 0.2),
         (isinstance(guess.value, str) and bool(key.menu) and not key.knows(guess.value), 0.5),
     )
-    return score * math.prod(factor for applies, factor in signs if applies)
+    overlap = max(len(guess.words & name) / max(1, len(guess.words | name)) for name in key.names)
+    return score * (1 + overlap**2) * math.prod(factor for applies, factor in signs if applies)
 
 
 def _is_host_rate(guess: Guess, key: Declared) -> bool:
